@@ -17,14 +17,15 @@ Examples:
   crewlet up acme.yaml --data /var/lib/acme   your own company
   crewlet up acme.yaml --node node.yaml       with the node's own settings
 \b
-The first Ctrl-C (or SIGTERM) drains the node: no new turn starts and running turns may finish.
-A second one stops it at once. In both cases unhandled messages stay in their mailboxes.
+Ctrl-C, SIGTERM or SIGHUP drains the node: no new turn starts and running turns may finish.
+A second Ctrl-C or SIGTERM stops it at once. Unhandled messages stay in their mailboxes.
 \b
 A revision that was applied with `crewlet apply` takes precedence over the file. --apply makes
 the file the active revision of the whole fleet.
 \b
 Exit codes: 0 stopped as asked, 1 failed, 2 a file or an option is wrong, 3 refused (another
-process holds the data folder, or a node of an older protocol runs in the fleet).
+process holds the data folder, or a node of an older protocol runs in the fleet), 75 a handler
+blocked the event loop, 130 or 143 stopped at once by a second Ctrl-C or SIGTERM.
 """
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)

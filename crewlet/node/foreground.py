@@ -29,6 +29,7 @@ from crewlet.events import Event, types
 from crewlet.node.child_processes import end_children, reap_orphans
 from crewlet.node.garbage import collected_seldom
 from crewlet.node.node import Node
+from crewlet.node.safe_output import safe_output
 from crewlet.sources import vendors
 
 OK: Final = 0
@@ -52,6 +53,7 @@ exits."""
 log = structlog.get_logger(__name__)
 
 
+@safe_output()
 def run_foreground(
     company: Path | None,
     node_file: Path | None,
@@ -170,7 +172,10 @@ async def _stop(node: Node, console: _Console) -> int:
     for name in drained.stuck:
         console.warn(f"{name}: its mailboxes did not answer; the next start reclaims its messages")
     await node.stop()
-    code = OK if not node.lost else REFUSED
+    code = REFUSED if node.lost else OK
+    if node.failed:
+        console.warn("the node failed; the log says why")
+        code = FAILED
     if node.disowned:
         # Closing a coroutine that swallows every exception would never return.
         for turn in node.disowned:
@@ -194,6 +199,9 @@ class _StopSignals:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._on_signal, number)
+        # A closed terminal sends SIGHUP twice, through the shell and the kernel, so it only drains.
+        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup
+            loop.add_signal_handler(signal.SIGHUP, self._node.stopping.set)
 
     def _on_signal(self, number: int) -> None:
         if self._signalled:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
+import sys
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from crewlet.node import foreground
+from crewlet.node.safe_output import safe_output
 
 
 @pytest.mark.parametrize("drained", [False, True])
@@ -29,3 +32,14 @@ def test_only_the_second_signal_exits_even_after_a_drain_command(
     assert ("again to stop at once" in capsys.readouterr().err) == drained
     stop._on_signal(signal.SIGTERM)
     assert exits == [143]
+
+
+@pytest.mark.field("R17")
+def test_output_that_cannot_be_written_is_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
+    reader, writer = os.pipe()
+    os.close(reader)
+    with os.fdopen(writer, "w") as broken:  # closing it flushes, as Python does at exit
+        monkeypatch.setattr(sys, "stdout", broken)
+        with safe_output():
+            print("lost", flush=True)
+        assert sys.stdout is broken
