@@ -9,9 +9,11 @@ Each run checks the promises of docs/guide/simulation.md and your own invariants
 
 from __future__ import annotations
 
+import importlib
 import itertools
 import math
 import random
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -29,9 +31,10 @@ from actors.simulation.history import Record, told
 from actors.simulation.run import Outcome, run
 from actors.simulation.shrink import shrink
 from crewlet.commit import commit
-from crewlet.company import Company, load_company
+from crewlet.company import Company, load_company, parse_company
 from crewlet.errors import ConfigError
 from crewlet.handlers.import_target import checked
+from crewlet.testing.simulated import hash_seeds
 from crewlet.testing.simulated.campaign import Campaign, Summary
 from crewlet.testing.simulated.company import Answer, CompanySite
 from crewlet.testing.simulated.environment import HURRIED
@@ -81,12 +84,14 @@ class Report(Struct, frozen=True):
     """The result of a simulation that broke no promise.
 
     `summary.sometimes` counts rare events, and `summary.unseen` lists those that did not occur.
-    `failures` counts the reasons why turns failed.
+    `failures` counts the reasons why turns failed. `set_order_checked` is true if the first seed
+    also ran in processes with other hash seeds.
     """
 
     summary: Summary
     outcomes: tuple[Outcome, ...]
     failures: Mapping[str, int]
+    set_order_checked: bool = False
 
 
 class _Played(Struct, frozen=True):
@@ -150,7 +155,8 @@ def simulate(
     `handler` is a sync or async function of a turn and runs on all simulated nodes. Its time is
     virtual: `await asyncio.sleep(60)` takes no real time, and a turn times out after 60 s. It must
     not use threads, sockets, the wall clock or any randomness except the module `random`, which is
-    seeded. The first seed runs twice to check that runs are reproducible.
+    seeded. The first seed runs twice to check that runs are reproducible. If `handler` or
+    `make` is a top-level function of an importable module, it also runs in two other processes.
 
     If the handler or an invariant keeps state, pass `make` instead of `handler` and `invariants`.
     It is called before each run and returns both.
@@ -163,6 +169,7 @@ def simulate(
     makes = _maker(handler, invariants, make)
     this = _Play(_checked_company(company), makes, texts, minutes)
     campaign, played, failures = Campaign(), [], dict[str, int]()
+    set_order_checked = False
     for seed in numbers:
         whole, first = _plan(seed, profile, this.company, minutes), seed == numbers[0]
         one = this.run(whole, keep=first)
@@ -172,10 +179,13 @@ def simulate(
             raise Promise(one.outcome, smallest, [*one.failures.lines, again])
         if first:
             _compare(seed, one, this.run(whole, keep=True))
+            set_order_checked = _compare_processes(
+                this, whole, make or handler, make is not None, one.cpu_s
+            )
         campaign.add(one.outcome, one.cpu_s)
         played.append(one.outcome)
         failures = added(failures, one.failures.counts)
-    return Report(campaign.end(), tuple(played), failures)
+    return Report(campaign.end(), tuple(played), failures, set_order_checked)
 
 
 def _checked_input(
@@ -263,6 +273,49 @@ def _compare(seed: int, one: _Played, other: _Played) -> None:
         "The handler or an invariant depends on the wall clock, its own randomness, "
         "the order of a set, or state kept between runs (create such state with make=)"
     )
+
+
+def _compare_processes(
+    this: _Play, whole: Plan, function: Callable[..., object] | None, makes: bool, cpu_s: float
+) -> bool:
+    """Raise Different if the run depends on the hash seed. Return False if that cannot be tried.
+
+    The children are compared with each other, because this process may have patched the module.
+    """
+    found = hash_seeds.importable(function) if function else None
+    if found is None or not this.company.source_text:
+        return False
+    replay = hash_seeds.Replay(
+        import_path=[str(entry) for entry in sys.path],
+        module=found[0],
+        function=found[1],
+        makes=makes,
+        company=this.company.source_text,
+        seed=whole.seed,
+        profile=whole.profile,
+        minutes=this.minutes,
+        texts=list(this.texts),
+    )
+    digests = hash_seeds.digests(replay, timeout_s=60.0 + 20 * cpu_s)
+    if digests is not None and len(set(digests)) > 1:
+        raise Different(
+            f"seed {whole.seed} gave different runs in two processes with different hash seeds. "
+            "The handler depends on the order of a set or on hash(); iterate over sorted(...)"
+        )
+    return digests is not None
+
+
+def _replay() -> None:
+    """The entry point of the children of `_compare_processes`."""
+
+    def digest(replay: hash_seeds.Replay) -> str:
+        function = getattr(importlib.import_module(replay.module), replay.function)
+        company = parse_company(replay.company)
+        make = function if replay.makes else lambda: (function, {})
+        whole = _plan(replay.seed, cast(Profile, replay.profile), company, replay.minutes)
+        return _Play(company, make, replay.texts, replay.minutes).run(whole).outcome.digest
+
+    hash_seeds.serve(digest)
 
 
 def play(

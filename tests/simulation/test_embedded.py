@@ -185,6 +185,17 @@ def test_a_nondeterministic_handler_is_detected():
     assert "complete_ok" in str(caught.value)
 
 
+async def follows_a_set(turn: Turn) -> None:
+    order = list({"lint", "types", "tests", "docs", "build", "ship"})
+    await asyncio.sleep(sum(at * len(name) for at, name in enumerate(order)) / 100)
+
+
+@pytest.mark.field("D9")
+def test_a_handler_that_follows_the_order_of_a_set_is_found():
+    with pytest.raises(Different, match="different hash seeds"):
+        simulate(COMPANY, follows_a_set, seeds=[3], minutes=0.2)
+
+
 def test_make_gives_each_run_fresh_state():
     def make() -> Any:
         count = itertools.count()
@@ -364,5 +375,7 @@ def test_a_company_without_seats_has_nothing_to_simulate():
 
 
 def test_speeds_are_measured():
-    summary = simulate(COMPANY, quick, seeds=[0], minutes=0.3).summary
+    report = simulate(COMPANY, quick, seeds=[0], minutes=0.3)
+    assert report.set_order_checked
+    summary = report.summary
     assert 0 < summary.virtual_per_real < 1_000_000
