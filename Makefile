@@ -40,9 +40,11 @@ $(STAMP): WHAT := crewlet and its test tools
 $(MINIMAL_STAMP): EXTRAS :=
 $(MINIMAL_STAMP): WHAT := crewlet
 
-# The first line reports a Python that is too old with a message instead of a traceback.
+# The first line reports a Python that is too old with a message instead of a traceback. The
+# second removes a file called .venv, which tox and some editors write.
 $(STAMP) $(MINIMAL_STAMP): setup.cfg pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "crewlet needs Python 3.11 or newer; this is " + sys.version.split()[0] + ". Try: make PYTHON=python3.11")'
+	@test ! -f $(VENV) || rm $(VENV)
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "installing $(WHAT) into $(VENV) ..."
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.$(EXTRAS)'
