@@ -14,13 +14,16 @@ import click
 
 from crewlet.cli.check import check
 from crewlet.cli.commands import OPERATING, SETTINGS
-from crewlet.cli.remote_command import OrderedGroup
+from crewlet.cli.completion_scripts import VARIABLE, complete_names, completion
+from crewlet.cli.exits import USAGE, Failed
+from crewlet.cli.groups import OrderedGroup, find, unknown
 from crewlet.cli.runner import run_in
 from crewlet.cli.schema import schema
 from crewlet.cli.shell import shell
 from crewlet.cli.simulate import simulate
 from crewlet.cli.up import up
 from crewlet.cli.version import version
+from crewlet.version import __version__
 
 EPILOG: Final = """\b
 First steps:
@@ -29,21 +32,34 @@ First steps:
   crewlet events --follow           watch what happens
   crewlet shell                     inspect and operate the node
 \b
-Exit codes: 0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer.
+Exit codes: 0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer, 130 interrupted.
 """
 
 
 @click.group(cls=OrderedGroup, epilog=EPILOG, context_settings=SETTINGS)
+@click.version_option(__version__, "-V", "--version", message="crewlet %(version)s")
 def app() -> None:
     """Run companies of AI agents: every seat an actor with a durable mailbox."""
 
 
-for _command in (up, check, schema, shell, *OPERATING, simulate, version):
+@click.command("help", epilog="\b\nExamples:\n  crewlet help\n  crewlet help seat pause\n")
+@click.argument("words", nargs=-1, metavar="[COMMAND]...")
+def help_(words: tuple[str, ...]) -> None:
+    """Show the list of commands, or the help of one."""
+    found, rest = find(app, words)
+    if rest and isinstance(found, click.Group):
+        raise Failed(unknown(rest[0], list(found.commands)), USAGE)
+    path = " ".join(["crewlet", *words[: len(words) - len(rest)]])
+    click.echo(found.get_help(click.Context(found, info_name=path, **SETTINGS)))
+
+
+for _command in (up, check, schema, shell, *OPERATING, simulate, version, completion, help_):
     app.add_command(_command)
 
 
 def run(arguments: Sequence[str]) -> int:
     """Run one command line and return its exit code."""
-    if "_CREWLET_COMPLETE" in os.environ:
+    if VARIABLE in os.environ:
+        complete_names(app)
         app.main(list(arguments), prog_name="crewlet")
     return run_in(app, arguments)

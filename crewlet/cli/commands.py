@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import difflib
 import shlex
 from collections.abc import Sequence
 from typing import Any, Final
 
 import click
 
+from crewlet.cli import groups
 from crewlet.cli.apply import apply
 from crewlet.cli.channel import ask, channel
 from crewlet.cli.dlq import dlq
 from crewlet.cli.events import events
 from crewlet.cli.exits import OK, USAGE
 from crewlet.cli.fleet import drain, lease, node, status
+from crewlet.cli.groups import OrderedGroup, below, unknown
 from crewlet.cli.inspection import consumer, inbox, plain, trace
-from crewlet.cli.remote_command import OrderedGroup
 from crewlet.cli.revision import revision
 from crewlet.cli.run import run
 from crewlet.cli.runner import run_in, say
@@ -49,6 +49,8 @@ OPERATING: Final = (
 )
 """The commands that send requests to a node, in the order that `help` lists them."""
 
+seat.listing = seats
+
 LEAVE: Final = ("exit", "quit")
 HELP: Final = "help"
 
@@ -76,34 +78,32 @@ def run_line(line: str, form: str = "table") -> int | None:
     except ValueError as error:
         fault = "unclosed quote" if "quotation" in str(error) else "trailing backslash"
         return say(f"incomplete line: {fault}", USAGE)
+    if words[:1] == ["crewlet"]:
+        words = words[1:] or [HELP]
     if not words:
         return OK
     if words[0] in LEAVE and len(words) == 1:
         return None
     if words[0] == HELP:
         return _help(words[1:])
-    if words[0] not in console.commands:
+    if below(console, words[0]) is None:
         return _unknown(words[0], list(console.commands))
     return run_in(console, words, _defaults(console, form))
 
 
 def _defaults(command: click.Group, form: str) -> dict[str, Any]:
     """Return a click default map that sets `-o` of every command to `form`."""
+    named = {name: below(command, name) for name in (*command.commands, *groups.SYNONYMS)}
     return {
         name: _defaults(each, form) if isinstance(each, click.Group) else {"out": form}
-        for name, each in command.commands.items()
+        for name, each in named.items()
+        if each is not None
     }
 
 
 def find(words: Sequence[str]) -> tuple[click.Command, Sequence[str]]:
     """Return the command that the words name, and the remaining words."""
-    found: click.Command = console
-    for at, word in enumerate(words):
-        below = found.commands if isinstance(found, click.Group) else {}
-        if word not in below:
-            return found, words[at:]
-        found = below[word]
-    return found, ()
+    return groups.find(console, words)
 
 
 def _help(words: Sequence[str]) -> int:
@@ -125,8 +125,8 @@ def _overview() -> str:
         "",
     ]
     for name, command in console.commands.items():
-        below = command.commands.items() if isinstance(command, click.Group) else ()
-        verbs = [(f"{name} {verb}", each) for verb, each in below] or [(name, command)]
+        inside = command.commands.items() if isinstance(command, click.Group) else ()
+        verbs = [(f"{name} {verb}", each) for verb, each in inside] or [(name, command)]
         lines += [f"  {verb:<16}{each.get_short_help_str(78)}" for verb, each in verbs]
     lines += ["", f"  {'help [COMMAND]':<16}Show this list, or the help of one command."]
     lines += [f"  {'exit':<16}Leave the shell (Ctrl-D)."]
@@ -134,6 +134,4 @@ def _overview() -> str:
 
 
 def _unknown(word: str, known: Sequence[str]) -> int:
-    near = difflib.get_close_matches(word, known, n=3)
-    hint = f"did you mean {' or '.join(near)}? " if near else ""
-    return say(f"unknown command {word[:40]!r}; {hint}`help` lists them all", USAGE)
+    return say(unknown(word, known), USAGE)

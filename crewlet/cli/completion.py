@@ -99,9 +99,17 @@ class Verbs(Completer):
             return []
         if isinstance(parameter.type, click.Choice):
             return [(str(choice), "") for choice in parameter.type.choices]
-        kind = "node" if "--on" in parameter.opts else KINDS.get(parameter.name or "", "")
-        kind = "seat" if "--yes" in parameter.opts else kind
+        kind = kind_of(parameter)
         return [(name, kind) for name in self._names.of(kind)] if kind else []
+
+
+def kind_of(parameter: click.Parameter) -> str:
+    """Return the kind of name that the parameter takes, or an empty text."""
+    if "--on" in parameter.opts:
+        return "node"
+    if {"--yes", "--seat"} & set(parameter.opts):
+        return "seat"
+    return KINDS.get(parameter.name or "", "")
 
 
 def _verbs(group: click.Group, *, helping: bool) -> list[tuple[str, str]]:

@@ -11,14 +11,23 @@ from typing import NoReturn
 
 from crewlet.cli.early_signals import obey_early
 
+LINUX_ONLY = "crewlet: only Linux is supported; on macOS or Windows use a container, a VM or WSL 2"
+
 
 def main() -> NoReturn:
     """The console script `crewlet`."""
     obey_early()
     keep_descriptors()
+    if not _is_linux():
+        sys.exit(LINUX_ONLY)
     from crewlet.cli.app import run
 
     sys.exit(run(sys.argv[1:]))
+
+
+def _is_linux() -> bool:
+    """The admin socket's peer check and the clean-up of child processes need Linux."""
+    return sys.platform == "linux"
 
 
 def keep_descriptors() -> None:

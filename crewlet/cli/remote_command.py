@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias
 
 import click
 
+from crewlet.cli.groups import OrderedGroup
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import node_option, output_option
 from crewlet.cli.output import Output, encode
@@ -93,14 +94,7 @@ class RemoteCommand:
             self.then(data, args)
 
 
-class OrderedGroup(click.Group):
-    """A group that lists its commands in the order they were added."""
-
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        return list(self.commands)
-
-
-def group(name: str, about: str, acts: Iterable[RemoteCommand], epilog: str = "") -> click.Group:
+def group(name: str, about: str, acts: Iterable[RemoteCommand], epilog: str = "") -> OrderedGroup:
     """Build a command group, such as `seat`, from its subcommands."""
     made = OrderedGroup(name, help=about, short_help=about, epilog=epilog or None)
     for spec in acts:

@@ -11,6 +11,7 @@ from typing import Any, Final
 import click
 
 from crewlet.cli.exits import FAILED, OK, REFUSED, USAGE, Failed
+from crewlet.cli.groups import takes_free_text
 from crewlet.errors import CrewletError
 
 _REFUSALS: Final = frozenset({"node_refused", "broker_refused"})
@@ -36,6 +37,7 @@ def run_in(
         return say("nothing was done", FAILED)
     except click.ClickException as error:
         error.show()
+        _explain_dash(error)
         return error.exit_code
     except Failed as failed:
         return say(str(failed), failed.code)
@@ -56,6 +58,12 @@ def say(sentence: str, code: int) -> int:
     """Print the message on standard error and return `code`."""
     click.echo(f"crewlet: {sentence}", err=True)
     return code
+
+
+def _explain_dash(error: click.ClickException) -> None:
+    """After an unknown option, say how to pass a text that looks like one."""
+    if isinstance(error, click.NoSuchOption) and error.ctx and takes_free_text(error.ctx.command):
+        click.echo("If that is the text, put `--` before it; `-` reads standard input.", err=True)
 
 
 def _invoke(

@@ -35,6 +35,8 @@ def test_every_command_has_a_short_help_and_the_shared_options():
         assert len(command.get_short_help_str(80)) > 15, name
         assert not command.get_short_help_str(70).endswith("..."), name
         options = {option for parameter in command.params for option in parameter.opts}
+        if name in ("help", "completion"):
+            continue
         assert "-o" in options, name
         assert ("--data" in options) is (name not in ("check", "schema", "simulate", "version")), (
             name
@@ -49,7 +51,9 @@ def test_the_options_of_the_guide_exist():
         for option in parameter.opts
     }
     assert set(re.findall(r"(?<![\w-])--[a-z]+(?:-[a-z]+)*", GUIDE.read_text())) <= known | {
-        "--help"
+        "--help",
+        "--version",
+        "--force",
     }
 
 

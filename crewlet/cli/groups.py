@@ -1,0 +1,108 @@
+"""The command group of crewlet: ordered help, synonyms, and free text that begins with a dash."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Sequence
+from typing import Final
+
+import click
+
+SYNONYMS: Final = {"ls": "list", "list": "ls", "stop": "drain"}
+"""Words that work in place of a command of the same group."""
+
+HINTS: Final = {
+    "start": "`crewlet up` starts a node",
+    "restart": "`crewlet stop` stops the node, and `crewlet up` starts it again",
+    "logs": "the log is the output of `crewlet up`; `crewlet events` shows what happened",
+}
+"""What to use for words that other tools have as commands."""
+
+FREE_TEXT: Final = frozenset({"text", "brief", "reason"})
+"""The names of the arguments that take any text."""
+
+_OPTION: Final = re.compile(r"--?[A-Za-z][\w-]*(=.*)?", re.DOTALL)
+
+
+class OrderedGroup(click.Group):
+    """A group that lists its commands in the order they were added, and knows their synonyms."""
+
+    listing: click.Command | None = None
+    """The command that `ls` runs if it is outside the group, as `seats` is outside `seat`."""
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return list(self.commands)
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        return below(self, cmd_name)
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if ctx.parent is None and args[0] in HINTS and not ctx.resilient_parsing:
+            raise click.UsageError(f"No such command {args[0]!r}: {HINTS[args[0]]}.", ctx)
+        name, command, rest = super().resolve_command(ctx, args)
+        if command is not None and takes_free_text(command):
+            rest = _with_texts_last(command, rest)
+        return name, command, rest
+
+
+def below(command: click.Command, word: str) -> click.Command | None:
+    """Return the subcommand that `word` names, directly or as a synonym."""
+    if not isinstance(command, click.Group):
+        return None
+    found = command.commands.get(word) or command.commands.get(SYNONYMS.get(word, ""))
+    if found is None and word in ("ls", "list") and isinstance(command, OrderedGroup):
+        return command.listing
+    return found
+
+
+def find(root: click.Command, words: Sequence[str]) -> tuple[click.Command, Sequence[str]]:
+    """Return the command that the first words name, and the remaining words."""
+    for at, word in enumerate(words):
+        if (found := below(root, word)) is None:
+            return root, words[at:]
+        root = found
+    return root, ()
+
+
+def unknown(word: str, known: Sequence[str]) -> str:
+    """Return the message for a word that is not a command."""
+    near = difflib.get_close_matches(word, known, n=3)
+    hint = f"did you mean {' or '.join(near)}? " if near else ""
+    hint = f"{HINTS[word]}; " if word in HINTS else hint
+    return f"unknown command {word[:40]!r}; {hint}`help` lists them all"
+
+
+def takes_free_text(command: click.Command) -> bool:
+    """True if one of the command's arguments is free text."""
+    return any(
+        isinstance(each, click.Argument) and each.name in FREE_TEXT for each in command.params
+    )
+
+
+def _with_texts_last(command: click.Command, words: list[str]) -> list[str]:
+    """Move the arguments behind `--`, so that click does not read `- fix it` as an option.
+
+    A word with the form of an option stays one: a mistyped option must not become a task.
+    """
+    valued = {
+        name
+        for each in command.params
+        if isinstance(each, click.Option) and not each.is_flag
+        for name in each.opts
+    }
+    options: list[str] = []
+    arguments: list[str] = []
+    rest = iter(words)
+    for word in rest:
+        if word == "--":
+            arguments += rest
+        elif word in valued:
+            if (value := next(rest, None)) is None:
+                return words  # click reports the missing value
+            options += (word, value)
+        else:
+            (options if _OPTION.fullmatch(word) else arguments).append(word)
+    return [*options, "--", *arguments] if any(a.startswith("-") for a in arguments) else words
