@@ -1,4 +1,4 @@
-"""The followers of a conversation: the seats that were addressed in it or ran a turn for it."""
+"""Followers of a conversation: the seats that were addressed, involved or ran a turn in it."""
 
 from __future__ import annotations
 
@@ -63,6 +63,10 @@ class Followers:
         return Seen(
             tuple(seat for seat, last in row.seats.items() if _is_following(last, at)), entry
         )
+
+    async def moved(self, previous: str, identity: str, *, at: datetime) -> None:
+        """Add the followers of a conversation's previous identity, if any, to its new one."""
+        await self.joined(identity, await self.of(previous, at=at), at=at)
 
     async def joined(
         self, identity: str, seats: Sequence[str], *, at: datetime, seen: Seen | None = None

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import fnmatch
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final, Literal, Protocol, TypeAlias
 
 from msgspec import Struct
 
 from crewlet.sources.notification import Notification
-from crewlet.sources.registry import contact_kind
+from crewlet.sources.registry import accounts, contact_kind
 from crewlet.sources.skip_reasons import NO_SEAT, RECIPIENT_IS_HUMAN
 
 Why: TypeAlias = Literal["addressed", "follower", "route"]
@@ -24,6 +24,7 @@ UNKNOWN_SENDER: Final = "unknown"
 """Never matches a seat, even if a seat has this contact name."""
 
 _LISTED: Final = 10
+_TEAM: Final = "team:"
 
 
 class SeatLike(Protocol):
@@ -78,10 +79,13 @@ class Routing(Struct, frozen=True):
     """The recipients of one notification. Each handle appears at most once.
 
     Addressed seats come first in payload order, then followers, then routes in file order.
+    `involved` has the agents that follow the conversation because they acted in it or the payload
+    names them as author or assignee.
     """
 
     wake: tuple[Recipient, ...] = ()
     skips: tuple[Dropped, ...] = ()
+    involved: tuple[str, ...] = ()
 
     @property
     def nobody(self) -> bool:
@@ -90,8 +94,9 @@ class Routing(Struct, frozen=True):
 
     @property
     def joins(self) -> tuple[str, ...]:
-        """The addressed handles, which now become followers."""
-        return tuple(to.handle for to in self.wake if to.why == "addressed")
+        """The handles that now become followers: the addressed and the involved seats."""
+        addressed = (to.handle for to in self.wake if to.why == "addressed")
+        return tuple(dict.fromkeys((*addressed, *self.involved)))
 
 
 class _Candidate(Struct, frozen=True):
@@ -114,7 +119,8 @@ def recipients(
     wake: dict[str, Recipient] = {}
     skips: dict[str, Dropped] = {}
     outsiders: list[str] = []
-    for candidate in _candidates(notification, company, followers):
+    named = _agents(_seat_of(notification, company, name) for name in notification.involved)
+    for candidate in _candidates(notification, company, (*followers, *named)):
         if candidate.seat is None:
             if candidate.why == "addressed":
                 outsiders.append(candidate.name)
@@ -131,7 +137,13 @@ def recipients(
             wake.setdefault(candidate.seat.handle, Recipient(candidate.seat.handle, candidate.why))
     if outsiders and not wake:
         skips.setdefault("", _no_seat(notification.source, outsiders))
-    return Routing(tuple(wake.values()), tuple(skips.values()))
+    acting = _agents([sender]) if notification.sender_follows else ()
+    return Routing(tuple(wake.values()), tuple(skips.values()), (*named, *acting))
+
+
+def _agents(seats: Iterable[SeatLike | None]) -> tuple[str, ...]:
+    """Return the handles of the agents. People follow a conversation at the vendor."""
+    return tuple(seat.handle for seat in seats if seat is not None and seat.kind != "human")
 
 
 _MISSING_SEAT: Final[Mapping[Why, str]] = {
@@ -156,11 +168,14 @@ def _candidates(
 
 
 def _seat_of(notification: Notification, company: CompanyLike, name: str) -> SeatLike | None:
-    """Return the seat with this vendor user name. Teams and `unknown` never match."""
-    kind = contact_kind(notification.source)
-    if not kind or not name or name == UNKNOWN_SENDER or name.startswith("team:"):
+    """Return the seat with any spelling of this user name. Teams and `unknown` never match."""
+    if not name or name == UNKNOWN_SENDER or name.startswith(_TEAM):
         return None
-    return company.by_contact(kind, name)
+    for spelling in (name, *notification.aliases.get(name, ())):
+        for kind, value in accounts(notification.source, spelling):
+            if seat := company.by_contact(kind, value):
+                return seat
+    return None
 
 
 def _no_seat(source: str, outsiders: Sequence[str]) -> Dropped:
@@ -191,9 +206,20 @@ def _label(notification: Notification) -> Any:
     return notification.metadata.get("label") or notification.metadata.get("labels")
 
 
+def _teams(notification: Notification) -> Any:
+    """Return the metadata's team and each addressed team, as `ORG/NAME` and as `NAME`."""
+    stated = notification.metadata.get("team")
+    teams = [name.removeprefix(_TEAM) for name in notification.addressed if name.startswith(_TEAM)]
+    if organization := notification.metadata.get("organization"):
+        teams += [f"{organization}/{team}" for team in teams if "/" not in team]
+    return [stated, *teams, *(team.rpartition("/")[2] for team in teams)]
+
+
 _SPECIAL: Final[Mapping[str, Callable[[Notification], Any]]] = {
     "sender": lambda notification: notification.sender,
+    "addressed": lambda notification: notification.addressed,
     "label": _label,
+    "team": _teams,
 }
 
 

@@ -150,6 +150,7 @@ class Router:
     async def _routing(self, notification: Notification) -> Routing:
         """Compute the recipients, and record the addressed seats as followers."""
         at, identity = self._clock.now(), notification.conversation_identity
+        await self._followers.moved(notification.previous_identity, identity, at=at)
         seen = await self._followers.look(identity, at=at)
         routing = recipients(notification, self._company(), seen.seats)
         await self._followers.joined(identity, routing.joins, at=at, seen=seen)

@@ -11,6 +11,7 @@ from typing import Any
 
 from crewlet.sources import registry
 from crewlet.sources.body import Unreadable
+from crewlet.sources.known_events import event_names
 from crewlet.sources.notification import Notification, Parsed, Reply, Skip, Verdict
 from crewlet.sources.registry import contact_kind, kept_headers, vendors
 from crewlet.sources.skip_reasons import NO_PARSER, UNREADABLE_PAYLOAD
@@ -25,6 +26,7 @@ __all__ = [
     "contact_kind",
     "decode",
     "delivery_key",
+    "event_names",
     "kept_headers",
     "key_of",
     "parse",

@@ -34,7 +34,8 @@ class VendorReading(Struct, frozen=True, kw_only=True):
     conversation. `sender` lists all names of the acting user, display name first. `addressed` may
     include the sender. `notify_followers`: followers are woken. `lookup`: the event belongs to a
     conversation that the payload does not name. `superseded`: a later event of the conversation
-    makes the body stale. `happening` describes the event in one sentence.
+    makes the body stale. `happening` describes the event in one sentence. `involved` and
+    `aliases` are as in Notification. `previous_identity` has no source prefix.
     """
 
     event_type: str
@@ -49,6 +50,9 @@ class VendorReading(Struct, frozen=True, kw_only=True):
     body: str = ""
     happening: str = ""
     metadata: Mapping[str, Any] = field(default_factory=dict)
+    involved: tuple[str, ...] = ()
+    aliases: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    previous_identity: str = ""
 
 
 def compose(source: str, read: VendorReading) -> Notification:
@@ -56,10 +60,12 @@ def compose(source: str, read: VendorReading) -> Notification:
     own = {name.casefold() for name in read.sender}
     others = tuple(name for name in each_once(read.addressed) if name.casefold() not in own)
     key = f"{source}:{read.identity}" if read.identity else ""
+    verdict = _verdict(read, others, key)
+    aliases = {read.sender[0]: read.sender[1:]} if len(read.sender) > 1 else {}
     return Notification(
         source=source,
         event_type=read.event_type,
-        verdict=_verdict(read, others, key),
+        verdict=verdict,
         partition_key=key,
         conversation_identity=key,
         sender=next(iter(read.sender), UNKNOWN),
@@ -69,6 +75,10 @@ def compose(source: str, read: VendorReading) -> Notification:
         lead=read.happening if read.superseded else "",
         occurrence=f"{source}:{read.occurrence}" if read.occurrence else "",
         metadata=read.metadata,
+        involved=each_once(read.involved),
+        sender_follows=verdict != "nothing",
+        aliases={**aliases, **read.aliases},
+        previous_identity=f"{source}:{read.previous_identity}" if read.previous_identity else "",
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from crewlet.sources import fields, github_rules, github_text
@@ -15,6 +15,7 @@ from crewlet.sources.signatures import signed
 from crewlet.sources.source import Source
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
+_BOT: Final = "[bot]"
 
 
 class GitHub(Source):
@@ -30,6 +31,12 @@ class GitHub(Source):
         An empty secret never matches. The older SHA-1 header is ignored.
         """
         return signed(header(headers, "X-Hub-Signature-256"), body, secret)
+
+    def accounts(self, name: str) -> Sequence[tuple[str, str]]:
+        """An app acts as `NAME[bot]` and is mentioned as `@NAME`. The exact spelling wins."""
+        folded = name.casefold()
+        other = folded.removesuffix(_BOT) if folded.endswith(_BOT) else name + _BOT
+        return (self.contact, name), (self.contact, other)
 
     def delivery_key(self, headers: Mapping[str, str]) -> str:
         """Return X-GitHub-Delivery, which is the same for every redelivery and every hook."""

@@ -26,6 +26,12 @@ class Notification(Struct, frozen=True, kw_only=True):
     `occurrence` is equal in all deliveries of one event, so that the event wakes a seat once. A
     comment, for example, may arrive alone and as an update of its issue. It is empty if the payload
     has no such id.
+
+    `involved` names the authors and assignees of the conversation's object. Their seats are
+    followers, also if the node has never seen the conversation. The sender's seat becomes a
+    follower too, unless `sender_follows` is false, as for a page view. `aliases` maps a name in
+    `sender`, `addressed` or `involved` to other spellings of the same account, such as its id. If
+    the conversation was renamed, the followers of `previous_identity` move to it.
     """
 
     source: str
@@ -40,6 +46,10 @@ class Notification(Struct, frozen=True, kw_only=True):
     lead: str = ""
     occurrence: str = ""
     metadata: Mapping[str, Any] = field(default_factory=dict)
+    involved: tuple[str, ...] = ()
+    sender_follows: bool = True
+    aliases: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    previous_identity: str = ""
 
 
 class Skip(Struct, frozen=True, kw_only=True):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from crewlet.sources.confluence import Confluence
@@ -58,3 +58,9 @@ def contact_kind(vendor: str) -> str:
     """Return the contact field with a seat's name at this vendor, or '' for an unknown vendor."""
     source = find(vendor)
     return source.contact if source else ""
+
+
+def accounts(vendor: str, name: str) -> Sequence[tuple[str, str]]:
+    """Return the (contact field, value) pairs that a vendor's user name may stand for."""
+    source = find(vendor)
+    return source.accounts(name) if source and source.contact else ()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from crewlet.errors import CrewletError
@@ -43,6 +43,10 @@ class Source:
     def parse(self, headers: Mapping[str, str], payload: object) -> list[Parsed]:
         """Turn a decoded body into at least one notification or skip."""
         raise NotImplementedError
+
+    def accounts(self, name: str) -> Sequence[tuple[str, str]]:
+        """Return the (contact field, value) pairs that a user name may stand for, best first."""
+        return ((self.contact, name),)
 
     def decode(self, headers: Mapping[str, str], body: bytes) -> Any:
         """Decode the body: JSON, or a form with JSON in `payload`. Raises Unreadable."""

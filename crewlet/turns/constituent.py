@@ -23,6 +23,9 @@ _ADDRESSED: Final = "addressed"
 
 _SHOWN: Final = ("sender", "subject", "body", "text", "salient_body", "metadata")
 
+_ROUTING: Final = ("involved", "sender_follows", "aliases", "previous_identity")
+"""Fields of a notification that only the router reads."""
+
 
 class Constituent(Struct, frozen=True, kw_only=True):
     """One event of a trigger.
@@ -87,7 +90,8 @@ class _Common(Struct, kw_only=True):
 
 
 def _constituent(event: Event, fields: Mapping[str, Any], common: _Common) -> Constituent:
-    rest = {key: value for key, value in fields.items() if key not in _SHOWN}
+    hidden = _SHOWN + _ROUTING if event.type == types.EXTERNAL_NOTIFICATION else _SHOWN
+    rest = {key: value for key, value in fields.items() if key not in hidden}
     metadata = {**rest, **common.metadata}
     stated = metadata.get("event_type")
     return Constituent(

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from crewlet.company import Company, Contact, Route, Seat
 from crewlet.inbound.recipients import Dropped, Recipient, Routing, recipients
@@ -90,12 +91,41 @@ def test_a_seats_own_action_causes_no_wake_and_no_skip() -> None:
 
 
 @pytest.mark.field("C13")
-def test_a_bot_is_a_seat_only_if_its_login_is_configured_with_the_suffix() -> None:
-    as_other = recipients(notification(sender="ops-bot[bot]"), company(), ["ops", "ci"])
-    assert woken(as_other) == [("ops", "follower"), ("ci", "follower")]
+@pytest.mark.field("R24")
+def test_an_app_is_one_account_with_and_without_the_bot_suffix() -> None:
+    as_app = recipients(notification(sender="ops-bot[bot]"), company(), ["ops", "ci"])
+    assert woken(as_app) == [("ci", "follower")]
     as_itself = recipients(notification(sender="ci-bot[bot]"), company(), ["ops", "ci"])
     assert woken(as_itself) == [("ops", "follower")]
-    assert recipients(notification("ci-bot"), company()).wake == ()
+    assert woken(recipients(notification("ci-bot"), company())) == [("ci", "addressed")]
+    user = Seat(handle="user", name="User", contact=Contact(github_login="ci-bot"))
+    both = Company(name="T", seats=(*SEATS, user))
+    assert woken(recipients(notification("ci-bot"), both)) == [("user", "addressed")]
+
+
+@pytest.mark.field("V1")
+def test_authors_assignees_and_the_sender_become_followers() -> None:
+    note = replace(notification(sender="ops-bot"), involved=("octo-dev", "the-boss", "stranger"))
+    routing = recipients(note, company())
+    assert (woken(routing), routing.skips) == ([("dev", "follower")], ())
+    assert routing.joins == ("dev", "ops")
+    viewed = recipients(replace(note, verdict="nothing", sender_follows=False), company())
+    assert (viewed.wake, viewed.joins) == ((), ("dev",))
+
+
+@pytest.mark.field("V1")
+def test_an_author_is_not_woken_by_its_own_act_under_another_spelling() -> None:
+    note = replace(notification(sender="31"), involved=("octo-dev",), aliases={"31": ("octo-dev",)})
+    assert recipients(note, company(route("dev")), ["dev"]).nobody
+
+
+@pytest.mark.field("VC1")
+@pytest.mark.parametrize("addressed", ["team:core", "team:acme/core"])
+@pytest.mark.parametrize("team", ["core", "acme/core"])
+def test_a_route_catches_a_requested_and_a_mentioned_team(addressed: str, team: str) -> None:
+    routes = company(route("dev", team=team), route("ops", team="other/core"))
+    note = notification(addressed, metadata={"organization": "acme"})
+    assert woken(recipients(note, routes)) == [("dev", "route")]
 
 
 @pytest.mark.field("C31")
