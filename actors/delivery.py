@@ -144,6 +144,14 @@ class Defer(Struct, frozen=True, tag="defer"):
     retry_after_s: float = 5.0
 
 
+class FreeNak(Nak, frozen=True, tag="free_nak"):
+    """A Nak that uses no delivery, because the messages are not at fault."""
+
+
+class FreeDefer(Defer, frozen=True, tag="free_defer"):
+    """A Defer that uses no delivery of its messages, nor of the others in their batch."""
+
+
 Outcome: TypeAlias = Ack | Nak | Defer
 
 
@@ -167,6 +175,14 @@ class Retry(Struct, frozen=True, tag="retry"):
 class Requeue(Struct, frozen=True, tag="hand_back"):
     """Return the message to the head of its mailbox, with a confirmation. It has used one
     delivery."""
+
+
+class FreeRetry(Retry, frozen=True, tag="free_retry"):
+    """A Retry whose delivery is not counted. Only a leased mailbox can take a count back."""
+
+
+class FreeRequeue(Requeue, frozen=True, tag="free_requeue"):
+    """A Requeue whose delivery is not counted. Only a leased mailbox can take a count back."""
 
 
 class Dead(Struct, frozen=True, tag="dead"):

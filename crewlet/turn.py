@@ -23,6 +23,7 @@ __all__ = [
     "Answered",
     "Conversation",
     "Defer",
+    "Misconfigured",
     "Nak",
     "Outcome",
     "SeatView",
@@ -74,7 +75,18 @@ class Unavailable(Struct, frozen=True, tag="unavailable"):
     retry_after_s: float = 5.0
 
 
-Outcome: TypeAlias = Ack | Answered | Nak | Defer | Abandon | Suspend | Unavailable
+class Misconfigured(Struct, frozen=True, tag="misconfigured"):
+    """The seat's set-up is wrong, so that every message would fail: a key, a model, a program.
+
+    The seat is held and tries again every minute. Its messages keep their order and their attempts.
+    `crewlet seats` and `crewlet why` show `reason` and `fix`, which says what to correct.
+    """
+
+    reason: str
+    fix: str = ""
+
+
+Outcome: TypeAlias = Ack | Answered | Nak | Defer | Abandon | Suspend | Unavailable | Misconfigured
 """The result of a turn."""
 
 

@@ -16,7 +16,17 @@ from typing import Final, TypeAlias
 import structlog
 
 from actors.consumer.broker_adapter import ADAPTED
-from actors.delivery import Dead, Delivery, Done, Mailbox, Requeue, Retry, Verdict
+from actors.delivery import (
+    Dead,
+    Delivery,
+    Done,
+    FreeRequeue,
+    FreeRetry,
+    Mailbox,
+    Requeue,
+    Retry,
+    Verdict,
+)
 from actors.failpoints import reached
 from actors.machines.mailbox_order import MailboxOrder
 from actors.ports import (
@@ -59,6 +69,11 @@ ISOLATE_AFTER: Final = 3
 node. The message that causes the crashes then uses up no further attempts of its neighbours."""
 
 log = structlog.get_logger(__name__)
+
+
+def is_leased(delivery: Delivery) -> bool:
+    """Whether the delivery comes from a leased mailbox, which can take its count back."""
+    return delivery.receipt.startswith(RECEIPT_PREFIX)
 
 
 def split_leased(verdicts: Verdicts) -> tuple[Verdicts, Verdicts]:
@@ -140,6 +155,7 @@ class LeasedMailbox:
         self._recheck_at: float | None = None
         self._rechecks = 0
         self._failures = 0
+        self._refunds = 0  # keeps receipts unique although a count is used again
 
     def wake(self) -> None:
         for attachment in self.attachments:
@@ -224,7 +240,7 @@ class LeasedMailbox:
             position = message.position
             if self.order.is_waiting(position):
                 count = self.order.hand_out(position, now)
-                receipt = f"{self._receipt}{position}:{count}"
+                receipt = f"{self._receipt}{position}:{count}.{self._refunds}"
                 deliveries.append(
                     Delivery(self.mailbox, message.body, count, position, receipt, message.id)
                 )
@@ -347,6 +363,9 @@ class LeasedMailbox:
             if self._remover is None:
                 self._remover = asyncio.create_task(self._remove_settled())
         elif self.order.is_in_flight(delivery.position, delivery.count):
+            if isinstance(verdict, FreeRequeue | FreeRetry):
+                self.order.refund(delivery.position)
+                self._refunds += 1
             if isinstance(verdict, Retry) and verdict.delay_s > 0:
                 self.order.retry(delivery.position, now + verdict.delay_s)
             else:

@@ -20,6 +20,10 @@ from actors.delivery import (
     Defer,
     Delivery,
     Done,
+    FreeDefer,
+    FreeNak,
+    FreeRequeue,
+    FreeRetry,
     Nak,
     Outcome,
     PartialOutcome,
@@ -185,7 +189,7 @@ class Consumer:
         partition, self._running = self._running, None
         verdicts = self._verdicts(partition, given.outcome)
         if self.braked:
-            verdicts += self._undispatched()
+            verdicts += self._undispatched(free=_is_free(given.outcome))
         self._settle(verdicts)
         self._proceed()
 
@@ -343,12 +347,16 @@ class Consumer:
         self._proceed()
 
     def _undispatched(
-        self, reason: str = "the consumer stopped before this message was handled"
+        self,
+        reason: str = "the consumer stopped before this message was handled",
+        free: bool = False,
     ) -> Verdicts:
         """Requeue all messages that have not started, in partition order. Each has used up exactly
-        one delivery."""
+        one delivery, unless `free`."""
         waiting, self._waiting = [*self._waiting, *self._batch.take_all()], []
         messages = [message for partition in waiting for message in partition.letters]
+        if free:
+            return [(message.delivery, FreeRequeue()) for message in messages]
         return [
             (message.delivery, requeue_or_dead_letter(message.delivery, reason))
             for message in messages
@@ -367,6 +375,8 @@ class Consumer:
         match outcome:
             case Ack():
                 return [(d, Done()) for d in deliveries]
+            case FreeNak():
+                return [(d, FreeRetry(self._failures.failed(d.position))) for d in deliveries]
             case Nak(reason=reason):
                 failed = self._failures.failed
                 return [
@@ -376,10 +386,17 @@ class Consumer:
                 self.deferred = self.attached
                 if self.deferred:
                     self._do(StartTimer(RESUME, max(0.0, after_s)))
+                if isinstance(outcome, FreeDefer):
+                    return [(d, FreeRequeue()) for d in deliveries]
                 return [(d, requeue_or_dead_letter(d, reason)) for d in deliveries]
 
     def _do(self, effect: Effect) -> None:
         self._effects.append(effect)
+
+
+def _is_free(outcome: Outcome | PartialOutcome) -> bool:
+    rest = outcome.rest if isinstance(outcome, PartialOutcome) else outcome
+    return isinstance(rest, FreeDefer | FreeNak)
 
 
 Handler: TypeAlias = Callable[[Consumer, Any], None]

@@ -197,6 +197,10 @@ class MailboxOrder:
         if position > self.cursor:
             self._settled_ahead[position] = None
 
+    def refund(self, position: int) -> None:
+        """Take back the delivery of a message in flight, before it is requeued or retried."""
+        self._open[position].deliveries -= 1
+
     def requeue(self, position: int) -> None:
         """Return a message in flight to the head, behind those requeued before it."""
         self._land(position)
@@ -240,8 +244,8 @@ class MailboxOrder:
 
     @property
     def tried(self) -> frozenset[int]:
-        """Positions that were handed out at least once and are not settled."""
-        return frozenset(self._tried())
+        """Positions that have used a delivery and are not settled."""
+        return frozenset(one for one in self._tried() if self._open[one].deliveries)
 
     @property
     def settled(self) -> frozenset[int]:

@@ -18,7 +18,17 @@ import msgspec
 from msgspec import structs
 
 from crewlet.errors import AskRefused
-from crewlet.turn import Abandon, Ack, Answered, Defer, Nak, Outcome, Suspend, Unavailable
+from crewlet.turn import (
+    Abandon,
+    Ack,
+    Answered,
+    Defer,
+    Misconfigured,
+    Nak,
+    Outcome,
+    Suspend,
+    Unavailable,
+)
 
 MAX_REASON: Final = 500
 """Maximum characters of a reason, which goes into events, logs and dead letters."""
@@ -41,7 +51,7 @@ MAX_RUN_ID: Final = 200
 
 ACCEPTED: Final = "None, text or one of the outcomes of crewlet.turn"
 NO_RUN_ID: Final = f"the handler's Suspend needs a run_id: 1 to {MAX_RUN_ID} printable characters"
-_Stated: TypeAlias = Ack | Answered | Nak | Defer | Abandon | Suspend | Unavailable
+_Stated: TypeAlias = Ack | Answered | Nak | Defer | Abandon | Suspend | Unavailable | Misconfigured
 
 _ONE_OF: Final = "one JSON object, `type` one of " + ", ".join(
     sorted(str(each.__struct_config__.tag) for each in get_args(_Stated))
@@ -81,11 +91,13 @@ def outcome_of(value: object) -> Outcome:
             return _with_retry_after(Defer, reason, value.retry_after_s)
         case Unavailable(reason=str() as reason):
             return _with_retry_after(Unavailable, reason, value.retry_after_s)
+        case Misconfigured(reason=str() as reason, fix=str() as fix):
+            return Misconfigured(reason_of(reason), reason_of(fix))
         case Suspend(run_id=str() as run_id) if is_run_id(run_id):
             return value
         case Suspend():
             return nak(NO_RUN_ID)
-        case Ack() | Nak() | Defer() | Unavailable() | Abandon():
+        case Ack() | Nak() | Defer() | Unavailable() | Abandon() | Misconfigured():
             return nak(f"the handler's {type(value).__name__} does not hold text")
         case _:
             return nak(f"the handler returned {type(value).__name__}, not {ACCEPTED}")

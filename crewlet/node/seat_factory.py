@@ -22,7 +22,6 @@ from crewlet.node.pauses import Pauses
 from crewlet.queue.decode import event_of, read, read_alone
 from crewlet.turns.dispatch import Dispatch
 from crewlet.turns.pending import SeatHandler
-from crewlet.turns.provider_health import PROVIDER
 from crewlet.turns.services import Services
 from crewlet.turns.steps import NO_HANDLER
 
@@ -90,8 +89,8 @@ class SeatFactory:
 
     def _holds(self, handle: str, paused: Sequence[str]) -> list[str]:
         own = [NO_HANDLER] if self._handler_of(handle).handler is None else []
-        if self._services.outages.holding(handle) is not None:
-            own.append(PROVIDER)
+        if (outage := self._services.outages.holding(handle)) is not None:
+            own.append(outage.hold)
         if not paused:  # the seat may have been resumed while it was on another node
             self._services.turns.allow_seat(handle)
         return [*own, *paused, *self._services.runs.holds_of(handle)]

@@ -17,8 +17,7 @@ from actors.messages import BoxState
 from actors.ports import BrokerError, MailboxState
 from crewlet import topics
 from crewlet.company import Contact, Seat
-from crewlet.turns.outage import Outage
-from crewlet.turns.provider_health import PROVIDER
+from crewlet.turns.outage import SETUP, Outage
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -120,7 +119,7 @@ async def _state(node: Node, seat: Seat) -> str:
             return f"stuck ({turn.turn_id}: {turn.overdue})"
         return f"working ({turn.conversation})"
     outage = node.outages.holding(seat.handle)
-    if outage is not None and PROVIDER in box.holds:
+    if outage is not None and outage.hold in box.holds:
         return f"{box_state(box)}: {outage_text(outage)}"
     return box_state(box)
 
@@ -129,8 +128,10 @@ def outage_text(outage: Outage) -> str:
     """Describe an outage: its start, its reason and the next try, in UTC."""
     same_day = outage.since.date() == outage.next_at.date()
     next_at = f"{outage.next_at:%H:%M:%S}" if same_day else f"{outage.next_at:%Y-%m-%d %H:%M:%S}"
-    since = f"unavailable since {outage.since:%Y-%m-%d %H:%M:%S} UTC"
-    return f"{since} ({outage.reason}); next try {next_at}"
+    state = "misconfigured" if outage.hold == SETUP else "unavailable"
+    since = f"{state} since {outage.since:%Y-%m-%d %H:%M:%S} UTC"
+    fix = f"; {outage.fix}" if outage.fix else ""
+    return f"{since} ({outage.reason}){fix}; next try {next_at}"
 
 
 def box_state(box: BoxState, *, turn: bool = False) -> str:

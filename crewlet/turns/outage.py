@@ -1,8 +1,8 @@
 """Pure rules for a provider outage: when to probe next, and when a failure starts a new outage.
 
-A handler's own probe costs no delivery, so its backoff is capped at ten minutes. Without one, the
-next delivery is the probe. That backoff keeps doubling: capped at ten minutes, it would use all 25
-deliveries of a message in four hours.
+A try that costs no delivery has a capped backoff. If the broker cannot take a delivery back, the
+backoff between turns keeps doubling: capped at ten minutes, it would use all 25 deliveries of a
+message in four hours. A wrong set-up is an outage too, with its own hold.
 """
 
 from __future__ import annotations
@@ -13,11 +13,22 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+PROVIDER: Final = "provider"
+"""The name of the hold during a provider outage."""
+
+SETUP: Final = "setup"
+"""The name of the hold while the seat's set-up is wrong."""
+
+HOLDS: Final = (PROVIDER, SETUP)
+
 FIRST_S: Final = 5.0
 """The wait after the first failure. Doubled 14 times, it is about a day."""
 
 LONGEST_FREE_S: Final = 600.0
 """The longest wait between two probes that cost no delivery."""
+
+LONGEST_SETUP_S: Final = 60.0
+"""The longest wait between two free tries with a wrong set-up: its operator waits for the next."""
 
 LONGEST_ASKED_S: Final = 24 * 3600.0
 """The longest `Retry-After` that is honoured, so that a wrong value cannot disable a seat."""
@@ -37,7 +48,8 @@ class Outage(Struct, frozen=True, kw_only=True):
     """The provider outage of one seat.
 
     `at` is the time of the last failure and `wait_s` the backoff from then. `spent` counts the
-    deliveries used, `probes` the failed free probes since the last delivery.
+    failed turns, `probes` the failed probes since the last turn. `hold` is one of `HOLDS`, and
+    `fix` says how to correct a wrong set-up.
     """
 
     since: datetime
@@ -46,6 +58,8 @@ class Outage(Struct, frozen=True, kw_only=True):
     wait_s: float
     spent: int = 1
     probes: int = 0
+    hold: str = PROVIDER
+    fix: str = ""
 
     @property
     def next_at(self) -> datetime:
@@ -54,13 +68,26 @@ class Outage(Struct, frozen=True, kw_only=True):
 
 
 def failed(
-    known: Outage | None, *, at: datetime, reason: str, retry_after_s: float, draw: float
+    known: Outage | None,
+    *,
+    at: datetime,
+    reason: str,
+    retry_after_s: float,
+    draw: float,
+    hold: str = PROVIDER,
+    free: bool = False,
 ) -> Outage:
-    """Start an outage after a failed turn, or extend `known`. `draw` (0 to 1) scales the jitter."""
-    if known is None or _is_stale(known, at):
-        known = Outage(since=at, reason=reason, at=at, wait_s=0.0, spent=0)
+    """Start an outage after a failed turn, or extend `known`.
+
+    `draw` (0 to 1) scales the jitter. `free` means that the turn used no delivery.
+    """
+    if known is None or known.hold != hold or _is_stale(known, at):
+        known = Outage(since=at, reason=reason, at=at, wait_s=0.0, spent=0, hold=hold)
     spent = known.spent + 1
-    wait_s = _wait_s(_doubled(spent), retry_after_s, draw)
+    spacing_s = _doubled(spent)
+    if free:
+        spacing_s = min(spacing_s, LONGEST_SETUP_S if hold == SETUP else LONGEST_FREE_S)
+    wait_s = _wait_s(spacing_s, retry_after_s, draw)
     return structs.replace(known, reason=reason, at=at, wait_s=wait_s, spent=spent, probes=0)
 
 

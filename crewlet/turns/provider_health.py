@@ -1,7 +1,7 @@
 """Holds seats during a provider outage and probes until it ends (rules: crewlet.turns.outage).
 
-The hold is named `provider`. Outage state stays on the node that saw it: a seat that moves starts
-without a hold, and its first turn on the new node is the probe.
+The hold is `provider`, or `setup` if the seat's set-up is wrong. Outage state stays on the node
+that saw it: a seat that moves starts without a hold, and its first turn there is the probe.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import asyncio
 from typing import Final
 
 import structlog
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from actors.ports import Clock
 from crewlet.company import Company, Seat
@@ -20,13 +20,11 @@ from crewlet.events.ids import derived_id
 from crewlet.handlers.handler import Handler, probe_of, provider_of
 from crewlet.handlers.outcomes import raised, reason_of
 from crewlet.queue import Publisher
-from crewlet.turn import Unavailable
-from crewlet.turns.outage import Outage, draw_of, failed, probed
+from crewlet.turn import Misconfigured, Unavailable
+from crewlet.turns.outage import PROVIDER as PROVIDER
+from crewlet.turns.outage import SETUP, Outage, draw_of, failed, probed
 from crewlet.turns.pending import HoldControl
 from crewlet.turns.poison import Blame, PoisonDetector
-
-PROVIDER: Final = "provider"
-"""The name of the hold during a provider outage."""
 
 PROBE_WITHIN_S: Final = 60.0
 """A probe that takes longer has failed."""
@@ -84,11 +82,19 @@ class ProviderHealth:
         self._poison.worked(handle, provider_of(handler), messages, now)
 
     async def provider_failed(
-        self, seat: Seat, handler: Handler, failure: Unavailable, *, turn_id: str, trace: Trace
+        self,
+        seat: Seat,
+        handler: Handler,
+        failure: Unavailable | Misconfigured,
+        *,
+        turn_id: str,
+        trace: Trace,
+        free: bool = False,
     ) -> Outage:
         """Hold the seat after a failed turn and schedule the next probe.
 
         If the hold cannot be set, only the caller's deferral for `wait_s` delays the next try.
+        `free` means that the turn used no delivery.
         """
         handle = seat.handle
         before = self._outages.pop(handle, None)
@@ -99,24 +105,30 @@ class ProviderHealth:
             known,
             at=self._clock.now(),
             reason=failure.reason,
-            retry_after_s=failure.retry_after_s,
+            retry_after_s=failure.retry_after_s if isinstance(failure, Unavailable) else 0.0,
             draw=draw_of(handle, known),
+            hold=PROVIDER if isinstance(failure, Unavailable) else SETUP,
+            free=free,
         )
+        if isinstance(failure, Misconfigured):
+            outage = structs.replace(outage, fix=failure.fix)
+        if before is not None and before.outage.hold != outage.hold:
+            await self._lift(handle, before.outage.hold)
         if outage.spent == 1:
             self._record(seat, outage, turn_id, trace)
-        log.warning("provider_unavailable", seat=handle, reason=failure.reason, next=outage.next_at)
+        _log_failure(handle, outage, known)
         current = self._outages[handle] = _SeatOutage(outage, handler)
-        if await self._was_held(handle):
+        if await self._was_held(handle, outage.hold):
             current.waiting = asyncio.ensure_future(self._wait(handle, current))
         else:
             current.lifted = True
         return outage
 
-    async def _was_held(self, handle: str) -> bool:
+    async def _was_held(self, handle: str, hold: str) -> bool:
         try:
-            return await self._holds.hold(handle, PROVIDER)
+            return await self._holds.hold(handle, hold)
         except TimeoutError:
-            log.warning("hold_refused", seat=handle, hold=PROVIDER)
+            log.warning("hold_refused", seat=handle, hold=hold)
             return False
 
     async def provider_recovered(self, handle: str) -> None:
@@ -128,7 +140,7 @@ class ProviderHealth:
         lasted_s = (self._clock.now() - current.outage.since).total_seconds()
         log.info("provider_available", seat=handle, after_s=lasted_s)
         if not current.lifted:  # an operator let the seat try early
-            await self._lift(handle)
+            await self._lift(handle, current.outage.hold)
 
     def try_now(self, handle: str) -> None:
         """An operator has lifted the hold: stop probing and let the next delivery be the probe."""
@@ -153,9 +165,11 @@ class ProviderHealth:
         Holds are lifted in the background, so that a slow seat does not block the caller.
         """
         self._poison.clear()
-        for handle in [handle for handle in self._outages if self.holding(handle) is not None]:
+        for handle, current in list(self._outages.items()):
+            if current.lifted:
+                continue
             self.forget(handle)
-            lifting = asyncio.ensure_future(self._lift(handle))
+            lifting = asyncio.ensure_future(self._lift(handle, current.outage.hold))
             self._lifting.add(lifting)
             lifting.add_done_callback(self._lifting.discard)
 
@@ -173,12 +187,15 @@ class ProviderHealth:
     async def _wait(self, handle: str, current: _SeatOutage) -> None:
         while True:
             await asyncio.sleep(current.outage.wait_s)
-            failure = await _probe(current.handler)
+            hold = current.outage.hold
+            # A probe cannot see a wrong set-up: only a turn does.
+            has_probe = hold == PROVIDER and probe_of(current.handler) is not None
+            failure = await _probe(current.handler) if has_probe else None
             if failure is None:
-                if probe_of(current.handler) is not None:
+                if has_probe:
                     await asyncio.sleep(AFTER_PROBE_S)
                 current.lifted = True
-                await self._lift(handle)
+                await self._lift(handle, hold)
                 return
             current.outage = probed(
                 current.outage,
@@ -191,10 +208,10 @@ class ProviderHealth:
                 self._outages.pop(handle, None)
                 return
 
-    async def _lift(self, handle: str) -> None:
+    async def _lift(self, handle: str, hold: str) -> None:
         while True:
             try:
-                if not await self._holds.lift(handle, PROVIDER):
+                if not await self._holds.lift(handle, hold):
                     self._outages.pop(handle, None)  # the seat has left this node
                 return
             except TimeoutError:
@@ -212,7 +229,7 @@ class ProviderHealth:
             turn_id=turn_id,
             agent_id=seat.agent_id,
             agent_role=seat.handle,
-            reason=outage.reason,
+            reason="; ".join(filter(None, (outage.reason, outage.fix))),
             next_at=outage.next_at,
         )
         event = Event.new(
@@ -225,6 +242,15 @@ class ProviderHealth:
         self._queue.record_soon(event)
 
 
+def _log_failure(handle: str, outage: Outage, known: Outage | None) -> None:
+    """Log a failed turn. A wrong set-up is logged once, because it is tried every minute."""
+    if outage.hold == PROVIDER:
+        next_at = outage.next_at.isoformat(timespec="seconds")
+        log.warning("provider_unavailable", seat=handle, reason=outage.reason, next=next_at)
+    elif known is None or known.reason != outage.reason:
+        log.error("seat_misconfigured", seat=handle, reason=outage.reason, fix=outage.fix)
+
+
 async def _probe(handler: Handler) -> Unavailable | None:
     """Run the handler's probe. None if it succeeds or the handler has no probe."""
     probe = probe_of(handler)
@@ -232,7 +258,8 @@ async def _probe(handler: Handler) -> Unavailable | None:
         return None
     try:
         async with asyncio.timeout(PROBE_WITHIN_S):
-            return await probe()
+            found = await probe()
+        return found if isinstance(found, Unavailable) else None  # the turn reports anything else
     except TimeoutError:
         return Unavailable(f"its probe did not answer within {PROBE_WITHIN_S:.0f} s")
     except Exception as error:

@@ -14,7 +14,8 @@ from typing import Final
 import structlog
 from msgspec import UNSET, Struct, field
 
-from actors.delivery import Ack, Defer, Nak
+from actors.consumer.leased_mailbox import is_leased
+from actors.delivery import Ack, Defer, FreeDefer, FreeNak, Nak
 from actors.delivery import Outcome as Settled
 from actors.failpoints import reached
 from actors.ports import BrokerError
@@ -32,7 +33,7 @@ from crewlet.handlers.outcomes import TimedOut, ended_with, nak, outcome_of, rai
 from crewlet.inbound.followers import joined_by_router
 from crewlet.queue.decode import event_of
 from crewlet.runs.events import resumed_turn
-from crewlet.turn import Abandon, Answered, Outcome, Suspend, Turn, Unavailable
+from crewlet.turn import Abandon, Answered, Misconfigured, Outcome, Suspend, Turn, Unavailable
 from crewlet.turns.build import build_turn, is_scheduled, new_turn_id, timeout_of
 from crewlet.turns.completion import CompletedTurn, CompletionRecorder
 from crewlet.turns.context import NodeTurnContext, asker_of
@@ -47,6 +48,7 @@ STOPPED: Final = "stopped"
 ABANDONED: Final = "abandon"
 SUSPENDED: Final = "suspend"
 UNAVAILABLE: Final = "unavailable"
+MISCONFIGURED: Final = "misconfigured"
 
 CHOKES: Final = "the provider rejects only this message"
 UNDECIDED: Final = "could not confirm that the ledger recorded the turn"
@@ -182,7 +184,7 @@ class TurnRunner:
     async def _end(self, attempt: Attempt, outcome: Outcome | Stopped) -> TurnResult:
         """Do what the outcome requires and return how to settle the messages."""
         match outcome:
-            case Unavailable():
+            case Unavailable() | Misconfigured():
                 return await self._unavailable(attempt, outcome)
             case Defer():
                 return _result_of(outcome)
@@ -205,27 +207,34 @@ class TurnRunner:
                 return _result_of(outcome)
         raise AssertionError(f"{outcome} is not an outcome")
 
-    async def _unavailable(self, attempt: Attempt, outcome: Unavailable) -> TurnResult:
+    async def _unavailable(
+        self, attempt: Attempt, outcome: Unavailable | Misconfigured
+    ) -> TurnResult:
         """Hold the seat and requeue the messages, unless a message caused the failure.
 
         The deferral lasts as long as the hold, in case the hold could not be set.
         """
         handler, outages = attempt.work.handler, self._services.outages
         assert handler is not None
-        blame = outages.classify_failure(attempt.handle, handler, attempt.work.letters[0].id)
+        first = attempt.work.letters[0]
+        word, blame = MISCONFIGURED, "provider"
+        if isinstance(outcome, Unavailable):
+            word, blame = UNAVAILABLE, outages.classify_failure(attempt.handle, handler, first.id)
         if blame == "message":
             await outages.provider_recovered(attempt.handle)
             return _result_of(nak(f"{CHOKES}: {outcome.reason}"))
+        free = is_leased(first.delivery)
         outage = await outages.provider_failed(
             attempt.work.seat,
             handler,
             outcome,
             turn_id=attempt.turn.turn_id,
             trace=attempt.trace,
+            free=free,
         )
         if blame == "unclear":  # a nak lets the seat's other messages go first
-            return TurnResult(Nak(outcome.reason), UNAVAILABLE)
-        return TurnResult(Defer(outcome.reason, retry_after_s=outage.wait_s), UNAVAILABLE)
+            return TurnResult((FreeNak if free else Nak)(outcome.reason), word)
+        return TurnResult((FreeDefer if free else Defer)(outcome.reason, outage.wait_s), word)
 
     async def _got_through(self, attempt: Attempt, outcome: Outcome) -> None:
         """End the seat's outage, if any. A nak does not count as a provider success for others."""

@@ -31,7 +31,7 @@ from crewlet.node.verbs.operation import (
     the_handle,
 )
 from crewlet.node.verbs.seat import LIFTED_BY, check_reason
-from crewlet.turns.provider_health import PROVIDER
+from crewlet.turns.outage import HOLDS
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -160,7 +160,7 @@ class InspectionVerbs:
         name = args.box or (INBOUND if args.consumer == ROUTER else INBOX)
         box_of(described, name)
         signal = _signal(args)
-        if signal == signals.Lift(PROVIDER):
+        if isinstance(signal, signals.Lift) and signal.name in HOLDS:
             self._node.outages.try_now(args.consumer)
         if signal is not None:
             await self._node.runtime.brake(args.consumer, name, signal)

@@ -30,7 +30,7 @@ from crewlet.node.verbs.operation import (
     the_handle,
 )
 from crewlet.runs.active import RUN
-from crewlet.turns.provider_health import PROVIDER
+from crewlet.turns.outage import HOLDS
 from crewlet.turns.steps import NO_HANDLER
 
 if TYPE_CHECKING:
@@ -145,7 +145,7 @@ class SeatVerbs:
         check_reason(args.reason)
         if args.reason in LIFTED_BY:
             raise Refused("not_so", LIFTED_BY[args.reason].format(handle=args.handle))
-        if args.reason == PROVIDER:  # skip the backoff: the next turn probes the provider
+        if args.reason in HOLDS:  # skip the backoff: the next turn probes the provider
             self._node.outages.try_now(args.handle)
         before = await self._signal(args.handle, signals.Lift(args.reason))
         note = await self._remaining_holds(args.handle)

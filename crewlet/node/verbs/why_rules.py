@@ -17,8 +17,7 @@ from crewlet.node.seats import outage_text
 from crewlet.revisions.retirement import GRACE, SeatRecord
 from crewlet.runs.active import RUN
 from crewlet.runs.state_machine import Run, RunState
-from crewlet.turns.outage import Outage
-from crewlet.turns.provider_health import PROVIDER
+from crewlet.turns.outage import PROVIDER, SETUP, Outage
 from crewlet.turns.running import RunningTurn, Waker
 from crewlet.turns.steps import NO_HANDLER
 
@@ -168,6 +167,9 @@ def _hold(facts: Facts, hold: str) -> Reason:
             return Reason(
                 "unconfirmed", f"{why}: the seat resumes by itself when the store answers"
             )
+        case _ if hold == SETUP and facts.outage is not None:
+            text = f"it is {outage_text(facts.outage)}"
+            return Reason("setup", f"{text}; to try now: `crewlet seat release {handle} {hold}`")
         case _ if hold == PROVIDER and facts.outage is not None:
             text = f"its provider is {outage_text(facts.outage)}"
             return Reason("provider", f"{text}; to try now: `crewlet seat release {handle} {hold}`")

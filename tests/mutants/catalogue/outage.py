@@ -36,8 +36,8 @@ def deliveries_are_spaced_like_probes(patch: Patches) -> None:
     """Deliveries are at most 10 minutes apart, like probes, so a 4-hour outage uses up all 25."""
     failed = machine.failed
 
-    def capped(known: Any, *, at: Any, reason: str, retry_after_s: float, draw: float) -> Any:
-        outage = failed(known, at=at, reason=reason, retry_after_s=retry_after_s, draw=draw)
+    def capped(known: Any, *, at: Any, **more: Any) -> Any:
+        outage = failed(known, at=at, **more)
         patience = min(machine.LONGEST_FREE_S, outage.wait_s)
         return machine.structs.replace(outage, wait_s=patience)
 
@@ -63,10 +63,10 @@ def outage_is_told_with_each_try(patch: Patches) -> None:
     found = ProviderHealth.provider_failed
 
     async def forgetful(
-        outages: ProviderHealth, seat: Any, handler: Any, said: Any, *, turn_id: str, trace: Any
+        outages: ProviderHealth, seat: Any, handler: Any, said: Any, **more: Any
     ) -> Any:
         outages.forget(seat.handle)
-        return await found(outages, seat, handler, said, turn_id=turn_id, trace=trace)
+        return await found(outages, seat, handler, said, **more)
 
     patch.set(ProviderHealth, "provider_failed", forgetful)
 
