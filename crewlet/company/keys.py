@@ -66,6 +66,15 @@ SCHEDULE: Final = {
     ),
 }
 
+_DEAD_LETTERS: Final = {
+    "to": Key(
+        shape="line",
+        required=True,
+        example="triage",
+        about="Handle or name of the agent that gets one task for each dead letter.",
+    ),
+}
+
 _COMPANY: Final = {
     "name": Key(
         shape="line",
@@ -86,6 +95,9 @@ _COMPANY: Final = {
     ),
     "handler": Key(shape="table", of="handler", about="Default handler of all agents."),
     "scheduling": Key(shape="table", of="scheduling", about="Defaults of all schedules."),
+    "dead_letters": Key(
+        shape="table", of="dead_letters", about="The seat that is told about dead letters."
+    ),
     "notification_coalesce_window_seconds": Key(
         shape="number",
         default="0",
@@ -358,6 +370,7 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "placement": _PLACEMENT,
     "scheduling": SCHEDULING,
     "schedule": SCHEDULE,
+    "dead_letters": _DEAD_LETTERS,
     "route": _ROUTE,
     "integrations": _INTEGRATIONS,
     **_SECRETS,

@@ -137,7 +137,19 @@ def _build(record: SectionValues, report: Report) -> Company:
         notification_coalesce_window_seconds=float(window_s),
         notification_coalesce_max_batch=int(record.number("notification_coalesce_max_batch", 20)),
         notification_rate_limit=int(record.number("notification_rate_limit", 0)),
+        dead_letters_to=_dead_letters_to(record, directory),
     )
+
+
+def _dead_letters_to(record: SectionValues, directory: Directory) -> str:
+    section = record.record("dead_letters")
+    if section is None or not section.line("to"):
+        return ""
+    handle = directory.handle(section.line("to"), section, "to")
+    if handle and not directory.by_handle[handle].is_agent:
+        problem = f"{handle} is a human seat, which runs no turns; name an agent"
+        directory.report.add(*section.at("to"), problem)
+    return handle
 
 
 def _route(record: SectionValues, directory: Directory, integrations: Integrations) -> Route:

@@ -166,6 +166,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     notification_coalesce_window_seconds: float = 0.0
     notification_coalesce_max_batch: int = 20
     notification_rate_limit: int = 0
+    dead_letters_to: str = ""
     source_text: str = ""
 
     def __repr__(self) -> str:

@@ -71,6 +71,34 @@ class ConfigRevisionApplied(Struct, frozen=True, kw_only=True):
     tries: int = 0
 
 
+class DeadLetterStored(Struct, frozen=True, kw_only=True):
+    """A message failed for good. `letter_id` is its id in `crewlet dlq`.
+
+    `agent_role` is empty for a shared mailbox, and the event fields for a body that is no event.
+    `notified` is the seat that got a task about it, if any.
+    """
+
+    letter_id: str
+    agent_role: str
+    topic: str
+    group: str
+    reason: str
+    deliveries: int
+    event_id: str
+    event_type: str
+    notified: str
+    summary: str
+
+
+class SeatRetirementScheduled(Struct, frozen=True, kw_only=True):
+    """The mailboxes of a removed seat, with `mail` messages, will be deleted at `delete_at`."""
+
+    agent_role: str
+    delete_at: datetime
+    mail: int
+    summary: str
+
+
 class SeatRetired(Struct, frozen=True, kw_only=True):
     """The mailboxes of a removed seat were deleted, with `mail` messages in them.
 

@@ -44,6 +44,8 @@ CONFIG_REVISION_APPLIED: Final = "config_revision_applied"
 OPERATOR_ACTED: Final = "operator_acted"
 SEAT_PAUSED: Final = "seat_paused"
 SEAT_RESUMED: Final = "seat_resumed"
+DEAD_LETTER_STORED: Final = "dead_letter_stored"
+SEAT_RETIREMENT_SCHEDULED: Final = "seat_retirement_scheduled"
 SEAT_RETIRED: Final = "seat_retired"
 TURN_COMPLETED: Final = "turn_completed"
 """A finished turn, sent to the seat's reflect mailbox."""
@@ -54,6 +56,7 @@ _CATEGORY_OF: Final[dict[str, Category]] = {
     OPERATOR_ACTED: "lifecycle",
     SEAT_PAUSED: "lifecycle",
     SEAT_RESUMED: "lifecycle",
+    SEAT_RETIREMENT_SCHEDULED: "lifecycle",
     SEAT_RETIRED: "lifecycle",
     CONFIG_REVISION_ACTIVATED: "lifecycle",
     CONFIG_REVISION_APPLIED: "lifecycle",
@@ -77,6 +80,7 @@ _CATEGORY_OF: Final[dict[str, Category]] = {
     AGENT_TURN_STOPPED: "system",
     LLM_UNAVAILABLE: "system",
     TURN_GUARD_BREACH: "system",
+    DEAD_LETTER_STORED: "system",
     INBOUND_DELIVERY: "webhook",
 }
 

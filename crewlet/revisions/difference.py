@@ -17,7 +17,7 @@ _IN_FULL: Final = (
     "notification_coalesce_max_batch",
     "notification_rate_limit",
 )
-_IN_NAME: Final = ("mission", "vision", "policies", "handler")
+_IN_NAME: Final = ("mission", "vision", "policies", "dead_letters_to", "handler")
 
 
 class SeatChange(Struct, frozen=True):
@@ -93,7 +93,8 @@ def _lines(old: Mapping[str, object], new: Mapping[str, object]) -> tuple[str, .
 
 
 def _settings(old: Company, new: Company) -> tuple[str, ...]:
-    found = [name for name in _IN_NAME if getattr(old, name) != getattr(new, name)]
+    changed = [name for name in _IN_NAME if getattr(old, name) != getattr(new, name)]
+    found = [name.removesuffix("_to") for name in changed]
     if [*map(_content, old.units)] != [*map(_content, new.units)]:
         found.append("units")
     for name in _IN_FULL:

@@ -83,6 +83,7 @@ EXAMPLES = {
     "placement": "{{name: O, roles: [{{name: A, placement: {all}}}]}}",
     "scheduling": "{{name: O, roles: [name: A], scheduling: {all}}}",
     "schedule": "{{name: O, units: [{{name: U, lead: A, roles: [name: A], schedules: [{all}]}}]}}",
+    "dead_letters": "{{name: O, roles: [name: Triage], dead_letters: {all}}}",
     "route": "{{name: O, roles: [name: Triage], routes: [{all}]}}",
     **{
         vendor: f"{{{{name: O, roles: [name: A], integrations: {{{{{vendor}: {{all}}}}}}}}}}"
