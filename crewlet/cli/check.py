@@ -2,75 +2,123 @@
 
 from __future__ import annotations
 
-import os
+import sys
+from contextlib import redirect_stdout
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 import msgspec
 
 from crewlet.cli import stdout as sink
-from crewlet.cli.exits import FAILED, OK
+from crewlet.cli.exits import FAILED, OK, USAGE, Failed
 from crewlet.cli.options import output_option
 from crewlet.cli.output import Output
 from crewlet.cli.table import Column
 from crewlet.cli.terminal import visible
 
 if TYPE_CHECKING:
-    from crewlet.company import Company
+    from crewlet.company import Company, Problem
+    from crewlet.company.load import CompanyFile
 
 EPILOG = """\b
 Examples:
   crewlet check acme.yaml
-  crewlet check acme.yaml --node node.yaml
+  crewlet check acme.yaml --node node.yaml --import
+  crewlet check acme.yaml --file-only --strict      # in CI, without secrets and handlers
+  git show HEAD:acme.yaml | crewlet check -
   crewlet check acme.yaml -o jsonl | jq .message
 \b
-Prints one problem per line, as FILE:LINE:COLUMN: PATH: MESSAGE. With -o json or jsonl only
-the problems are printed, so a valid file gives no rows.
-Exit codes: 0 the file is valid, 1 it is not.
+Prints one problem per line, as FILE:LINE:COLUMN: PATH: MESSAGE. Warnings go to standard error.
+With -o json or jsonl there is one row per error or warning, and nothing else.
+Exit codes: 0 the file is valid, 1 it is not, 2 usage.
 """
 
-_COLUMNS = tuple(map(Column, ("file", "line", "column", "path", "message")))
+STDIN: Final = "<stdin>"
+
+_COLUMNS = tuple(map(Column, ("file", "line", "column", "path", "message", "severity")))
 
 
 @click.command(epilog=EPILOG)
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=click.Path(exists=True, dir_okay=False, allow_dash=True))
 @click.option(
     "--node",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     metavar="NODE.yaml",
     help="Also check this node file.",
 )
+@click.option(
+    "--import",
+    "imports",
+    is_flag=True,
+    help="Import the Python handlers as `up` does. This runs their modules.",
+)
+@click.option(
+    "--file-only",
+    is_flag=True,
+    help="For another machine's file: ignore unset variables, modules and programs.",
+)
+@click.option("--strict", is_flag=True, help="Treat warnings as errors.")
 @output_option
-def check(file: Path, node: Path | None, out: Output) -> int:
+def check(
+    file: str, node: Path | None, imports: bool, file_only: bool, strict: bool, out: Output
+) -> int:
     """Check a company file and list all its problems.
 
-    This starts nothing and changes nothing. `${NAME}` is expanded from the environment, as in
-    `crewlet up`.
+    FILE may be `-` for standard input. `${NAME}` is expanded from the environment, and handlers are
+    looked up as in `crewlet up`. Nothing is started or changed, and without --import none of the
+    company's code runs.
     """
-    from crewlet.company import check_node_settings, load_company
-    from crewlet.company.problems import FileRefused
+    from crewlet.company.node_file import read_node_settings
+    from crewlet.company.problems import Report
 
-    try:
-        summary, problems = _summary(file, load_company(file, env=os.environ)), []
-    except FileRefused as refused:
-        summary, problems = "", list(refused.problems)
+    if imports and file_only:
+        raise Failed("--import and --file-only exclude each other; give one of them", USAGE)
+    read = _read(file, imports=imports, file_only=file_only)
+    reports = [read.report]
     if node is not None:
-        problems += check_node_settings(node, env=os.environ)
+        reports.append(Report(str(node), skip_unset=file_only))
+        read_node_settings(node, reports[-1])
+    errors = [problem for report in reports for problem in report.problems]
+    warnings = [problem for report in reports for problem in report.warnings]
+    if strict:
+        errors, warnings = errors + warnings, []
     if out.format != "table":
-        out.rows((msgspec.json.encode(problem) for problem in problems), _COLUMNS)
-    elif problems:
-        sink.write_text("".join(f"{visible(str(problem))}\n" for problem in problems))
+        out.rows((msgspec.json.encode(problem) for problem in errors + warnings), _COLUMNS)
     else:
-        sink.write_text(f"{summary}\n")
-    return FAILED if problems else OK
+        click.echo(_lines(warnings), err=True, nl=False)
+        sink.write_text(_lines(errors) or _summary(read.report.file, read.accepted()))
+    return FAILED if errors else OK
 
 
-def _summary(file: Path, company: Company) -> str:
+def _read(file: str, *, imports: bool, file_only: bool) -> CompanyFile:
+    from crewlet.company.load import read_company
+    from crewlet.company.problems import Report
+    from crewlet.company.yaml import MAX_BYTES
+    from crewlet.handlers.check_file import check_references, warn_of_missing_handlers
+
+    path = Path(file)
+    if file != "-":
+        read = read_company(path, Report(str(path), skip_unset=file_only))
+    else:
+        text = sys.stdin.buffer.read(MAX_BYTES + 1) if sys.stdin else b""
+        read = read_company(text, Report(STDIN, skip_unset=file_only))
+    warn_of_missing_handlers(read)
+    if not file_only:
+        with redirect_stdout(sys.stderr):  # what a module prints must not mix with the rows
+            check_references(read, path.parent, imports=imports)
+    return read
+
+
+def _lines(problems: list[Problem]) -> str:
+    return "".join(f"{visible(str(problem))}\n" for problem in problems)
+
+
+def _summary(file: str, company: Company) -> str:
     seats = _count(len(company.seats), "seat")
     agents = _count(len(company.agents()), "agent")
     units = _count(len([*company.all_units()]), "unit")
-    return visible(f"{file} is good: {company.name}, {seats} ({agents}), {units}")
+    return visible(f"{file} is good: {company.name}, {seats} ({agents}), {units}") + "\n"
 
 
 def _count(number: int, noun: str) -> str:

@@ -18,6 +18,10 @@ class Missing(Exception):
     """A reference cannot be expanded. The exception's text is the message for the user."""
 
 
+class Unset(Missing):
+    """A variable is not set."""
+
+
 def has_reference(text: str) -> bool:
     """Whether the text contains a `${NAME}` reference."""
     return any(match[0] != "$$" for match in _REFERENCE.finditer(text))
@@ -43,7 +47,7 @@ def _value(match: re.Match[str], env: Mapping[str, str], secret: bool) -> str:
         )
     value = env.get(name)
     if value is None:
-        raise Missing(f"the environment variable {name} is not set")
+        raise Unset(f"the environment variable {name} is not set")
     if secret and not value:
         raise Missing(f"the environment variable {name} is set but empty; a secret can't be empty")
     if any("\ud800" <= character <= "\udfff" for character in value):

@@ -5,23 +5,24 @@ from __future__ import annotations
 import gc
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Final
 
-from msgspec import structs
+from msgspec import Struct, structs
 
+from crewlet.company.doubts import warn_of_accounts, warn_of_route
 from crewlet.company.handlers import read_handler
-from crewlet.company.integrations import Integrations
 from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.model import Company, Route
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, nearest
 from crewlet.company.read_integrations import read_integrations
 from crewlet.company.reader import SectionReader, SectionValues
+from crewlet.company.references import Reference, references
 from crewlet.company.schedules import read_schedules, read_timezone
 from crewlet.company.seats import Directory, build_units, managed, place_roles
-from crewlet.company.yaml import LIBYAML_ABOVE, MAX_BYTES, read_yaml
+from crewlet.company.yaml import LIBYAML_ABOVE, MAX_BYTES, blame_odd_spaces, read_yaml
 
 SOURCES: Final = (
     "github",
@@ -36,32 +37,58 @@ SOURCES: Final = (
 _EVENT: Final = re.compile(r"([a-z]+)/(?:([a-z0-9][a-z0-9_-]*)/)?((?:[A-Za-z0-9_.:-]+\*?|\*))")
 
 
+class CompanyFile(Struct, frozen=True):
+    """A file that was read: its company, its findings, and the code that it refers to.
+
+    `company` is valid only if `report` has no errors.
+    """
+
+    company: Company | None
+    report: Report
+    references: tuple[Reference, ...] = ()
+
+    def accepted(self) -> Company:
+        """Return the company. Raise FileRefused if the file has errors."""
+        if self.report or self.company is None:
+            raise FileRefused(self.report.problems)
+        return self.company
+
+
+def read_company(
+    source: Path | str | bytes, report: Report, env: Mapping[str, str] | None = None
+) -> CompanyFile:
+    """Read a company from a path or a text, and add its errors and warnings to `report`."""
+    text = read_source(source, report) if isinstance(source, Path) else source
+    if text is None:
+        return CompanyFile(None, report)
+    with _collector_paused() if len(text) > LIBYAML_ABOVE else nullcontext():
+        file = _parse(text, report, os.environ if env is None else env)
+    blame_odd_spaces(text, report)
+    return file
+
+
 def load_company(path: Path, *, env: Mapping[str, str] | None = None) -> Company:
     """Load a company file. If it has problems, raise a ConfigError that lists them all."""
-    company, report = _load(path, env)
-    return _accepted(company, report)
+    return read_company(Path(path), Report(str(path)), env).accepted()
 
 
 def parse_company(
     text: str | bytes, *, name: str = "company.yaml", env: Mapping[str, str] | None = None
 ) -> Company:
     """Like `load_company`, for a text. `name` is the file name used in messages."""
-    report = Report(name)
-    return _accepted(_parse(text, report, env), report)
+    return read_company(text, Report(name), env).accepted()
 
 
 def check_company(path: Path, *, env: Mapping[str, str] | None = None) -> list[Problem]:
     """Return the problems of a company file in file order; empty if the file is valid."""
-    return _load(path, env)[1].problems
+    return read_company(Path(path), Report(str(path)), env).report.problems
 
 
 def check_text(
     text: str | bytes, *, name: str = "company.yaml", env: Mapping[str, str] | None = None
 ) -> list[Problem]:
     """Like `check_company`, for a text."""
-    report = Report(name)
-    _parse(text, report, env)
-    return report.problems
+    return read_company(text, Report(name), env).report.problems
 
 
 def read_source(path: Path, report: Report) -> bytes | None:
@@ -76,27 +103,15 @@ def read_source(path: Path, report: Report) -> bytes | None:
     return None
 
 
-def _load(path: Path, env: Mapping[str, str] | None) -> tuple[Company | None, Report]:
-    report = Report(str(path))
-    source = read_source(path, report)
-    return (None if source is None else _parse(source, report, env)), report
-
-
-def _accepted(company: Company | None, report: Report) -> Company:
-    if report or company is None:
-        raise FileRefused(report.problems)
-    return company
-
-
-def _parse(text: str | bytes, report: Report, env: Mapping[str, str] | None) -> Company | None:
-    with _collector_paused() if len(text) > LIBYAML_ABOVE else nullcontext():
-        table = read_yaml(text, report)
-        if table is None:
-            return None
-        reader = SectionReader(COMPANY_SECTIONS, os.environ if env is None else env, report)
-        company = _build(reader.record(table, "company"), report)
+def _parse(text: str | bytes, report: Report, env: Mapping[str, str]) -> CompanyFile:
+    table = read_yaml(text, report)
+    if table is None:
+        return CompanyFile(None, report)
+    record = SectionReader(COMPANY_SECTIONS, env, report).record(table, "company")
+    directory = Directory(report)
     kept = text if isinstance(text, str) else text.decode("utf-8-sig", "replace")
-    return structs.replace(company, source_text=kept.removeprefix("\ufeff"))
+    company = structs.replace(_build(record, directory), source_text=kept.removeprefix("\ufeff"))
+    return CompanyFile(company, report, references(record, directory))
 
 
 @contextmanager
@@ -112,14 +127,16 @@ def _collector_paused() -> Iterator[None]:
             gc.enable()
 
 
-def _build(record: SectionValues, report: Report) -> Company:
-    """Build a company from the readable values. It is valid only if the report is empty."""
-    directory = Directory(report)
+def _build(record: SectionValues, directory: Directory) -> Company:
+    """Build a company from the readable values. It is valid only if the report has no errors."""
+    report = directory.report
     place_roles(record, record.line("name"), directory)
     if not directory.placed and not report:
         report.add(record.mark, "", "the company has no roles; write `roles:` here or in a unit")
     units = build_units(record, directory)
     integrations = read_integrations(record, report)
+    sources = record.record("integrations") or SectionValues(Mark(), "")
+    warn_of_accounts(directory)
     timezone = read_timezone(record, report)
     window_s = record.number("notification_coalesce_window_seconds", 0.0)
     return Company(
@@ -129,7 +146,7 @@ def _build(record: SectionValues, report: Report) -> Company:
         policies=record.lines("policies"),
         seats=managed(directory, [inner for unit in units for inner in unit.walk()]),
         units=units,
-        routes=tuple(_route(each, directory, integrations) for each in record.records("routes")),
+        routes=tuple(_route(each, directory, sources) for each in record.records("routes")),
         integrations=integrations,
         handler=read_handler(record, report),
         schedules=read_schedules(record, directory, units, timezone),
@@ -152,10 +169,12 @@ def _dead_letters_to(record: SectionValues, directory: Directory) -> str:
     return handle
 
 
-def _route(record: SectionValues, directory: Directory, integrations: Integrations) -> Route:
+def _route(record: SectionValues, directory: Directory, sources: SectionValues) -> Route:
     event, to = record.line("event"), record.line("to")
-    if event and (fault := _event_fault(event, integrations)):
+    if event and (fault := _event_fault(event, sources.named("generic"))):
         directory.report.add(*record.at("event"), fault.format(record.written("event")))
+    elif event:
+        warn_of_route(record, sources, directory)
     return Route(
         event=event,
         to=directory.handle(to, record, "to") if to else "",
@@ -164,9 +183,12 @@ def _route(record: SectionValues, directory: Directory, integrations: Integratio
     )
 
 
-def _event_fault(event: str, integrations: Integrations) -> str:
+def _event_fault(event: str, known: Collection[str]) -> str:
     """Return the error for a route's event, with `{}` for the event's text; empty if valid."""
     match = _EVENT.fullmatch(event)
+    source = event.partition("/")[0]
+    if source not in SOURCES and source.lower() in SOURCES:
+        return f"no source is called {source!r}{nearest(source, SOURCES)}"
     if match is None or (match[2] and match[1] != "generic"):
         return (
             "{} names no event; write `source/type`, for example "
@@ -179,7 +201,6 @@ def _event_fault(event: str, integrations: Integrations) -> str:
         return ""
     if match[2] is None:
         return "{} names no generic source; write `generic/NAME/TYPE`"
-    known = integrations.generic
     return (
         ""
         if match[2] in known

@@ -21,7 +21,7 @@ from crewlet.company.load import read_source
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, shown
 from crewlet.company.reader import SectionReader, SectionValues, is_filter
 from crewlet.company.stream_keys import STREAM_SECTIONS
-from crewlet.company.yaml import read_yaml
+from crewlet.company.yaml import blame_odd_spaces, read_yaml
 from crewlet.errors import ConfigError
 from crewlet.topics import is_handle
 
@@ -31,6 +31,13 @@ LONGEST_DRAIN_S: Final = 3600
 _ID_RULE: Final = "use lower-case letters, digits, '-' and '_', at most 63"
 NODE_ROLES: Final = ("data", "ingress", "seats", "workers")
 """The roles that a node can have. A node that lists none has all of them."""
+
+_STAND_INS: Final = {
+    NODE_ID_VARIABLE: "another-node",
+    SECRET_VARIABLE: "secret-of-another-machine",
+    LEAF_SECRET_VARIABLE: "leaf-secret-of-another-machine",
+}
+"""Values for the variables that a node reads by itself, when a file is checked elsewhere."""
 
 
 class ApiSettings(Struct, frozen=True, kw_only=True):
@@ -156,7 +163,7 @@ def load_node_settings(
 ) -> NodeSettings:
     """Load a node file; without `path`, use the defaults. ConfigError lists all problems."""
     report = Report(str(path) if path else "the environment")
-    settings = _load(path, env, report)
+    settings = read_node_settings(path, report, env)
     if report or settings is None:
         raise FileRefused(report.problems)
     return settings
@@ -165,7 +172,7 @@ def load_node_settings(
 def check_node_settings(path: Path, env: Mapping[str, str] | None = None) -> list[Problem]:
     """Return the problems of a node file in file order; empty if the file is valid."""
     report = Report(str(path))
-    _load(path, env, report)
+    read_node_settings(path, report, env)
     return report.problems
 
 
@@ -201,15 +208,22 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
     return settings
 
 
-def _load(path: Path | None, env: Mapping[str, str] | None, report: Report) -> NodeSettings | None:
+def read_node_settings(
+    path: Path | None, report: Report, env: Mapping[str, str] | None = None
+) -> NodeSettings | None:
+    """Read a node file, and add its errors and warnings to `report`."""
     env = os.environ if env is None else env
+    if report.skip_unset:
+        env = {**_STAND_INS, **env}
     source = b"" if path is None else read_source(path, report)
-    table = None if source is None else read_yaml(source, report, may_be_empty=True)
-    if table is None:
+    if source is None:
         return None
-    return _settings(
-        SectionReader(NODE_SECTIONS, env, report).record(table, "node file"), env, report
-    )
+    settings = None
+    if (table := read_yaml(source, report, may_be_empty=True)) is not None:
+        record = SectionReader(NODE_SECTIONS, env, report).record(table, "node file")
+        settings = _settings(record, env, report)
+    blame_odd_spaces(source, report)
+    return settings
 
 
 def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> NodeSettings:
@@ -239,7 +253,7 @@ def _stream(
 ) -> StreamSettings:
     block = record.record("stream")
     values = {} if block is None else _stream_values(block, env)
-    if report:
+    if report or report.skipped:
         return StreamSettings()
     settings = convert(values, StreamSettings)
     try:

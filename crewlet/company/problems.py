@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
 
 from crewlet.errors import ConfigError
+
+Severity: TypeAlias = Literal["error", "warning"]
 
 SHOWN_CHARACTERS: Final = 60
 MAX_PROBLEMS: Final = 100
@@ -23,17 +26,22 @@ class Mark(Struct, frozen=True, order=True):
 
 
 class Problem(Struct, frozen=True, kw_only=True):
-    """One problem in a file. `path` locates it (`roles[2].handle`); empty for the whole file."""
+    """One problem in a file. `path` locates it (`roles[2].handle`); empty for the whole file.
+
+    An error refuses the file. A warning marks something that is valid but probably not meant.
+    """
 
     file: str
     line: int = 0
     column: int = 0
     path: str = ""
     message: str
+    severity: Severity = "error"
 
     def __str__(self) -> str:
         place = f"{self.file}:{self.line}:{self.column}" if self.line else self.file
-        return ": ".join(part for part in (place, self.path, self.message) if part)
+        label = "warning" if self.severity == "warning" else ""
+        return ": ".join(part for part in (place, label, self.path, self.message) if part)
 
 
 class FileRefused(ConfigError):
@@ -45,30 +53,77 @@ class FileRefused(ConfigError):
 
 
 class Report:
-    """Collects the problems of one file, so that the user sees them all at once."""
+    """Collects the problems of one file, so that the user sees them all at once.
 
-    def __init__(self, file: str) -> None:
+    A report is true if it has errors. With `skip_unset`, an unset variable is no error: its value
+    is left out, and `skipped` becomes true.
+    """
+
+    def __init__(self, file: str, *, skip_unset: bool = False) -> None:
         self.file = file
-        self._problems: dict[Problem, None] = {}
+        self.skip_unset = skip_unset
+        self.skipped = False
+        self._errors: dict[Problem, None] = {}
+        self._warnings: dict[Problem, None] = {}
 
     def add(self, mark: Mark, path: str, message: str) -> None:
-        problem = Problem(
-            file=self.file, line=mark.line, column=mark.column, path=path, message=message
-        )
-        self._problems[problem] = None
+        """Record an error."""
+        self._errors[self._problem(mark, path, message, "error")] = None
+
+    def warn(self, mark: Mark, path: str, message: str) -> None:
+        """Record a warning."""
+        self._warnings[self._problem(mark, path, message, "warning")] = None
+
+    def clear(self) -> None:
+        """Drop all findings, because their common cause was found."""
+        self._errors.clear()
+        self._warnings.clear()
 
     @property
     def problems(self) -> list[Problem]:
-        """The first MAX_PROBLEMS problems, in file order."""
-        found = sorted(self._problems, key=lambda problem: (problem.line, problem.column))
+        """The first MAX_PROBLEMS errors, in file order.
+
+        A warning about a refused value is included, because it usually names the cause.
+        """
+        refused = self._refused()
+        causes = [each for each in self._warnings if (each.line, each.column) in refused]
+        return self._first([*self._errors, *causes])
+
+    @property
+    def warnings(self) -> list[Problem]:
+        """The first MAX_PROBLEMS warnings that are not in `problems`, in file order."""
+        refused = self._refused()
+        return self._first(
+            [each for each in self._warnings if (each.line, each.column) not in refused]
+        )
+
+    def error_paths(self) -> set[str]:
+        """Return the paths of all errors, without list indexes at their ends."""
+        return {re.sub(r"\[\d+\]$", "", each.path) for each in self._errors}
+
+    def _refused(self) -> set[tuple[int, int]]:
+        return {(each.line, each.column) for each in self._errors}
+
+    def _problem(self, mark: Mark, path: str, message: str, severity: Severity) -> Problem:
+        return Problem(
+            file=self.file,
+            line=mark.line,
+            column=mark.column,
+            path=path,
+            message=message,
+            severity=severity,
+        )
+
+    def _first(self, found: list[Problem]) -> list[Problem]:
+        found.sort(key=lambda problem: (problem.line, problem.column))
         more = len(found) - MAX_PROBLEMS
         if more <= 0:
             return found
-        rest = Problem(file=self.file, message=f"and {more} more; fix these first")
+        rest = self._problem(Mark(), "", f"and {more} more; fix these first", found[0].severity)
         return [*found[:MAX_PROBLEMS], rest]
 
     def __bool__(self) -> bool:
-        return bool(self._problems)
+        return bool(self._errors)
 
 
 def shown(text: str) -> str:
@@ -79,6 +134,9 @@ def shown(text: str) -> str:
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """Return `; did you mean 'x'?` if a known word is similar, or else ''."""
-    close = difflib.get_close_matches(word[:SHOWN_CHARACTERS], list(known), n=1, cutoff=0.6)
-    return f"; did you mean {close[0]!r}?" if close else ""
+    """Return `; did you mean 'x'?` if a known word is similar, ignoring case, or else ''."""
+    folded: dict[str, str] = {}
+    for each in known:
+        folded.setdefault(each.casefold(), each)
+    close = difflib.get_close_matches(word[:SHOWN_CHARACTERS].casefold(), folded, n=1, cutoff=0.6)
+    return f"; did you mean {folded[close[0]]!r}?" if close else ""

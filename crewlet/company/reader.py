@@ -8,10 +8,12 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, TypeVar
 
-from crewlet.company import scalars
-from crewlet.company.environment import Missing, expand, has_reference
+from msgspec import structs
+
+from crewlet.company import scalars, typos
+from crewlet.company.environment import Missing, Unset, expand, has_reference
 from crewlet.company.key import Key, Section
 from crewlet.company.problems import Mark, Report, nearest, shown
 from crewlet.company.secret import Secret
@@ -20,6 +22,7 @@ from crewlet.company.yaml import Items, Node, Table, Text
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 _FILTER: Final = re.compile(r"[a-z][a-z0-9_]{0,62}")
 Filters = Mapping[str, str]
+_N = TypeVar("_N", bound=Node)
 _LINE: Final = Key(shape="line", about="")
 _TEXT: Final = Key(shape="text", about="")
 _CONTAINERS: Final = frozenset({"table", "named", "tables", "lines", "command", "filters"})
@@ -128,7 +131,9 @@ class SectionReader:
         keys = self._sections[section]
         known = [*keys, *(each for key in keys.values() for each in key.spellings)]
         hint = nearest(word.text, known) or f"; known here: {', '.join(keys)}"
-        if has_reference(word.text):
+        if word.text.startswith("-") and word.text[1:] in known:
+            hint = typos.DASH
+        elif has_reference(word.text):
             hint = "; variables are expanded only in values, not in keys"
         self._report.add(
             word.mark, joined(path, _segment(word.text)), f"unknown key {shown(word.text)}{hint}"
@@ -138,12 +143,13 @@ class SectionReader:
         record.marks[name] = node.mark
         path = joined(record.path, name)
         if isinstance(node, Text):
+            node = node if key.shape == "text" else _trimmed(node)
             record.typed[name] = node.text
             if node.plain and not node.text and key.shape in _CONTAINERS:
                 if not key.required:
                     return  # everything below it is commented out
             elif key.shape == "command":
-                self._split(record, name, node)
+                self._split(record, name, key, node)
                 return
         value = self._value(node, key, path)
         if value is not None:
@@ -157,14 +163,52 @@ class SectionReader:
                 return self._tables(node, key, path)
             case "named", Table():
                 return self._named(node, key, path)
-            case (("lines" | "command"), Items()):
-                return self._lines(node, path, key.choices)
+            case "lines", Items():
+                items = tuple(map(_trimmed, node.items))
+                return self._lines(Items(items, node.mark), path, key.choices)
+            case "command", Items():
+                words = self._lines(node, path)
+                return words if len(words) == len(node.items) else None
             case "filters", Table():
                 return self._filters(node, path)
             case shape, Text() if shape not in _CONTAINERS:
                 return self._scalar(node, key, path)
-        self._report.add(node.mark, path, f"{_wanted(key)} is needed here, not {_kind(node)}")
+        hint = self._slip(node, key) or self._form(key, path.rpartition(".")[2])
+        self._report.add(node.mark, path, f"{_wanted(key)} is needed here, not {_kind(node)}{hint}")
         return None
+
+    def _slip(self, node: Node, key: Key) -> str:
+        """Return the typing mistake that gave a node its wrong shape, as the end of a message."""
+        first = node.entries[0][0] if isinstance(node, Table) and node.entries else node
+        if not isinstance(first, Text) or not first.plain:
+            return ""
+        if key.shape in ("tables", "lines") and (hint := typos.bad_dash(first.text)):
+            return hint
+        word, colon, _ = first.text.partition(":")
+        return typos.COLON if colon and _canonical(word, self._sections.get(key.of, {})) else ""
+
+    def _form(self, key: Key, name: str) -> str:
+        """Return an example of a list or mapping, as the end of a message; or ''."""
+        if key.shape in ("lines", "filters"):
+            return _example(name, key)
+        if key.of == "handler":
+            return "; write `handler: {command: ./work.sh}` or `handler: {python: work:answer}`"
+        if not key.of:
+            return ""
+        if not (inner := self._smallest(key.of)):
+            return f"; its keys are {', '.join(self._sections[key.of])}"
+        if key.shape == "tables":
+            return f"; write each entry like `- {inner}`"
+        return f"; for example `{name}: {f'{{NAME: {inner}}}' if key.shape == 'named' else inner}`"
+
+    def _smallest(self, section: str) -> str:
+        """Return a section's required keys, or else its first, with their examples."""
+        keys = {name: key for name, key in self._sections[section].items() if key.example}
+        names = [name for name, key in keys.items() if key.required] or list(keys)[:1]
+        # `${NAME}` needs quotes inside braces.
+        pairs = (f"{name}: {keys[name].example}" for name in names)
+        inner = ", ".join(re.sub(r"\$\{\w+\}", r'"\g<0>"', pair) for pair in pairs)
+        return f"{{{inner}}}" if inner else ""
 
     def _tables(self, node: Items, key: Key, path: str) -> list[SectionValues]:
         records = []
@@ -173,8 +217,9 @@ class SectionReader:
             if isinstance(item, Table):
                 records.append(self.record(item, key.of, inner))
             else:
+                hint = self._slip(item, key) or self._form(key, "")
                 self._report.add(
-                    item.mark, inner, f"a mapping of keys is needed here, not {_kind(item)}"
+                    item.mark, inner, f"a mapping of keys is needed here, not {_kind(item)}{hint}"
                 )
         return records
 
@@ -215,13 +260,14 @@ class SectionReader:
                     f"{shown(word.text)} is not a valid name: "
                     "use lower-case letters, digits and '_'",
                 )
-            elif isinstance(text := self._value(value, _LINE, inner), str):
+            elif isinstance(text := self._value(_trimmed(value), _LINE, inner), str):
                 filters[word.text] = text
         return filters
 
-    def _split(self, record: SectionValues, name: str, node: Text) -> None:
+    def _split(self, record: SectionValues, name: str, key: Key, node: Text) -> None:
         """Split a command string into words before expansion, so a variable stays one word."""
         path = joined(record.path, name)
+        self._warn_of_typing(node, path)
         if fault := _unset(node):
             self._report.add(node.mark, path, fault)
             return
@@ -231,22 +277,43 @@ class SectionReader:
             self._report.add(node.mark, path, "the command has an unclosed quote; write a list")
             return
         items = tuple(Text(word, False, node.mark) for word in words)
-        record.values[name] = self._lines(Items(items, node.mark), path)
+        if (value := self._value(Items(items, node.mark), key, path)) is not None:
+            record.values[name] = value
 
     def _scalar(self, node: Text, key: Key, path: str) -> object | None:
+        self._warn_of_typing(node, path, free=key.shape in ("line", "text") and not key.choices)
         fault = _unset(node)
         if not fault:
             try:
                 value = expand(node.text, self._env, secret=key.shape == "secret")
             except Missing as missing:
+                if isinstance(missing, Unset) and self._report.skip_unset:
+                    self._report.skipped = True
+                    return None
                 fault = str(missing)
             else:
                 converted = _converted(value, node, key)
+                if isinstance(converted, Secret) and (doubt := typos.secret_doubt(value)):
+                    self._report.warn(node.mark, path, doubt)
                 if not isinstance(converted, _Fault):
                     return converted
                 fault = converted.message
         self._report.add(node.mark, path, fault)
         return None
+
+    def _warn_of_typing(self, node: Text, path: str, *, free: bool = True) -> None:
+        """`free` means that the value may be any text, so that a `#` may be meant as its part."""
+        if node.cut and free:
+            self._report.warn(node.mark, path, typos.CUT)
+        if node.plain and not node.text.isascii() and (doubt := typos.text_doubt(node.text)):
+            self._report.warn(node.mark, path, doubt)
+
+
+def _trimmed(node: _N) -> _N | Text:
+    """Drop the line break that YAML adds to the end of a block (`>` or `|`)."""
+    if isinstance(node, Text) and node.block:
+        return structs.replace(node, text=node.text.rstrip("\n"))
+    return node
 
 
 class _Fault:

@@ -26,7 +26,9 @@ def line_fault(text: str) -> str:
     if "\n" in text or "\r" in text:
         return "has more than one line"
     if text != text.strip():
-        return "starts or ends with a space"
+        edge = text[0] if text[0].isspace() else text[-1]
+        odd = "" if edge == " " else f" (U+{ord(edge):04X})"
+        return f"starts or ends with a space{odd}"
     if len(text) > MAX_LINE:
         return f"has {len(text)} characters, at most {MAX_LINE} are allowed"
     return _control_fault(text, "")

@@ -7,6 +7,8 @@ and size are limited while it grows. Aliases are shared, but what they add is li
 
 from __future__ import annotations
 
+import codecs
+import re
 from collections.abc import Iterator
 from itertools import islice
 from typing import Final, NoReturn, Protocol, TypeAlias
@@ -16,6 +18,7 @@ import yaml
 from msgspec import Struct
 from yaml.events import CollectionStartEvent, NodeEvent
 
+from crewlet.company import typos
 from crewlet.company.problems import Mark, Report, shown
 
 MAX_BYTES: Final = 7 * 1024 * 1024
@@ -32,14 +35,21 @@ LIBYAML_ABOVE: Final = 256 * 1024
 MAX_DEPTH: Final = 50
 
 _TAGGED: Final = (yaml.ScalarEvent, CollectionStartEvent)
+_TIGHT_COMMENT: Final = re.compile(r" +#\w")
 
 
 class Text(Struct, frozen=True):
-    """A scalar exactly as typed. `plain` is true if it was not quoted."""
+    """A scalar exactly as typed. `plain` is true if it was not quoted.
+
+    `block` is true for the styles `>` and `|`. `cut` is true if a plain scalar ends at a comment
+    that looks like a part of it, as in `issue #7`.
+    """
 
     text: str
     plain: bool
     mark: Mark
+    block: bool = False
+    cut: bool = False
 
 
 class Items(Struct, frozen=True):
@@ -68,6 +78,7 @@ class _Sized(Struct, frozen=True):
 
 
 class _Position(Protocol):
+    index: int
     line: int
     column: int
 
@@ -82,11 +93,17 @@ def read_yaml(source: str | bytes, report: Report, *, may_be_empty: bool = False
     if text is None:
         return None
     try:
-        return _Builder(_events(text), report).document(may_be_empty)
+        return _Builder(text, report).document(may_be_empty)
     except _Refused:
         return None
     except yaml.MarkedYAMLError as error:
-        report.add(_mark(error.problem_mark or error.context_mark), "", _error_message(error))
+        mark, message = typos.explain(
+            text,
+            error.problem or error.context or "the parser gave up",
+            _mark(error.problem_mark or error.context_mark),
+            _mark(error.context_mark or error.problem_mark),
+        )
+        report.add(mark, "", message)
     except yaml.reader.ReaderError as error:
         report.add(_mark_at(text, error.position), "", _bad_character(ord(text[error.position])))
     except (yaml.YAMLError, ValueError, OverflowError, IndexError, RecursionError) as error:
@@ -95,10 +112,25 @@ def read_yaml(source: str | bytes, report: Report, *, may_be_empty: bool = False
     return None
 
 
+def blame_odd_spaces(source: str | bytes, report: Report) -> None:
+    """If a refused file has spaces that YAML takes for text, report only those.
+
+    They change the structure, so the other errors would mislead.
+    """
+    text = _decoded(source, Report(report.file)) if report else None
+    if text and (found := typos.odd_spaces(text)):
+        report.clear()
+        for mark, message in found:
+            report.add(mark, "", message)
+
+
 def _decoded(source: str | bytes, report: Report) -> str | None:
     raw = source.encode("utf-8", "surrogatepass") if isinstance(source, str) else source
     if len(raw) > MAX_BYTES:
         report.add(Mark(), "", f"the file has {len(raw):,} bytes; at most {MAX_BYTES:,} are read")
+        return None
+    if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        report.add(Mark(1, 1), "", "the file is not valid UTF-8; save it as UTF-8, not as UTF-16")
         return None
     try:
         text = raw.decode("utf-8-sig")
@@ -132,9 +164,10 @@ def _events(text: str) -> Iterator[yaml.Event]:
 class _Builder:
     """Builds the tree in one pass over the parser's events. MAX_DEPTH bounds the recursion."""
 
-    def __init__(self, events: Iterator[yaml.Event], report: Report) -> None:
-        self._events = events
-        self._next = events.__next__
+    def __init__(self, text: str, report: Report) -> None:
+        self._source = text
+        self._events = _events(text)
+        self._next = self._events.__next__
         self._report = report
         self._anchors: dict[str, _Sized] = {}
         self._aliased = 0
@@ -153,7 +186,9 @@ class _Builder:
             raise _Refused
         if not isinstance(top, Table):
             kind = "a list" if isinstance(top, Items) else "a text"
-            self._report.add(top.mark, "", f"the file must be a mapping (`key: value`), not {kind}")
+            hint = typos.missing_space(top.text) if isinstance(top, Text) and top.plain else ""
+            message = f"the file must be a mapping (`key: value`), not {kind}{hint}"
+            self._report.add(top.mark, "", message)
             raise _Refused
         return top
 
@@ -164,13 +199,20 @@ class _Builder:
         if depth > MAX_DEPTH:
             self._refuse(event, f"the nesting is deeper than {MAX_DEPTH} levels")
         if isinstance(event, yaml.ScalarEvent):
-            made = _Sized(_text(event), 1, 1)
+            made = _Sized(self._value(event), 1, 1)
         elif isinstance(event, yaml.SequenceStartEvent):
             made = self._items(event, depth)
         else:
             made = self._table(event, depth)
         self._remember(event, made)
         return made
+
+    def _value(self, event: yaml.ScalarEvent) -> Text:
+        if event.style:
+            return Text(event.value, False, _position(event), block=event.style in ">|")
+        end: _Position | None = event.end_mark
+        cut = end is not None and _TIGHT_COMMENT.match(self._source, end.index) is not None
+        return Text(event.value, True, _position(event), cut=cut)
 
     def _remember(self, event: yaml.Event, made: _Sized) -> None:
         if isinstance(event, NodeEvent) and event.anchor:
@@ -213,7 +255,11 @@ class _Builder:
         name = event.anchor or ""
         target = self._anchors.get(name)
         if target is None:
-            self._refuse(event, f"the alias {shown('*' + name)} has no anchor that ended before it")
+            self._refuse(
+                event,
+                f"the alias {shown('*' + name)} has no anchor that ended before it; "
+                "quote the value if it is text",
+            )
         self._aliased += target.values
         if self._aliased > MAX_ALIASED_VALUES:
             self._refuse(event, f"aliases add more than {MAX_ALIASED_VALUES:,} values to the file")
@@ -256,15 +302,6 @@ def _mark(mark: _Position | None) -> Mark:
 def _mark_at(text: str, index: int) -> Mark:
     line = text.count("\n", 0, index) + 1
     return Mark(line, index - (text.rfind("\n", 0, index) + 1) + 1)
-
-
-def _error_message(error: yaml.MarkedYAMLError) -> str:
-    problem = error.problem or error.context or "the parser gave up"
-    if "'\\t'" in problem:
-        return "YAML allows only spaces here, not a tab"
-    if "could not find expected ':'" in problem or "mapping values are not allowed" in problem:
-        return f"invalid YAML: {problem}; quote a value that contains ': ' or starts with a symbol"
-    return f"invalid YAML: {problem}"
 
 
 def _bad_character(code: int) -> str:

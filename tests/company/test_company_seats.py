@@ -145,8 +145,16 @@ def test_a_role_repeated_by_an_alias_is_a_duplicate_handle() -> None:
         ("roles: [name: Dev]", "", "the key 'name' is missing; for example `name: Octo Works`"),
         ("name: Octo", "", "the company has no roles; write `roles:` here or in a unit"),
         ("name: Octo\nroles: []", "", "the company has no roles; write `roles:` here or in a unit"),
-        ("name: Octo\nroles: Dev", "roles", "a list (`- ...`) is needed here, not a text"),
-        ("name: Octo\nroles: [Dev]", "roles[0]", "a mapping of keys is needed here, not a text"),
+        (
+            "name: Octo\nroles: Dev",
+            "roles",
+            "a list (`- ...`) is needed here, not a text; write each entry like `- {name: Developer}`",
+        ),
+        (
+            "name: Octo\nroles: [Dev]",
+            "roles[0]",
+            "a mapping of keys is needed here, not a text; write each entry like `- {name: Developer}`",
+        ),
         (
             "name: Octo\nunits: [{name: U, roles: [name: A]}, {name: U, roles: [name: B]}]",
             "units[1].name",

@@ -1,0 +1,77 @@
+"""Lists the functions and programs that a company file names, with their positions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, Literal
+
+from msgspec import Struct
+
+from crewlet.company.problems import Mark
+from crewlet.company.reader import SectionValues
+from crewlet.company.seats import Directory
+
+NAMED_SEATS: Final = 3
+
+
+class Reference(Struct, frozen=True):
+    """Code that a node needs, and the handles of the agents that it runs for.
+
+    `words` is a command, or holds one `module:function`. The kind `nothing` stands for an agent
+    without a handler.
+    """
+
+    kind: Literal["python", "command", "lookup", "nothing"]
+    words: tuple[str, ...]
+    mark: Mark
+    path: str
+    seats: tuple[str, ...] = ()
+
+    @property
+    def users(self) -> str:
+        """The start of a message: `seat dev: `, `seats dev, qa: `, or '' for a lookup."""
+        if not self.seats:
+            return ""
+        more = len(self.seats) - NAMED_SEATS
+        named = ", ".join(self.seats[:NAMED_SEATS]) + (f" and {more} more" if more > 0 else "")
+        return f"seat{'s' if len(self.seats) > 1 else ''} {named}: "
+
+
+def references(company: SectionValues, directory: Directory) -> tuple[Reference, ...]:
+    """Return the valid references. The company's handler counts only if an agent uses it."""
+    found = [*_handlers(company, directory), *_lookups(company)]
+    refused = directory.report.error_paths()
+    return tuple(each for each in found if each.path not in refused)
+
+
+def _handlers(company: SectionValues, directory: Directory) -> Iterator[Reference]:
+    inheriting = []
+    for placed in directory.placed:
+        role, seat = placed.record, placed.seat
+        if seat is None or not seat.is_agent:
+            continue
+        if role.record("handler") is not None:
+            yield from _handler(role, (seat.handle,))
+        elif company.record("handler") is not None:
+            inheriting.append(seat.handle)
+        elif not directory.report:  # an error may have hidden the handler
+            yield Reference("nothing", (), role.mark, role.path, (seat.handle,))
+    if inheriting:
+        yield from _handler(company, tuple(inheriting))
+
+
+def _handler(owner: SectionValues, seats: tuple[str, ...]) -> Iterator[Reference]:
+    handler = owner.record("handler")
+    if handler is None:
+        return
+    if target := handler.line("python"):
+        yield Reference("python", (target,), *handler.at("python"), seats)
+    if command := handler.lines("command"):
+        yield Reference("command", command, *handler.at("command"), seats)
+
+
+def _lookups(company: SectionValues) -> Iterator[Reference]:
+    integrations = company.record("integrations")
+    for vendor in () if integrations is None else integrations.values.values():
+        if isinstance(vendor, SectionValues) and (target := vendor.line("lookup")):
+            yield Reference("lookup", (target,), *vendor.at("lookup"))
