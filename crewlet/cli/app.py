@@ -17,6 +17,7 @@ from crewlet.cli.commands import OPERATING, SETTINGS
 from crewlet.cli.completion_scripts import VARIABLE, complete_names, completion
 from crewlet.cli.exits import USAGE, Failed
 from crewlet.cli.groups import OrderedGroup, find, unknown
+from crewlet.cli.init import init
 from crewlet.cli.runner import run_in
 from crewlet.cli.schema import schema
 from crewlet.cli.shell import shell
@@ -28,6 +29,7 @@ from crewlet.version import __version__
 EPILOG: Final = """\b
 First steps:
   crewlet up                        run the demo company, data in ./.crewlet
+  crewlet init                      write a company of your own
   crewlet send dev "Say hello"      send a task to a seat (in another shell)
   crewlet events --follow           watch what happens
   crewlet shell                     inspect and operate the node
@@ -53,7 +55,7 @@ def help_(words: tuple[str, ...]) -> None:
     click.echo(found.get_help(click.Context(found, info_name=path, **SETTINGS)))
 
 
-for _command in (up, check, schema, shell, *OPERATING, simulate, version, completion, help_):
+for _command in (up, init, check, schema, shell, *OPERATING, simulate, version, completion, help_):
     app.add_command(_command)
 
 

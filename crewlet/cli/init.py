@@ -146,7 +146,7 @@ def _write(folder: Path, files: Mapping[str, str]) -> list[Path]:
             mode = 0o777 if text.startswith("#!") else 0o666
             descriptor = os.open(folder / name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
             written.append(folder / name)
-            with open(descriptor, "w", encoding="utf-8") as file:
+            with os.fdopen(descriptor, "w", encoding="utf-8") as file:
                 file.write(text)
     except OSError as error:
         for path in written:

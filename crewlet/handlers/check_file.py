@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -58,8 +59,12 @@ def _report(file: CompanyFile, reference: Reference, text: str, refused: bool) -
 
 
 def _import_problem(target: str, folder: Path, given: str) -> str:
+    cwd = Path.cwd()
     try:
         load(target, folder, key=_KEY, given=given)
     except ConfigError as error:
         return str(error).removeprefix(f"{_KEY}: ")
+    finally:
+        if Path.cwd() != cwd:  # the caller's relative paths must outlast the module's `chdir`
+            os.chdir(cwd)
     return ""

@@ -22,7 +22,7 @@ import structlog
 from actors import failpoints
 from actors.ports import BrokerError
 from crewlet import logs
-from crewlet.company import Company, NodeSettings, load_company, load_node_settings
+from crewlet.company import Company, NodeSettings, load_company
 from crewlet.demo import webhooks
 from crewlet.errors import CrewletError, NodeRefused
 from crewlet.events import Event, types
@@ -30,6 +30,7 @@ from crewlet.node.child_processes import end_children, reap_orphans
 from crewlet.node.garbage import collected_seldom
 from crewlet.node.node import Node
 from crewlet.node.safe_output import safe_output
+from crewlet.node.start_files import node_settings, runnable_company
 from crewlet.sources import vendors
 
 OK: Final = 0
@@ -73,12 +74,12 @@ def run_foreground(
         _arm_failpoints()
         settings = _settings(node_file, port)
         logs.configure(debug=settings.debug)
-        loaded, secret = _company(company)
     except CrewletError as error:
         return _refused(error)
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
     try:
+        loaded, secret = _company(company)  # imports handlers, which may ask for the loop
         folder = company.parent if company else None
         node = Node(loaded, settings=settings, data=data, folder=folder, watchdog=True, apply=apply)
         code = loop.run_until_complete(_serve_with_gc_policy(node, company, data, quiet, secret))
@@ -109,7 +110,7 @@ def _arm_failpoints() -> None:
 
 
 def _settings(path: Path | None, port: int | None) -> NodeSettings:
-    settings = load_node_settings(path)
+    settings = node_settings(path)
     if port is None:
         return settings
     api = msgspec.structs.replace(settings.api, port=port)
@@ -119,7 +120,7 @@ def _settings(path: Path | None, port: int | None) -> NodeSettings:
 def _company(path: Path | None) -> tuple[Company, str]:
     """Return the company and the secret generated for the demo (empty if none was generated)."""
     if path is not None:
-        return load_company(path), ""
+        return runnable_company(path), ""
     generated = "" if os.environ.get(SECRET) else secrets.token_hex(16)
     env = {**os.environ, SECRET: generated} if generated else dict(os.environ)
     return load_company(DEMO, env=env), generated

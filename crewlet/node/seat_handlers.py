@@ -9,6 +9,7 @@ from typing import Any, Final
 import structlog
 
 from crewlet.company import Company, HandlerSpec, Seat
+from crewlet.errors import ConfigError
 from crewlet.handlers import Handler, OverdueCalls, build_handler, wrap
 from crewlet.turns.pending import SeatHandler
 from crewlet.turns.running import TurnRegistry
@@ -56,13 +57,17 @@ class SeatHandlers:
         if spec is None:
             log.warning("seat_without_handler", seat=seat.handle)
             return None
-        return build_handler(
-            spec,
-            on_overdue=overdue,
-            folder=self._folder,
-            secrets=self._secrets,
-            strays=self._overdue_calls,
-        )
+        try:
+            return build_handler(
+                spec,
+                on_overdue=overdue,
+                folder=self._folder,
+                secrets=self._secrets,
+                strays=self._overdue_calls,
+            )
+        except ConfigError as error:
+            line = f" (line {seat.line})" if seat.line else ""
+            raise ConfigError(f"seat {seat.handle}{line}: {error}") from error
 
     def _spec_of(self, seat: Seat) -> HandlerSpec | None:
         """Precedence: the seat's own, then `Node(turn=...)` (None here), then the company's."""

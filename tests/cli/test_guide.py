@@ -38,9 +38,9 @@ def test_every_command_has_a_short_help_and_the_shared_options():
         if name in ("help", "completion"):
             continue
         assert "-o" in options, name
-        assert ("--data" in options) is (name not in ("check", "schema", "simulate", "version")), (
-            name
-        )
+        assert ("--data" in options) is (
+            name not in ("init", "check", "schema", "simulate", "version")
+        ), name
 
 
 def test_the_options_of_the_guide_exist():

@@ -148,12 +148,14 @@ def test_a_role_repeated_by_an_alias_is_a_duplicate_handle() -> None:
         (
             "name: Octo\nroles: Dev",
             "roles",
-            "a list (`- ...`) is needed here, not a text; write each entry like `- {name: Developer}`",
+            "a list (`- ...`) is needed here, not a text; "
+            "write each entry like `- {name: Developer}`",
         ),
         (
             "name: Octo\nroles: [Dev]",
             "roles[0]",
-            "a mapping of keys is needed here, not a text; write each entry like `- {name: Developer}`",
+            "a mapping of keys is needed here, not a text; "
+            "write each entry like `- {name: Developer}`",
         ),
         (
             "name: Octo\nunits: [{name: U, roles: [name: A]}, {name: U, roles: [name: B]}]",
