@@ -54,6 +54,13 @@ class StoreUnavailable(CrewletError):
     blame = "peer"
 
 
+class StorageFull(CrewletError):
+    """The broker's disk has no room for a new message, which was not stored."""
+
+    code = "storage_full"
+    blame = "peer"
+
+
 class BrokerRefused(CrewletError):
     """The broker is unusable: a limit is too small, or another process holds its store."""
 

@@ -35,7 +35,7 @@ from actors.fleet.session import (
     SessionRenewed,
     SessionUnconfirmed,
 )
-from actors.fleet.spec import FleetSpec, Placeable
+from actors.fleet.spec import LEAVING, FleetSpec, Placeable
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.pacing import DrainPacer
 from actors.machines.placement import Demand, GiveUp, Member, Moves, may_work
@@ -161,8 +161,11 @@ class Rebalancer(Actor):
     @handles(_RowSeen)
     def on_row(self, heard: _RowSeen, sender: Address) -> None:
         now, lease = self.clock.monotonic(), heard.lease
+        before = self._view.session(lease.node) if lease.resource.startswith(NODE) else None
         if not self._view.saw(lease, now):
             return
+        if before is not None and _died(before, lease):
+            self._spec.tell("node_died", {"node": lease.node})
         self._backoff.heard(lease)
         if not self._pacer.idle:
             self._note_for_pacer(lease, now)
@@ -423,3 +426,9 @@ class Rebalancer(Actor):
     def _give_up(self, wanted: ReleaseSeat) -> None:
         self._releasing[wanted.handle] = None
         self.tell(self._seats, wanted)
+
+
+def _died(before: Lease, after: Lease) -> bool:
+    """True if a session was ended or replaced without its node having drained."""
+    ended = after.released or after.epoch > before.epoch
+    return ended and not before.released and LEAVING not in before.about

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, assert_never
 
+import structlog
 from msgspec.structs import replace
 
-from actors.ports import Unavailable
+from actors.delivery import Mailbox
+from actors.ports import PUBLISH_S, NotLive, Receipt, Unavailable
+from crewlet import topics
+from crewlet.broker.health import Trouble
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
 from crewlet.broker.jetstream.dial import Address
@@ -17,6 +23,7 @@ from crewlet.broker.server.leaf_monitor import LinkWatch
 from crewlet.broker.server.log_monitor import LogTail
 from crewlet.broker.settings import StreamSettings, checked, leaf_link, membership, servers
 from crewlet.coordination.protocol import DEFAULT_TTL_S
+from crewlet.errors import BrokerRefused
 
 FOLDER: Final = "broker"
 """Folder below the data folder for the run files of a server that stores in memory."""
@@ -25,9 +32,17 @@ CLUSTER_S: Final = 300.0
 """How long a node waits for its cluster to have a leader and room for all replicas. On the first
 boot this lasts until the last member has started."""
 
+RESTORE_AGAIN_S: Final = 0.1
+
+_EVENTS: Final = topics.EVENTS.removesuffix(">")
+
+log = structlog.get_logger(__name__)
+
 
 class EmbeddedBroker(JetStreamBroker):
-    """A client together with its embedded server, which may be a member of a cluster."""
+    """A client together with its embedded server, which may be a member of a cluster.
+
+    Implements `crewlet.broker.health.Supervising`."""
 
     def __init__(
         self,
@@ -50,18 +65,83 @@ class EmbeddedBroker(JetStreamBroker):
         )
         self._server = server
         server.on_moved = lambda url: self.set_servers([url])
+        self.on_failure: Callable[[str], None] = lambda reason: None
+        self.linger_s = 0.0
+        server.on_failure = lambda reason: self.on_failure(reason)  # noqa: PLW0108 - set later
+        self._dropped_events = 0
+        self._ensured: dict[Mailbox, None] = {}
+        self._restoring: asyncio.Task[None] | None = None
+        if settings.alone and not settings.folder:
+            server.on_restarted = self._restore_soon
 
     @property
     def server_pid(self) -> int | None:
         """The process id of the server."""
         return self._server.pid
 
+    def trouble(self) -> Trouble | None:
+        return self._server.trouble()
+
+    async def publish(
+        self, topic: str, body: bytes, *, message_id: str, within_s: float = PUBLISH_S
+    ) -> Receipt:
+        """Discard events while space is scarce. The history of a turn can be larger than its
+        message, so a long backlog would otherwise use up the reserve."""
+        if topic.startswith(_EVENTS):
+            if self._server.space.scarce:
+                self._wire.check_live()
+                if not self._dropped_events:
+                    log.error("event_history_suspended", note="the broker's disk is almost full")
+                self._dropped_events += 1
+                return Receipt(position=0, duplicate=False)
+            if self._dropped_events:
+                log.warning("event_history_resumed", events_lost=self._dropped_events)
+                self._dropped_events = 0
+        return await super().publish(topic, body, message_id=message_id, within_s=within_s)
+
+    async def ensure(self, mailbox: Mailbox) -> bool:
+        created = await super().ensure(mailbox)
+        self._ensured[mailbox] = None
+        return created
+
+    async def delete(self, mailbox: Mailbox) -> bool:
+        self._ensured.pop(mailbox, None)
+        return await super().delete(mailbox)
+
     async def stop(self) -> None:
         """Stop the client first, so that it can requeue its messages, and then the server."""
         try:
+            if self._restoring is not None:
+                self._restoring.cancel()
             await super().stop()
+            await asyncio.sleep(self.linger_s)
+            self.linger_s = 0.0
         finally:
             await self._server.stop()
+
+    def _restore_soon(self) -> None:
+        log.error("broker_memory_lost", note="without stream.store_dir, a restart loses messages")
+        if self._restoring is not None:
+            self._restoring.cancel()
+        self._restoring = asyncio.create_task(self._restore())
+
+    async def _restore(self) -> None:
+        """Create the streams and mailboxes again on a restarted server that stores in memory."""
+        while True:
+            try:
+                await self._provision()
+                for mailbox in list(self._ensured):
+                    if mailbox in self._ensured:
+                        await super().ensure(mailbox)
+            except Unavailable:
+                await asyncio.sleep(RESTORE_AGAIN_S)
+            except NotLive:
+                return
+            except BrokerRefused as error:
+                self.on_failure(str(error))
+                return
+            else:
+                return
 
 
 class LeafBroker(EmbeddedBroker):

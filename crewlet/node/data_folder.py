@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 from pathlib import Path
@@ -39,10 +40,9 @@ class DataFolder:
                 f"the data folder {self.path} is held by a running node (pid {pid}); "
                 "stop it, or choose another folder with --data"
             ) from None
-        lock.seek(0)
-        lock.truncate()
-        lock.write(str(os.getpid()))
-        lock.flush()
+        with contextlib.suppress(OSError):  # a full disk; the pid only improves an error
+            os.ftruncate(lock.fileno(), 0)
+            os.pwrite(lock.fileno(), str(os.getpid()).encode(), 0)
         self._lock = lock
 
     def _open(self) -> IO[str]:

@@ -123,6 +123,8 @@ class FleetSpecBuilder:
                 log.critical("node_id_taken", node=self._node.node_id, by=about.get("owner"))
                 self._node.lost = True
                 self._node.stopping.set()
+            case "node_died" if not self._alone:
+                self._node.takeover.node_died(str(about["node"]))
             case "seat_established":
                 self._node.turns.seat_arrived(str(about["handle"]))
                 self._node.pause_watch.established(str(about["handle"]))

@@ -175,7 +175,7 @@ async def _stop(node: Node, console: _Console) -> int:
     await node.stop()
     code = REFUSED if node.lost else OK
     if node.failed:
-        console.warn("the node failed; the log says why")
+        console.warn(node.failure)
         code = FAILED
     if node.disowned:
         # Closing a coroutine that swallows every exception would never return.

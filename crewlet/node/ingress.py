@@ -10,7 +10,9 @@ import structlog
 
 from actors.ports import Clock
 from crewlet import sources, topics
+from crewlet.broker.health import STORAGE_FULL, Trouble
 from crewlet.company import Company, GenericIntegration, MattermostIntegration
+from crewlet.errors import StorageFull
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import NotificationSkipped, RawWebhook
 from crewlet.events.ids import derived_id, new_id
@@ -56,7 +58,14 @@ class MattermostListener:
 class WebhookEdge:
     """The node's implementation of `crewlet.web.Edge`. /ready reports `ready` and `draining`."""
 
-    def __init__(self, company: Callable[[], Company], queue: Publisher, clock: Clock) -> None:
+    def __init__(
+        self,
+        company: Callable[[], Company],
+        queue: Publisher,
+        clock: Clock,
+        trouble: Callable[[], Trouble | None] = lambda: None,
+    ) -> None:
+        self._trouble = trouble
         self._company = company
         self._queue = queue
         self._clock = clock
@@ -100,6 +109,7 @@ class WebhookEdge:
     async def _publish(
         self, vendor: str, headers: Mapping[str, str], body: bytes, trace: Trace
     ) -> tuple[Event, bool]:
+        check_storage(self._trouble())
         delivery = headers.get(DELIVERY)
         if delivery is None:  # the caller has not decoded the body
             delivery = sources.delivery_key(vendor, headers, body)
@@ -131,6 +141,13 @@ class WebhookEdge:
                 body=body,
             )
         )
+
+
+def check_storage(trouble: Trouble | None) -> None:
+    """Raise StorageFull if a new message would use the broker's reserve. Other trouble may pass
+    while the publish is retried."""
+    if trouble is not None and trouble.code == STORAGE_FULL:
+        raise StorageFull(f"the message was not stored, because {trouble}")
 
 
 def _kept(vendor: str, headers: Mapping[str, str]) -> dict[str, str]:

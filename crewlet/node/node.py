@@ -30,6 +30,7 @@ from actors.watchdog import Watchdog
 from crewlet import topics
 from crewlet.a2a.service import A2AService
 from crewlet.broker import open_broker
+from crewlet.broker.health import Supervising, Trouble, trouble_of
 from crewlet.broker.port import CompanyBroker
 from crewlet.company import Company, NodeSettings, checked_settings, load_company
 from crewlet.coordination.leases import BucketLeases
@@ -46,10 +47,12 @@ from crewlet.node.current_company import CurrentCompany
 from crewlet.node.data_folder import DataFolder
 from crewlet.node.fleet import FleetService
 from crewlet.node.fleet_spec import FleetSpecBuilder, singletons_of
-from crewlet.node.ingress import MattermostListener, WebhookEdge
+from crewlet.node.ingress import MattermostListener, WebhookEdge, check_storage
+from crewlet.node.joint_stop import wait_for_stopping_peers
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes
 from crewlet.node.pauses import Pauses, PauseWatch, SeatHolds
 from crewlet.node.reconcile import RevisionReconciler
+from crewlet.node.router_takeover import RouterTakeover
 from crewlet.node.seat_factory import Reflect, SeatFactory
 from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.node.verbs import AdminServer
@@ -111,6 +114,7 @@ class Node:
         self.protocol: int = PROTOCOL
         self.lost = False
         self.failed = False
+        self.failure = ""
         self.disowned: tuple[str, ...] = ()
         self._folder = None if broker is not None and not admin else DataFolder(Path(data))
         if folder is None and not isinstance(company, Company):
@@ -148,11 +152,13 @@ class Node:
             self._closers.callback(self._folder.release)
         self.broker = await self._open_broker()
         self._closers.push_async_callback(self.broker.stop)
+        if isinstance(self.broker, Supervising):
+            self.broker.on_failure = self._on_failure
         await refuse_older_nodes(
             self.broker.store, self.protocol, ttl_s=self._timing.ttl_s, seal=self._seal
         )
         self.queue = Publisher(self.broker, node_id=self.node_id, clock=self.clock)
-        self.edge = WebhookEdge(self.current.get, self.queue, self.clock)
+        self.edge = WebhookEdge(self.current.get, self.queue, self.clock, self.trouble)
         self.ledger = Ledger(self.broker.store)
         self.pauses = Pauses(self.broker.store, self.queue, self.clock)
         self._a2a = A2AService(self.current.get, self.broker, self.queue, self.ledger, self.clock)
@@ -179,6 +185,9 @@ class Node:
         )
         self._closers.push_async_callback(self.pause_watch.stop)
         self.pause_watch.start()
+        if self._watchdog is not None:  # before the first seat works on its queued messages
+            self._watchdog.arm()
+            self._closers.callback(self._watchdog.disarm)
         try:
             await self.runtime.start()
         except IdTaken as error:
@@ -187,9 +196,6 @@ class Node:
                 "(`node: {id: ...}` in its node file, or CREWLET_NODE_ID)"
             ) from None
         await self._start_interfaces()
-        if self._watchdog is not None:
-            self._watchdog.arm()
-            self._closers.callback(self._watchdog.disarm)
         self.edge.ready = True
         seats = tuple(seat.handle for seat in self.company.agents())
         self._record(types.ORG_STARTED, OrgStarted(company=self.company.name, seats=seats))
@@ -198,7 +204,7 @@ class Node:
     async def _start_interfaces(self) -> None:
         if self._web is not None and self._has_role("ingress"):
             api = self.settings.api
-            await self._web.start(make_app(self.edge), api.host, api.port)
+            await self._web.start(make_app(self.edge, trouble=self.trouble), api.host, api.port)
             self._closers.push_async_callback(self._web.stop)
         if self._has_role("ingress"):
             listener = MattermostListener(self.edge)
@@ -226,9 +232,9 @@ class Node:
         )
 
     def _on_failure(self, reason: str) -> None:
-        """Ask for a stop because the actor tree failed. The next start reclaims its messages."""
+        """Ask for a stop because the actors or the broker failed. The messages stay queued."""
         log.critical("node_failed", reason=reason)
-        self.failed = True
+        self.failed, self.failure = True, reason
         self.stopping.set()
 
     async def drain(self, bound_s: float | None = None) -> NodeDrained:
@@ -240,7 +246,8 @@ class Node:
             self.edge.draining = True
             self.stopping.set()  # a drain cannot be undone
             bound_s = self.settings.drain_timeout_s if bound_s is None else bound_s
-            if self.failed:  # the actors are gone
+            until = self.clock.monotonic() + bound_s
+            if self.failed:  # the actors or the broker are gone
                 self._drained = NodeDrained((), ())
             else:
                 self._drained = await self.runtime.drain(bound_s)
@@ -249,6 +256,10 @@ class Node:
             body = OrgStopped(company=self.company.name, interrupted=interrupted)
             self._record(types.ORG_STOPPED, body)
             await self.queue.flush(FLUSH_S)
+            if self.settings.stream.cluster is not None and isinstance(self.broker, Supervising):
+                self.broker.linger_s = await wait_for_stopping_peers(
+                    self._lease_cache, self.clock, self.node_id, until
+                )
         return self._drained
 
     async def stop(self) -> None:
@@ -303,18 +314,23 @@ class Node:
         host = self.settings.api.host
         return f"http://{f'[{host}]' if ':' in host else host}:{self._web.port}"
 
+    def trouble(self) -> Trouble | None:
+        """Return why the node's embedded broker cannot take new messages; None if it can."""
+        return trouble_of(self.broker)
+
     async def send(
         self, handle: str, text: str, *, sender: str = "", within_s: float = UNKNOWN_AFTER_S
     ) -> Published:
         """Put a task into a seat's inbox and return once it is stored.
 
-        Raises NodeRefused if `handle` is not an agent seat, and PublishUnknown if the broker does
-        not confirm within `within_s`."""
+        Raises NodeRefused if `handle` is not an agent seat, StorageFull if the broker's disk has
+        no room, and PublishUnknown if the broker does not confirm within `within_s`."""
         seat = self.company.seat(handle)
         if seat is None or not seat.is_agent:
             known = ", ".join(s.handle for s in self.company.agents()[:20])
             what = "a human seat, which runs no turns" if seat else "not a seat of this company"
             raise NodeRefused(f"{handle!r} is {what}; agent seats: {known}")
+        check_storage(self.trouble())
         body = TaskAssigned(handle=handle, text=text, sender=sender)
         event = Event.new(
             types.TASK_ASSIGNED,
@@ -385,6 +401,8 @@ class Node:
         singletons = singletons_of(
             self, self._leases, self._lease_cache, {"channels": self._a2a.sweep.run}
         )
+        self.takeover = RouterTakeover(self.broker, self._lease_cache, self.clock, self.node_id)
+        self._closers.push_async_callback(self.takeover.stop)
         builder = FleetSpecBuilder(
             self,
             self._leases,

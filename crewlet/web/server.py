@@ -11,6 +11,7 @@ import errno
 import http
 import socket
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -28,6 +29,7 @@ from uvicorn.config import Config
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
+from crewlet.broker.health import Trouble
 from crewlet.errors import NodeRefused
 from crewlet.web.responses import HttpRefusal, json_response, on_error, on_http_exception, refusal
 from crewlet.web.webhooks import Edge, Limits, Webhooks
@@ -43,12 +45,18 @@ KEEP_ALIVE_S: Final = 5
 CANCEL_GRACE_S: Final = 1.0
 
 
-def make_app(edge: Edge, limits: Limits = DEFAULT_LIMITS) -> Starlette:
+def make_app(
+    edge: Edge,
+    limits: Limits = DEFAULT_LIMITS,
+    *,
+    trouble: Callable[[], Trouble | None] = lambda: None,
+) -> Starlette:
     """Create the node's web application.
 
     Webhooks go to `POST /webhooks/VENDOR`, to `/webhooks/VENDOR/EVENT` if the vendor names the
     event only in the URL, or to `/webhooks/generic/NAME`. `GET /health` is 200 while the process
-    serves, also during a drain. `GET /ready` is 503 during startup and during a drain.
+    serves, also during a drain. `GET /ready` is 503 during startup, during a drain, and while
+    `trouble` reports that the broker takes no messages.
     """
     webhooks = Webhooks(edge, limits)
 
@@ -63,6 +71,8 @@ def make_app(edge: Edge, limits: Limits = DEFAULT_LIMITS) -> Starlette:
             return refusal(HttpRefusal(503, "draining", "the node is draining"))
         if not edge.ready:
             return refusal(HttpRefusal(503, "starting", "the node is still starting"))
+        if (found := trouble()) is not None:
+            return refusal(HttpRefusal(503, found.code, found.summary))
         return json_response(200, {"status": "ready"})
 
     app = Starlette(

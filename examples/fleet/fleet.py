@@ -1,7 +1,7 @@
 """Runs three nodes of one company on this machine and prints their logs.
 
-Usage: `python fleet.py [DATA]`; the data folders are below DATA (default .fleet). Ctrl-C stops the
-nodes one by one, so that each hands its seats to the remaining ones. A second Ctrl-C kills them.
+Usage: `python fleet.py [DATA]`; the data folders are below DATA (default .fleet). Ctrl-C drains all
+nodes together. A second Ctrl-C kills them.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ async def start(name: str, data: Path, env: dict[str, str]) -> asyncio.subproces
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
-        start_new_session=True,  # this script forwards Ctrl-C, one node at a time
+        start_new_session=True,  # this script forwards Ctrl-C
     )
 
 
@@ -49,14 +49,14 @@ async def show(name: str, node: asyncio.subprocess.Process) -> None:
 
 
 async def stop(nodes: dict[str, asyncio.subprocess.Process]) -> None:
-    for name, node in nodes.items():
+    """Signal all nodes at once: their brokers then keep a majority until the last has drained."""
+    for node in nodes.values():
         if node.returncode is None:
-            print(f"fleet  | stopping {name}", flush=True)
             node.send_signal(signal.SIGINT)
-            try:
-                await asyncio.wait_for(node.wait(), STOP_S)
-            except TimeoutError:
-                node.kill()
+    try:
+        await asyncio.wait_for(asyncio.gather(*(node.wait() for node in nodes.values())), STOP_S)
+    except TimeoutError:
+        kill_all(nodes)
 
 
 def kill_all(nodes: dict[str, asyncio.subprocess.Process]) -> None:
@@ -78,6 +78,8 @@ async def main(data: Path) -> int:
 
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, on_signal)
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
+        loop.add_signal_handler(signal.SIGHUP, stop_requested.set)
     all_ended = asyncio.gather(*shown)
     stop_waiter = asyncio.create_task(stop_requested.wait())
     await asyncio.wait({stop_waiter, all_ended}, return_when=asyncio.FIRST_COMPLETED)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import stat
 import sys
 from collections.abc import Iterator
@@ -11,7 +10,6 @@ from pathlib import Path
 
 import psutil
 import pytest
-import structlog
 
 from actors.delivery import Requeue
 from actors.ports import Unavailable
@@ -24,7 +22,7 @@ from crewlet.broker.server.config import ServerPlan, configuration
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import ClusterSettings, StreamSettings, membership
 from crewlet.coordination.store import CLAIMS, LEASES, Conflict
-from crewlet.errors import BrokerRefused, ConfigError, StoreUnavailable
+from crewlet.errors import BrokerRefused, ConfigError, NodeRefused, StoreUnavailable
 from tests.broker.cluster import SECRET, Cluster, answered, client_of, free_ports, stop_all
 from tests.broker.real import (
     bodies,
@@ -35,7 +33,6 @@ from tests.broker.real import (
     send,
     serving,
     shared,
-    started,
     until,
 )
 
@@ -293,43 +290,24 @@ def test_a_server_with_another_secret_cannot_join(runner: asyncio.Runner, cluste
     runner.run(play())
 
 
-async def _wait_for_routes_of_node_1(cluster: Cluster) -> None:
-    """A member without a route to `node-1` would accept another server of that name."""
-
-    async def echo(request: bytes) -> bytes:
-        return request
-
-    async with started(cluster.client(0)) as first:
-        await first.serve("crewlet.ask.routed", echo)
-        for at in (1, 2):
-            async with started(cluster.client(at)) as peer:
-                ask = functools.partial(
-                    peer.ask, "crewlet.ask.routed", b"?", wanted=1, within_s=1.0
-                )
-                await eventually(ask, 30.0)
-
-
 @pytest.mark.certifies(9)
-@pytest.mark.long  # failed once under load: the client of the second server started
-def test_a_server_with_a_duplicate_name_cannot_join_and_logs_why(
+def test_a_server_with_a_duplicate_name_is_refused_before_it_starts(
     runner: asyncio.Runner, cluster: Cluster, tmp_path: Path
 ) -> None:
     """This happens when a node file is copied together with its id."""
 
     async def play() -> None:
-        await _wait_for_routes_of_node_1(cluster)
+        await until(lambda: cluster.servers[0].ready)
         (port,) = free_ports(1)
         settings = ClusterSettings(name="test", port=port, peers=cluster.peers, secret=SECRET)
         namesake = membership(settings, "node-1")
         server = EmbeddedServer(tmp_path / "copy", sync="interval", member=namesake)
-        with structlog.testing.capture_logs() as logs:
-            await server.start()
-            try:
-                with pytest.raises(Unavailable):
-                    await client_of(server, "node-1", patience_s=0.1).start()
-                await until(lambda: any("duplicate name" in str(one.get("reason")) for one in logs))
-            finally:
-                await server.stop()
+        try:
+            with pytest.raises(NodeRefused, match=f"{cluster.peers[0]} is already called 'node-1'"):
+                await server.start()
+            assert not server.log.exists()
+        finally:
+            await server.stop()
 
     runner.run(play())
 

@@ -23,7 +23,8 @@ DISK_FULL = "[ERR] filestore [crewlet_agent] critical write error: write x: no s
 @pytest.mark.parametrize(
     ("lines", "was_full", "free", "found"),
     [
-        ("", False, 0, "fine"),
+        ("", False, 0, "full"),  # the log is on that disk too
+        ("", False, MIB, "fine"),
         ("[inf] server is ready", False, 10 * ROOM_BYTES, "fine"),
         (DISK_FULL, False, 10 * ROOM_BYTES, "full"),
         (DISK_FULL, True, 0, "still full"),
@@ -45,7 +46,7 @@ def test_a_quarter_of_a_small_disk_is_enough_room() -> None:
 def test_log_lines_of_an_earlier_server_are_ignored(tmp_path: Path) -> None:
     file = tmp_path / "log"
     file.write_text(DISK_FULL)
-    watch = DiskWatch(file, tmp_path, lambda _: (100, 100, 0))
+    watch = DiskWatch(file, tmp_path, lambda _: (100 * MIB, 80 * MIB, 20 * MIB))
     assert watch.look() == "fine"
     with file.open("a") as log:
         log.write(f"\n{DISK_FULL.upper()}\n")

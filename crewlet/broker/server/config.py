@@ -20,6 +20,10 @@ LEAF_PAYLOAD_BYTES: Final = 2 * RECORD_BYTES
 """A fetched record comes as base64 in JSON, a third longer. Between a leaf and a member, an
 oversized message breaks the connection instead of failing (measured)."""
 
+STORE_LIMIT_BYTES: Final = 2**50
+"""No limit in practice; space.py keeps the reserve. The default is 75% of what is free at the
+start, and at that limit the server refuses even the writes that would empty a mailbox."""
+
 _BASE: Final = """\
 host: "{host}"
 port: {port}
@@ -41,6 +45,7 @@ _JETSTREAM: Final = """\
 jetstream {{
   store_dir: "{store}"
   sync_interval: {sync}
+  max_file_store: {limit}
 {domain}}}
 """
 
@@ -137,6 +142,7 @@ def configuration(plan: ServerPlan, port: int) -> str:
 
 def _jetstream(sync: Sync | None, *, domain: bool) -> str:
     return _JETSTREAM.format(
+        limit=STORE_LIMIT_BYTES,
         store=SCRATCH if sync is None else ".",
         sync="always" if sync == "always" else '"2m"',
         domain=f'  domain: "{DOMAIN}"\n' if domain else "",

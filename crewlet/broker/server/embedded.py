@@ -11,7 +11,6 @@ import contextlib
 import os
 import secrets
 import signal
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -19,12 +18,16 @@ from typing import Final
 
 import structlog
 
+from actors.ports import Unavailable
+from crewlet.broker.health import SERVER_DOWN, Trouble
 from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.server import files as server_files
 from crewlet.broker.server import launch
 from crewlet.broker.server.config import ServerPlan, configuration
 from crewlet.broker.server.files import LOG
 from crewlet.broker.server.log_monitor import LOOK_S, DiskWatch, LogTail, PeerRefusals
+from crewlet.broker.server.namesake import refuse_namesake
+from crewlet.broker.server.space import Space, out_of_space, space_of
 from crewlet.broker.server.store_lock import StoreLock
 from crewlet.broker.settings import ClusterMember, LeafLink, Sync, link_files
 from crewlet.errors import BrokerRefused
@@ -44,13 +47,20 @@ _ANYWHERE: Final = ("0.0.0.0", "::", "[::]")  # noqa: S104 - compared, not bound
 HEALTHY_S: Final = 30.0
 """After the server has run this long, the restart backoff is reset."""
 
+TRIES: Final = 10
+"""Failed starts and runs in a row after which the server is given up. A full disk is waited out."""
+
+SPACE_S: Final = 300.0
+"""How long the first start waits for space on a full disk."""
+
 
 class EmbeddedServer:
     """Keeps one nats-server running on one folder between `start` and `stop`.
 
     With `sync` None, streams are in memory and the folder holds only run files. `member` makes the
     server a cluster member; `leaf` makes it a leaf, which forwards to the members. `on_moved`
-    receives the new URL if a restarted server could not get its old port.
+    receives the new URL if a restarted server could not get its old port. `on_restarted` is called
+    after each restart, and `on_failure` with the reason if the server is given up.
 
     Call `start` on the main thread: PDEATHSIG kills the child when the calling thread ends.
     """
@@ -75,7 +85,13 @@ class EmbeddedServer:
         self._stopped = False
         self._booting: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
+        self._stores = sync is not None and leaf is None
+        self._failures = 0
+        self._error = ""
+        self._full = self._was_low = False
         self.on_moved = on_moved
+        self.on_restarted: Callable[[], None] = lambda: None
+        self.on_failure: Callable[[str], None] = lambda reason: None
 
     @property
     def url(self) -> str:
@@ -102,11 +118,26 @@ class EmbeddedServer:
         """True if a child is running and has reported its port."""
         return self._up
 
+    @property
+    def space(self) -> Space:
+        """The space on the store's disk now. A server without a store never lacks any."""
+        return space_of(self._folder) if self._stores else Space(0, 0)
+
+    def trouble(self) -> Trouble | None:
+        """Return why the server cannot take new messages now."""
+        space = self.space
+        if self._full or space.low:
+            return out_of_space(self._folder, space, stopped=self._full or space.full)
+        if not self._up:
+            detail = f"{self._error or 'it is being restarted'} (folder {self._folder})"
+            return Trouble(SERVER_DOWN, "the embedded broker is not running", detail)
+        return None
+
     async def start(self) -> None:
         """Start the server and wait until it listens. A failed start leaves nothing behind.
 
-        Raises NodeRefused if another process has the folder, and BrokerRefused if the server cannot
-        run.
+        Raises NodeRefused if another process has the folder or the member's name, BrokerRefused if
+        the server cannot run, and Unavailable if its disk stays full for SPACE_S.
         """
         if self._stopped:
             raise BrokerRefused("the embedded broker was stopped: open another one")
@@ -139,11 +170,27 @@ class EmbeddedServer:
     # -- internals -------------------------------------------------------------------------
 
     async def _boot(self) -> None:
+        try:
+            async with asyncio.timeout(SPACE_S):
+                await self._wait_for_space()
+        except TimeoutError:
+            raise Unavailable(f"the disk of {self._folder} is full: free space on it") from None
+        try:
+            await self._first_spawn()
+        except OSError as error:
+            raise BrokerRefused(
+                f"the embedded broker cannot run in {self._folder}: {error}"
+            ) from None
+        self._watching = asyncio.create_task(self._watch())
+        log.info("broker_server_started", pid=self.pid, port=self._port)
+
+    async def _first_spawn(self) -> None:
         server_files.prepare_folder(self._folder)
         await self._lock.take()
         try:
             if self._plan.member is not None and self._plan.member.routed:
                 server_files.check_store(self._folder)
+                await refuse_namesake(self._plan.member)
             server_files.clean(self._folder)
             self._program = server_files.find_program()
             await server_files.check_version(self._program)
@@ -151,8 +198,6 @@ class EmbeddedServer:
         except BaseException:
             await self._end()
             raise
-        self._watching = asyncio.create_task(self._watch())
-        log.info("broker_server_started", pid=self.pid, port=self._port)
 
     async def _end(self) -> None:
         try:
@@ -186,7 +231,7 @@ class EmbeddedServer:
         )
         try:
             return await asyncio.create_subprocess_exec(
-                *(sys.executable, "-I", "-S", launch.__file__, str(os.getpid())),
+                *(server_files.find_python(), "-I", "-S", launch.__file__, str(os.getpid())),
                 *(str(self._program), "-c", server_files.CONFIG),
                 cwd=self._folder,
                 # Do not pass on the node's environment: it may hold vendor keys.
@@ -213,61 +258,118 @@ class EmbeddedServer:
         raise BrokerRefused(f"the embedded broker was not ready after {READY_S:.0f} s")
 
     async def _watch(self) -> None:
+        """Restart the server whenever it exits, until it has failed TRIES times in a row."""
         delay_s = BACKOFF_S[0]
         while (child := self._child) is not None:
             since = time.monotonic()
             code = await self._monitor(child)
             self._up = False
             if time.monotonic() - since > HEALTHY_S:
-                delay_s = BACKOFF_S[0]
-            log.error("broker_server_died", pid=child.pid, code=code, again_in_s=delay_s)
+                delay_s, self._failures = BACKOFF_S[0], 0
+            if self._error or code > 0:  # a signal from outside is not the server's failure
+                self._failures += 1
+                self._error = self._error or server_files.last_words(self._folder)
+            log.error(
+                "broker_server_died",
+                pid=child.pid,
+                code=code,
+                reason=self._error,
+                again_in_s=delay_s,
+            )
             await asyncio.sleep(delay_s)
             delay_s = min(BACKOFF_S[1], 2 * delay_s)
-            await self._respawn()
+            if not await self._respawn():
+                reason = f"the embedded broker in {self._folder} keeps failing: {self._error}"
+                log.critical("broker_server_given_up", reason=reason, tries=self._failures)
+                self.on_failure(reason)
+                return
 
     async def _monitor(self, child: asyncio.subprocess.Process) -> int:
         """Monitor the child until it exits, and return its exit code.
 
-        After a full disk the server does not resume writing, so it is terminated, to be restarted,
-        once there is space again.
+        After a write error the server does not resume writing, so it is terminated, to be
+        restarted. On a full disk that waits until there is space again.
         """
         disk, peers = DiskWatch(self.log, self._folder), PeerRefusals(LogTail(self.log))
         ended = asyncio.ensure_future(child.wait())
         try:
-            while not ended.done():
+            while True:
                 await asyncio.wait({ended}, timeout=LOOK_S)
                 for host, reason in peers.look(time.monotonic()):
                     log.warning("broker_peer_trouble", peer=host, reason=reason)
-                match disk.look():
-                    case "full":
-                        log.critical(
-                            "broker_disk_full",
-                            folder=str(self._folder),
-                            note="the broker cannot store messages; it resumes when space is freed",
-                        )
-                    case "room again" if not ended.done():
-                        log.warning("broker_disk_has_room", pid=child.pid)
-                        child.terminate()
-            return await ended
+                if ended.done():
+                    return ended.result()
+                self._error = self._error or self._write_error(disk)
+                self._report_space()
+                if self._error:
+                    with contextlib.suppress(ProcessLookupError):
+                        # A server that ignored the first signal is killed.
+                        child.send_signal(signal.SIGTERM if self._up else signal.SIGKILL)
+                    self._up = False
         finally:
             ended.cancel()
 
-    async def _respawn(self) -> None:
-        """Restart the server, retrying until it runs. Prefer the old port, so that clients
-        reconnect by themselves, and use a new one if that is taken."""
+    def _write_error(self, disk: DiskWatch) -> str:
+        """Return the reason why the server must be restarted now; empty if there is none."""
+        found = disk.look() if self._stores else "fine"
+        self._full = disk.full
+        if found == "full":
+            self._log_full()
+        if disk.full:
+            return ""
+        if found == "room again":
+            log.warning("broker_disk_has_room", pid=self.pid)
+            return disk.write_error or "its disk was full"
+        if self._stores and not os.access(self._folder, os.W_OK):
+            return disk.write_error or "its folder is missing or not writable"
+        return disk.write_error
+
+    def _report_space(self) -> None:
+        space = self.space
+        if space.low and not self._was_low:
+            trouble = out_of_space(self._folder, space, stopped=False)
+            log.error("broker_disk_low", folder=str(self._folder), note=str(trouble))
+        elif self._was_low and not space.low:
+            log.warning("broker_accepts_again", folder=str(self._folder))
+        self._was_low = space.low
+
+    def _log_full(self) -> None:
+        note = "the broker cannot store messages; it resumes when space is freed"
+        log.critical("broker_disk_full", folder=str(self._folder), note=note)
+
+    async def _wait_for_space(self) -> None:
+        """A server cannot start on a full disk."""
+        if space_of(self._folder).full:
+            self._log_full()
+        while space_of(self._folder).full:  # noqa: ASYNC110 - free space has no notification
+            await asyncio.sleep(LOOK_S)
+
+    async def _respawn(self) -> bool:
+        """Restart the server; False if it has failed too often. Prefer the old port, so that
+        clients reconnect by themselves, and use a new one if that is taken."""
         old, delay_s = self._port, BACKOFF_S[0]
-        for attempt in range(1_000_000):
+        for attempt in range(TRIES - self._failures):
+            await self._wait_for_space()
             try:
                 await self._spawn(old if attempt % 2 == 0 else self._plan.wanted_port)
             except (BrokerRefused, OSError) as error:
-                log.error("broker_server_down", error=str(error), again_in_s=delay_s)
-                await asyncio.sleep(delay_s if attempt else 0)
+                self._failures, self._error = self._failures + 1, str(error)
+                log.error(
+                    "broker_server_down",
+                    folder=str(self._folder),
+                    error=self._error,
+                    again_in_s=delay_s,
+                )
+                await asyncio.sleep(delay_s if attempt > 0 and self._failures < TRIES else 0)
                 delay_s = min(BACKOFF_S[1], 2 * delay_s)
-            else:
-                break
-        log.warning("broker_server_restarted", pid=self.pid, port=self._port)
-        if self._port != old and self.on_moved is not None:
-            self.on_moved(self.url)
+                continue
+            self._error, self._full = "", False
+            log.warning("broker_server_restarted", pid=self.pid, port=self._port)
+            if self._port != old and self.on_moved is not None:
+                self.on_moved(self.url)
+            self.on_restarted()
+            return True
+        return False
 
     async def _end_child(self) -> None:
         child, self._child, self._up = self._child, None, False

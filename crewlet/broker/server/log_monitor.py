@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import re
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Literal, TypeAlias
+
+from crewlet.broker.server.space import Space, disk_usage
 
 MOST_READ: Final = 256 * 1024
 
@@ -23,6 +24,11 @@ ROOM_BYTES: Final = 64 * 2**20
 of its size is enough."""
 
 _FULL: Final = ("no space left on device", "disk quota exceeded", "out of space")
+
+_WRITE_ERROR: Final = re.compile(
+    r"\[(?:ERR|WRN)\] (.*(?:critical write error|disabling JetStream|will be DISABLED).*)",
+    re.IGNORECASE,
+)
 
 Finding: TypeAlias = Literal["fine", "full", "still full", "room again"]
 
@@ -67,28 +73,34 @@ def finding(lines: str, *, was_full: bool, free: int, total: int) -> Finding:
     """Classify the disk's state from new log lines and its `free` and `total` bytes."""
     logged = any(words in lines for words in _FULL)
     if not was_full:
-        return "full" if logged else "fine"
+        return "full" if logged or Space(total, free).full else "fine"
     return "room again" if free >= min(ROOM_BYTES, total // 4) else "still full"
 
 
 class DiskWatch:
-    """Detects a full disk from the server's log, and its recovery from the free space."""
+    """Detects a full disk from the server's log or the free space, and its recovery.
+
+    `write_error` is the last logged error after which the server stores nothing more."""
 
     def __init__(
         self,
         log: Path,
         folder: Path,
-        usage: Callable[[Path], tuple[int, int, int]] = shutil.disk_usage,
+        usage: Callable[[Path], tuple[int, int, int]] = disk_usage,
     ) -> None:
         self._log = LogTail(log)
         self._folder = folder
         self._usage = usage
         self.full = False
+        self.write_error = ""
 
     def look(self) -> Finding:
         """Read the new log lines and return the disk's state."""
         total, _, free = self._usage(self._folder)
-        found = finding(self._log.new_lines().lower(), was_full=self.full, free=free, total=total)
+        lines = self._log.new_lines()
+        for words in _WRITE_ERROR.findall(lines):
+            self.write_error = words.strip()[:300]
+        found = finding(lines.lower(), was_full=self.full, free=free, total=total)
         self.full = found in ("full", "still full")
         return found
 

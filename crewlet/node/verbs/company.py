@@ -74,7 +74,7 @@ class CompanyVerbs:
             "url": node.url,
             "broker": "connected" if node.broker.connected else "unreachable",
             "state": await self._state(),
-            "note": node.fleet.protocol_conflict(),
+            "note": str(node.trouble() or node.fleet.protocol_conflict()),
             "running": [msgspec.to_builtins(turn) for turn in node.turns.all_running()],
         }
 

@@ -68,6 +68,7 @@ class WhyVerbs:
             behind=node.current.facts().get(BEHIND, ""),
             protocol_conflict=node.fleet.protocol_conflict(),
             connected=node.broker.connected,
+            trouble=node.trouble(),
             box=next((box for box in boxes if box.box == INBOX), None),
             turn=turn,
             failure=node.turns.tally(seat.handle).failure,

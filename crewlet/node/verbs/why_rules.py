@@ -11,6 +11,7 @@ from actors.consumer.actor import UNCONFIRMED
 from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet.a2a.channel import Channel
+from crewlet.broker.health import Trouble
 from crewlet.broker.port import Waiting
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.seats import outage_text
@@ -43,6 +44,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     behind: str = ""
     protocol_conflict: str = ""
     connected: bool = True
+    trouble: Trouble | None = None
     box: BoxState | None = None
     turn: RunningTurn | None = None
     turn_s: float = 0.0
@@ -80,7 +82,9 @@ def reasons(facts: Facts) -> list[Reason]:
 def _node(facts: Facts) -> Iterator[Reason]:
     if facts.stopping:
         yield Reason("stopping", f"{facts.node} is stopping: it starts nothing; `crewlet up`")
-    if not facts.connected:
+    if facts.trouble is not None:
+        yield Reason(facts.trouble.code, str(facts.trouble))
+    elif not facts.connected:
         yield Reason(
             "broker",
             "the broker does not answer; a cluster needs most of its members "

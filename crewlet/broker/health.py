@@ -1,0 +1,43 @@
+"""What a broker that runs its own server reports about that server."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, Protocol, runtime_checkable
+
+from msgspec import Struct
+
+STORAGE_FULL: Final = "storage_full"
+SERVER_DOWN: Final = "broker_down"
+
+
+class Trouble(Struct, frozen=True):
+    """Why the server cannot take new messages. `summary` is safe to show to any HTTP client;
+    `detail` names the folder and the remedy."""
+
+    code: str
+    summary: str
+    detail: str
+
+    def __str__(self) -> str:
+        return f"{self.summary}: {self.detail}"
+
+
+@runtime_checkable
+class Supervising(Protocol):
+    """A broker with a server of its own.
+
+    `on_failure(reason)` is called once if the server cannot be restarted. `linger_s` is how long
+    `stop` keeps the server running after the client has left."""
+
+    on_failure: Callable[[str], None]
+    linger_s: float
+
+    def trouble(self) -> Trouble | None:
+        """Return the current trouble. Cheap enough to call for each delivery."""
+
+
+def trouble_of(broker: object) -> Trouble | None:
+    """Return the trouble of the broker's own server; None for a broker without one."""
+    trouble: Callable[[], Trouble | None] | None = getattr(broker, "trouble", None)
+    return None if trouble is None else trouble()

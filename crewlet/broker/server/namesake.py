@@ -1,0 +1,56 @@
+"""Refuses to start a cluster member whose name a running member has.
+
+nats-server refuses only the route between the two. The other members accept both, under one Raft
+identity, so the check has to come before the second server starts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import ssl
+from typing import Final
+
+from crewlet.broker.settings import ClusterMember, TlsSettings
+from crewlet.errors import NodeRefused
+
+ANSWER_S: Final = 2.0
+"""A peer that has not greeted by then counts as not running."""
+
+
+async def refuse_namesake(member: ClusterMember) -> None:
+    """Raise NodeRefused if one of the member's peers has its name. Its own server must be down."""
+    settings = member.settings
+    greetings = await asyncio.gather(*(_greeting(peer, settings.tls) for peer in settings.peers))
+    for peer, greeting in zip(settings.peers, greetings, strict=True):
+        if (greeting.get("cluster"), greeting.get("server_name")) == (settings.name, member.server):
+            raise NodeRefused(
+                f"the member at {peer} is already called {member.server!r}: two processes must not "
+                "share a node id; give this one another (`node: {id: ...}` in its node file, or "
+                "CREWLET_NODE_ID)"
+            )
+
+
+async def _greeting(peer: str, tls: TlsSettings | None) -> dict[str, object]:
+    """Return the INFO that a member sends to each new route; empty if there is none."""
+    host, _, port = peer.rpartition(":")
+    try:
+        async with asyncio.timeout(ANSWER_S):
+            reader, writer = await asyncio.open_connection(
+                host.strip("[]"), int(port), ssl=_context(tls) if tls else None
+            )
+            try:
+                line = await reader.readline()
+            finally:
+                writer.transport.abort()
+        info = json.loads(line.removeprefix(b"INFO "))
+    except (OSError, ValueError):
+        return {}
+    return info if isinstance(info, dict) else {}
+
+
+def _context(tls: TlsSettings) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(tls.ca)
+    context.load_cert_chain(tls.cert, tls.key, password="")  # never prompt
+    return context

@@ -1,0 +1,40 @@
+"""Keeps a stopping member's server up for the other nodes that are stopping too.
+
+If the first nodes to finish took their servers along, the last one would have no majority, and
+could neither record its running turns nor release its leases.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from actors.fleet.spec import LEAVING
+from actors.machines.lease_cache import LeaseCache
+from actors.ports import Clock
+
+LOOK_S: Final = 0.05
+
+SEATLESS_S: Final = 2.0
+"""Wait for a draining node without seats. After `crewlet node drain` it never leaves."""
+
+LINGER_S: Final = 1.0
+"""Time for nodes that have ended their sessions to record their stop and disconnect."""
+
+
+async def wait_for_stopping_peers(
+    cache: LeaseCache, clock: Clock, node_id: str, until: float
+) -> float:
+    """Wait while other nodes drain, at most until the monotonic time `until` plus SEATLESS_S.
+
+    Return how long the server should outlive its client: 0 if other nodes keep serving."""
+    deadline = clock.monotonic() + SEATLESS_S
+    while True:
+        now = clock.monotonic()
+        peers = [lease for lease in cache.live(now) if lease.node != node_id]
+        draining = [lease.node for lease in peers if LEAVING in lease.about]
+        if now < until and any(cache.seats_of(node, now) for node in draining):
+            deadline = now + SEATLESS_S
+        if not draining or now >= deadline:
+            return 0.0 if peers else LINGER_S
+        await asyncio.sleep(LOOK_S)
