@@ -191,6 +191,7 @@ _ACCOUNTS: Final = {
     "atlassian_account_id": ("5b10a2844c20165700ede21g", "The account id in Jira, Confluence."),
     "github_login": ("octo-dev", "The GitHub login; an app's login ends in `[bot]`."),
     "gitlab_username": ("octo-dev", "The user name at GitLab."),
+    "gitlab_user_id": ("31", "The user's number at GitLab; comments name an author only by it."),
     "plane_user_id": ("16c61a3a-512a-48ac-b0be-b6b46fe6f430", "The user id in Plane."),
 }
 

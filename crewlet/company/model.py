@@ -39,6 +39,7 @@ class Contact(Struct, frozen=True, kw_only=True):
     atlassian_account_id: str = ""
     github_login: str = ""
     gitlab_username: str = ""
+    gitlab_user_id: str = ""
     plane_user_id: str = ""
 
 

@@ -5,6 +5,7 @@ A pseudo-header starts with a colon. The node sets it; HTTP does not allow a sen
 
 from __future__ import annotations
 
+from codecs import BOM_UTF8
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import unquote_to_bytes
@@ -67,7 +68,7 @@ def decode(headers: Mapping[str, str], body: bytes, form_field: str = "payload")
 
 def _json(data: bytes) -> Any:
     try:
-        return msgspec.json.decode(data)
+        return msgspec.json.decode(data.removeprefix(BOM_UTF8))  # .NET and PowerShell send one
     except RecursionError:  # not a DecodeError; raised above about 1,000 nesting levels
         raise Unreadable("the body is not readable JSON: it is nested too deep") from None
     except (msgspec.MsgspecError, ValueError) as error:

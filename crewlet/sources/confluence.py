@@ -56,6 +56,7 @@ class Confluence(Source):
             subject=fields.short(rules.page(payload), "title"),
             happening=_happening(event, facts),
             metadata=facts,
+            involved=(facts.get("author", ""), *facts.get("participants", ())),
         )
         return [compose(self.name, read)]
 
@@ -99,7 +100,7 @@ def _space(page: Payload, payload: Payload) -> str:
 
 
 def _authors(contents: list[Any]) -> list[str]:
-    """Return the authors of the parent comments. They are listed but not addressed."""
+    """Return the authors of the parent comments. They follow but are not addressed."""
     found = (fields.name(each, "history", "createdBy", "accountId") for each in contents)
     return list(dict.fromkeys(name for name in found if name))
 

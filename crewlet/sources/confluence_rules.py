@@ -16,7 +16,7 @@ from crewlet.sources.body import PATH_EVENT, header
 from crewlet.sources.fields import Payload
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
-_FORGE: Final = re.compile(r"avi:confluence:([a-z_]{1,40}):([a-z_]{1,40})")
+_FORGE: Final = re.compile(r"avi:confluence:([a-z_]{1,40}):([a-z_]{1,40})(?::[\w:]{1,80})?", re.A)
 _ID: Final = re.compile(r"[1-9][0-9]{0,18}", re.ASCII)
 _PAGES: Final = frozenset({"page", "blogpost", "blog"})
 _DEPTH: Final = 5

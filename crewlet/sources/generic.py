@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import hmac
+import hashlib
 import re
 from collections.abc import Mapping
 from typing import Any, Final
@@ -13,7 +13,7 @@ from crewlet.sources.chat import distinct
 from crewlet.sources.generic_rule import ANYBODY, PREFIX, Rule, rule_of
 from crewlet.sources.json_path import BadPath, values
 from crewlet.sources.notification import Notification, Parsed, Skip
-from crewlet.sources.signatures import is_token
+from crewlet.sources.signatures import is_token, signed
 from crewlet.sources.skip_reasons import PARSER_REFUSED
 from crewlet.sources.source import Source
 
@@ -23,6 +23,7 @@ EVENT: Final = "event"
 
 _NO_TYPE: Final = re.compile(r"[^A-Za-z0-9_.:-]+")
 _MAX_NAME: Final = 200
+_KEPT: Final = 120
 
 
 class Generic(Source):
@@ -45,8 +46,7 @@ class Generic(Source):
         stated = stated.removeprefix(rule.prefix).strip()
         if rule.verify == "token":
             return is_token(stated, secret)
-        digest = hmac.new(secret, body, rule.algorithm).hexdigest()
-        return hmac.compare_digest(stated.encode("utf-8", "replace"), digest.encode())
+        return signed(stated, body, secret, prefix="", algorithm=rule.algorithm)
 
     def payload_key(self, headers: Mapping[str, str], payload: object) -> str:
         """Return the value at the rule's `delivery` path."""
@@ -72,10 +72,10 @@ class Generic(Source):
     def _read(self, rule: Rule, payload: object) -> Parsed:
         event = _NO_TYPE.sub("_", _one(payload, rule.event)).strip("_") if rule.event else EVENT
         if not event:
-            return self._refused("", f"no event type at {rule.event}")
+            return self._refused("", _unusable("event type", payload, rule.event))
         conversation = _one(payload, rule.conversation)
         if rule.conversation and not conversation:
-            return self._refused(event, f"no conversation name at {rule.conversation}")
+            return self._refused(event, _unusable("conversation name", payload, rule.conversation))
         key = f"{self.name}:{conversation}" if conversation else ""
         sender = _one(payload, rule.sender) or UNKNOWN
         names = _names(payload, rule.addressed)
@@ -110,6 +110,13 @@ def _missing(rule: Rule, payload: object) -> list[str]:
     return [key for key in optional if (path := getattr(rule, key)) and not values(payload, path)]
 
 
+def _unusable(what: str, payload: object, path: str) -> str:
+    """Explain why a path gives no name."""
+    if any(isinstance(value, dict) for value in values(payload, path)):
+        return f"no {what} at {path}: the value is an object, not a text or a number"
+    return f"no {what} at {path}"
+
+
 def _text(payload: object, path: str) -> str:
     """Return the whole text at a path. Several values are joined as lines."""
     return "\n".join(filter(None, map(_as_text, values(payload, path)))) if path else ""
@@ -128,13 +135,21 @@ def _names(payload: object, path: str) -> list[str]:
     for value in values(payload, path):
         found += value[: fields.MAX_ITEMS] if isinstance(value, list) else [value]
     texts = [_as_text(value).strip() for value in found[: fields.MAX_ITEMS]]
-    return [name for name in texts if name and len(name) <= _MAX_NAME and name.isprintable()]
+    return [_as_name(text) for text in texts if text]
+
+
+def _as_name(text: str) -> str:
+    """Return a short printable text unchanged, and any other as its start and its digest."""
+    if len(text) <= _MAX_NAME and text.isprintable():
+        return text
+    start = "".join(char if char.isprintable() else " " for char in text[:_KEPT]).strip()
+    return f"{start}~{hashlib.sha256(text.encode('utf-8', 'replace')).hexdigest()[:24]}"
 
 
 def _as_text(value: object) -> str:
-    """Return a string, integer or boolean as text, and '' for any other value."""
+    """Return a string, number or boolean as text, and '' for any other value."""
     if isinstance(value, bool):
         return "true" if value else "false"
-    if isinstance(value, int):
-        return str(value) if abs(value) < 2**63 else ""
+    if isinstance(value, int | float):
+        return str(value)
     return value if isinstance(value, str) else ""

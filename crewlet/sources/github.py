@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from crewlet.sources import fields, github_rules, github_text
+from crewlet.sources import fields, github_acts, github_rules, github_text
 from crewlet.sources.body import header
-from crewlet.sources.compose import UNKNOWN, kind_of, refused
+from crewlet.sources.compose import UNKNOWN, each_once, kind_of, refused
 from crewlet.sources.fields import Payload
 from crewlet.sources.notification import Notification, Parsed, Skip, Verdict
 from crewlet.sources.signatures import signed
@@ -50,6 +50,7 @@ class GitHub(Source):
         if not isinstance(payload, dict) or not payload:
             return [_refused(event, f"the payload is {kind_of(payload)}, not a non-empty object")]
         action = _action(payload)
+        payload = github_rules.with_subject(event, action, payload)
         named = github_rules.identities(event, payload)
         if not named and event in (*github_rules.THREADS, github_rules.COMMIT_COMMENT):
             return [_refused(_type(event, action), "the payload does not name its conversation")]
@@ -59,23 +60,31 @@ class GitHub(Source):
 def _notification(event: str, action: str, payload: Payload, identity: str) -> Notification:
     sender = fields.name(payload, "sender", "login") or UNKNOWN
     addressed = github_rules.addressed(event, action, payload)
+    redundant = github_acts.is_redundant(event, action, payload)
+    # A repetition may arrive first. It must not wake the other assignees as mere followers.
+    repeats = redundant or github_acts.repeats_opening(event, action, payload)
     others = tuple(login for login in addressed if login.casefold() != sender.casefold())
     key = f"github:{identity}" if identity else ""
     metadata = github_text.metadata(event, action, payload)
     if event in github_rules.RUNS and identity:
         metadata["number"] = int(identity.rpartition("#")[2])
+    verdict = "nothing" if redundant else _verdict(event, action, others, key)
     return Notification(
         source=GitHub.name,
         event_type=_type(event, action),
-        verdict=_verdict(event, action, others, key),
+        verdict=verdict,
         partition_key=key,
         conversation_identity=key,
         sender=sender,
-        addressed=others,
+        addressed=() if redundant else others,
         subject=github_text.subject(event, payload, metadata),
         body=github_text.body(event, action, payload, metadata),
         lead=github_text.lead(event, action, metadata),
+        occurrence=github_acts.occurrence(event, action, payload, key),
         metadata=metadata,
+        involved=() if repeats else each_once(github_rules.involved(event, payload)),
+        sender_follows=verdict != "nothing",
+        previous_identity=metadata.get("moved_from", ""),
     )
 
 

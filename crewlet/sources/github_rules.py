@@ -32,6 +32,8 @@ THREADS: Final[Mapping[str, str]] = {
     "pull_request_review_thread": "pull_request",
     "discussion": "discussion",
     "discussion_comment": "discussion",
+    "sub_issues": "issue",
+    "issue_dependencies": "issue",
 }
 """Events of a numbered conversation, mapped to the object that contains the number."""
 
@@ -39,6 +41,13 @@ RUNS: Final = frozenset({"check_run", "check_suite", "workflow_run"})
 """Events that may name pull requests. A push to a branch also runs checks and names none."""
 
 COMMIT_COMMENT: Final = "commit_comment"
+
+_RELATIONS: Final[Mapping[str, tuple[str, str, str]]] = {
+    "sub_issues": ("sub_issue_", "parent_issue", "sub_issue"),
+    "issue_dependencies": ("blocked_by_", "blocked_issue", "blocking_issue"),
+}
+"""Events about two issues. GitHub sends one for each: an action with the prefix is news for the
+first issue, and any other action for the second."""
 
 _LIFECYCLE: Final = frozenset({"edited", "closed", "reopened", "labeled", "unlabeled"})
 FOLLOWED: Final[Mapping[str, frozenset[str]]] = {
@@ -57,6 +66,10 @@ FOLLOWED: Final[Mapping[str, frozenset[str]]] = {
     "discussion": _LIFECYCLE
     | {"created", "answered", "unanswered", "transferred", "category_changed"},
     "discussion_comment": frozenset({"created", "edited"}),
+    "sub_issues": frozenset({"sub_issue_added", "sub_issue_removed"})
+    | {"parent_issue_added", "parent_issue_removed"},
+    "issue_dependencies": frozenset({"blocked_by_added", "blocked_by_removed"})
+    | {"blocking_added", "blocking_removed"},
     "check_run": frozenset({"completed"}),
     "check_suite": frozenset({"completed"}),
     "workflow_run": frozenset({"completed"}),
@@ -67,6 +80,31 @@ FOLLOWED: Final[Mapping[str, frozenset[str]]] = {
 def followed(event: str, action: str) -> bool:
     """Return whether this event wakes the conversation's followers."""
     return action in FOLLOWED.get(event, ())
+
+
+def with_subject(event: str, action: str, payload: Payload) -> Payload:
+    """For an event about two issues, add its own as `issue` and the other's key as `related`."""
+    if event not in _RELATIONS:
+        return payload
+    prefix, own, other = _RELATIONS[event]
+    if not action.startswith(prefix):
+        own, other = other, own
+    place = repository(payload, f"{other}_repo") or repository(payload)
+    number = fields.number(payload, other, "number")
+    return {
+        **payload,
+        "issue": fields.obj(payload, own),
+        "repository": fields.obj(payload, f"{own}_repo") or fields.obj(payload, "repository"),
+        "related": f"github:{place}#{number}" if place and number else "",
+    }
+
+
+def involved(event: str, payload: Payload) -> Iterable[str]:
+    """Yield the author and assignees of the item, and the author of a discussion's answer."""
+    if thread := THREADS.get(event):
+        yield fields.name(payload, thread, "user", "login")
+        yield from fields.names(payload, (thread, "assignees"), "login")
+        yield fields.name(payload, "answer", "user", "login")
 
 
 def identities(event: str, payload: Payload) -> tuple[str, ...]:
@@ -138,6 +176,12 @@ def _team_names(teams: Iterable[object]) -> list[str]:
     return [f"team:{slug}" for slug in slugs if slug]
 
 
+def _deployment_reviewers(payload: Payload) -> Iterable[str]:
+    for entry in fields.items(payload, "reviewers"):
+        is_team = fields.text(entry, "type") == "Team"
+        yield from (_team if is_team else _person)("reviewer")(entry)
+
+
 def _mentioned(*path: str) -> Reader:
     return lambda payload: mentions(fields.text(payload, *path, "body"))
 
@@ -179,6 +223,10 @@ _ADDRESSES: Final[Mapping[tuple[str, str], tuple[Reader, ...]]] = {
     ("pull_request_review", "edited"): (_newly_mentioned("review"),),
     ("pull_request_review_comment", "created"): (_AUTHOR, _mentioned("comment")),
     ("pull_request_review_comment", "edited"): (_newly_mentioned("comment"),),
+    ("deployment_review", "requested"): (_deployment_reviewers,),
+    ("secret_scanning_alert", "assigned"): (_person("assignee"),),
+    ("code_scanning_alert", "updated_assignment"): (_people("alert", "assignees"),),
+    ("dependabot_alert", "assignees_changed"): (_people("alert", "assignees"),),
     ("commit_comment", "created"): (_mentioned("comment"),),
     ("discussion", "created"): (_mentioned("discussion"),),
     ("discussion", "edited"): (_newly_mentioned("discussion"),),

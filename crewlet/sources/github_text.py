@@ -71,10 +71,19 @@ _DETAILS: Final = (
     "renamed_from",
     "old_title",
     "old_base",
+    "related",
+    "environment",
+    "alert",
+    "field",
+    "old_value",
+    "new_value",
 )
 _WORDS: Final[Mapping[str, str]] = {
     "issues": "issue",
     "gollum": "wiki",
+    "sub_issues": "",
+    "issue_dependencies": "dependency:",
+    "projects_v2_item": "project item",
     "synchronize": "updated with new commits",
 }
 _RUN_LIKE: Final = rules.RUNS | {"workflow_job"}
@@ -92,6 +101,8 @@ def body(event: str, action: str, payload: Payload, metadata: Mapping[str, Any])
     """Return the text that the user wrote, else a sentence that describes the event."""
     if event == "push":
         return _commits(payload, metadata)
+    if "related" in metadata:
+        return _sentence(event, metadata)
     text = "" if action in _WITHOUT_NEW_TEXT or _text_unchanged(payload) else _newest_text(payload)
     if event == "pull_request_review" and metadata.get("review_state"):
         state = metadata["review_state"].replace("_", " ")
@@ -128,6 +139,7 @@ def metadata(event: str, action: str, payload: Payload) -> dict[str, Any]:
             **_thread_facts(event, payload),
             **_change_facts(payload),
             **_git_facts(event, payload),
+            **_planning_facts(payload),
         }
     )
 
@@ -179,6 +191,21 @@ def _change_facts(payload: Payload) -> dict[str, Any]:
         "moved_to": _key(payload, "new_issue", "new_discussion", repository="new_repository"),
         "moved_from": _key(payload, "old_issue", "old_discussion", repository="old_repository"),
         "renamed_from": _renamed_from(payload),
+    }
+
+
+def _planning_facts(payload: Payload) -> dict[str, Any]:
+    """Return the facts of related issues, project items, deployment reviews and alerts."""
+    changed = fields.obj(payload, "changes", "field_value")
+    return {
+        "related": fields.short(payload, "related"),
+        "content_type": fields.short(payload, "projects_v2_item", "content_type"),
+        "content_id": fields.short(payload, "projects_v2_item", "content_node_id"),
+        "field": fields.short(changed, "field_name"),
+        "old_value": fields.short(changed, "from", "name") or fields.short(changed, "from"),
+        "new_value": fields.short(changed, "to", "name") or fields.short(changed, "to"),
+        "environment": fields.short(payload, "environment"),
+        "alert": fields.number(payload, "alert", "number"),
     }
 
 

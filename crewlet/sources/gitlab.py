@@ -1,17 +1,21 @@
-"""The GitLab source: verifies the secret token and builds a notification."""
+"""The GitLab source: verifies the token or signature and builds a notification."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import Final
 
 from crewlet.sources import gitlab_rules as rules
 from crewlet.sources import gitlab_text
-from crewlet.sources.body import header
+from crewlet.sources.body import RECEIVED, header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
-from crewlet.sources.fields import MAX_TEXT
+from crewlet.sources.fields import MAX_TEXT, first
 from crewlet.sources.notification import Parsed
-from crewlet.sources.signatures import is_token
+from crewlet.sources.signatures import is_token, signed_standard
 from crewlet.sources.source import Source
+
+TOLERANCE_S: Final = 300
+"""Maximum difference between a signed time and the arrival time."""
 
 
 class GitLab(Source):
@@ -19,19 +23,32 @@ class GitLab(Source):
 
     name = "gitlab"
     contact = "gitlab_username"
-    kept = ("x-gitlab-event", "x-gitlab-event-uuid", "idempotency-key")
+    kept = ("x-gitlab-event", "x-gitlab-event-uuid", "idempotency-key", "webhook-id")
 
     def verify(self, headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
-        """Return whether X-Gitlab-Token equals the secret. An empty secret never matches.
+        """Return whether the delivery is signed with a signing token or has the secret token.
 
-        GitLab does not sign, so the token does not protect the body.
+        Only a signature protects the body. Its age is measured from `:received`.
         """
-        return is_token(header(headers, "X-Gitlab-Token"), secret)
+        if is_token(header(headers, "X-Gitlab-Token"), secret):
+            return True
+        sent = header(headers, "webhook-timestamp")
+        content = f"{header(headers, 'webhook-id')}.{sent}.".encode("utf-8", "replace") + body
+        stated = header(headers, "webhook-signature")
+        return _is_recent(sent, header(headers, RECEIVED)) and signed_standard(
+            stated, content, secret
+        )
+
+    def accounts(self, name: str) -> Sequence[tuple[str, str]]:
+        """Most payloads name an author only by number, which the rules write as `id:31`."""
+        if name.startswith(rules.BY_ID):
+            return (("gitlab_user_id", name.removeprefix(rules.BY_ID)),)
+        return ((self.contact, name),)
 
     def delivery_key(self, headers: Mapping[str, str]) -> str:
-        """Return Idempotency-Key (stable across retries), or older servers' X-Gitlab-Event-UUID."""
-        retried = header(headers, "Idempotency-Key").strip()
-        return retried or header(headers, "X-Gitlab-Event-UUID").strip()
+        """Return the id that is stable across retries, or older servers' X-Gitlab-Event-UUID."""
+        names = ("webhook-id", "Idempotency-Key", "X-Gitlab-Event-UUID")
+        return first(header(headers, name).strip() for name in names)
 
     def parse(self, headers: Mapping[str, str], payload: object) -> list[Parsed]:
         """Return exactly one notification or skip."""
@@ -59,5 +76,14 @@ class GitLab(Source):
             body=gitlab_text.body(payload, facts),
             happening=gitlab_text.happening(facts),
             metadata=facts,
+            involved=tuple(rules.involved(payload)),
+            aliases=rules.aliases(payload),
         )
         return [compose(self.name, read)]
+
+
+def _is_recent(sent: str, received: str) -> bool:
+    try:
+        return abs(float(received) - float(sent)) <= TOLERANCE_S
+    except ValueError:
+        return False

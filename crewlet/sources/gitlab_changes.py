@@ -14,6 +14,8 @@ _OMITTED: Final = frozenset(
 )
 """Fields to omit: constants, totals, and what the event name already implies."""
 
+_REVIEW_STATES: Final = {"requested_changes": "changes requested", "reviewed": "reviewed"}
+
 
 def read(changes: Payload) -> list[str]:
     """Format the relevant changes: `reviewers: (none) → octo.qa`.
@@ -39,6 +41,8 @@ def _as_text(value: object) -> str:
 
 
 def _name_of(thing: object) -> str:
-    """Return the name of a user or label, and mark a reviewer who was requested again."""
+    """Return the name of a user or label, and the state of a reviewer."""
     found = fields.name(thing, "username") or fields.name(thing, "title")
-    return f"{found} (asked again)" if found and fields.flag(thing, "re_requested") else found
+    state = _REVIEW_STATES.get(fields.text(thing, "state"), "")
+    note = state or ("asked again" if fields.flag(thing, "re_requested") else "")
+    return f"{found} ({note})" if found and note else found

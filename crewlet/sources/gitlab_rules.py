@@ -61,6 +61,10 @@ FOLLOWED: Final[Mapping[str, frozenset[str]]] = {
 
 _ENDED: Final = frozenset({"success", "failed", "canceled", "skipped"})
 _APPROVED: Final = frozenset({"approved", "approval"})
+_REVIEWED: Final = frozenset({"requested_changes", "reviewed"})
+
+BY_ID: Final = "id:"
+"""The prefix of a user that is named by number. User names cannot contain a colon."""
 
 
 def kind(payload: Payload) -> str:
@@ -180,8 +184,52 @@ def addressed(payload: Payload) -> Iterator[str]:
         yield from _added_users(payload, "assignees")
         yield from _added_users(payload, "reviewers")
         yield from _newly_mentioned(payload)
+        if review_state(payload):
+            yield from _author(payload)
     elif what == "merge_request" and done in _APPROVED:
         yield from _author(payload)
+
+
+def review_state(payload: Payload) -> str:
+    """Return `requested_changes` or `reviewed` if a reviewer just finished a review, else ''."""
+    change = fields.obj(payload, "changes", "reviewers")
+    before = {
+        fields.name(each, "username"): fields.text(each, "state")
+        for each in fields.items(change, "previous")
+    }
+    for each in fields.items(change, "current"):
+        state = fields.text(each, "state")
+        if state in _REVIEWED and before.get(fields.name(each, "username")) != state:
+            return state
+    return ""
+
+
+def involved(payload: Payload) -> Iterator[str]:
+    """Yield the item's author and assignees, by name if the payload has it and else by number."""
+    _, thing = about(payload)
+    named = {number: name for name, (number,) in aliases(payload).items()}
+    ids = [fields.at(thing, "author_id"), fields.at(thing, "assignee_id")]
+    for each in [*ids, *fields.items(thing, "assignee_ids")]:
+        if by_id := _by_id({"id": each}):
+            yield named.get(by_id, by_id)
+    yield from fields.names(payload, ["assignees"], "username")
+    yield from fields.names(thing, ["assignees"], "username")
+    yield fields.name(thing, "assignee", "username")
+
+
+def aliases(payload: Payload) -> dict[str, tuple[str]]:
+    """Return the number of each user for whom the payload has both name and number."""
+    _, thing = about(payload)
+    people = [fields.at(payload, "user"), fields.at(thing, "assignee")]
+    for where, key in ((payload, "assignees"), (payload, "reviewers"), (thing, "assignees")):
+        people += fields.items(where, key)
+    pairs = ((fields.name(person, "username"), _by_id(person)) for person in people)
+    return {name: (by_id,) for name, by_id in pairs if name and by_id}
+
+
+def _by_id(person: object) -> str:
+    found = fields.number(person, "id")
+    return f"{BY_ID}{found}" if found else ""
 
 
 def names(text: str) -> Iterator[str]:

@@ -27,7 +27,7 @@ _VERBS: Final[Mapping[str, str]] = {
     "": "event",
 }
 _OMITTED: Final = frozenset({"updated_at", "updated_by_id", "last_edited_at", "last_edited_by_id"})
-_DETAILS: Final = ("status", "tag", "renamed_from")
+_DETAILS: Final = ("review_state", "status", "tag", "renamed_from")
 
 
 def subject(payload: Payload, metadata: Mapping[str, Any]) -> str:
@@ -146,6 +146,7 @@ def _change_facts(payload: Payload) -> dict[str, Any]:
         "label": [name for name in (*after, *before) if (name in after) != (name in before)],
         "new_commits": bool(fields.short(payload, "object_attributes", "oldrev")) or None,
         "renamed_from": old,
+        "review_state": rules.review_state(payload),
     }
 
 

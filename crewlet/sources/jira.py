@@ -1,10 +1,10 @@
-"""The Jira source, for webhooks of the cloud and of servers."""
+"""The Jira source, for webhooks of the cloud, of servers and of Forge apps."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-from crewlet.sources import atlassian, jira_text
+from crewlet.sources import atlassian, jira_forge, jira_text
 from crewlet.sources import jira_rules as rules
 from crewlet.sources.body import header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
@@ -33,6 +33,7 @@ class Jira(Source):
             return [
                 refused(self.name, "", f"the payload is {kind_of(payload)}, not a non-empty object")
             ]
+        payload = jira_forge.as_webhook(payload)
         event = rules.event(payload)
         if not event:
             return [refused(self.name, "", "webhookEvent does not name an event")]
@@ -40,6 +41,7 @@ class Jira(Source):
         if not identity and event in rules.ISSUE_EVENTS:
             return [refused(self.name, event, "the payload does not name its issue")]
         facts = jira_text.metadata(payload)
+        people = rules.involved(payload)
         read = VendorReading(
             event_type=event,
             identity=identity,
@@ -55,5 +57,8 @@ class Jira(Source):
             if jira_text.superseded(payload)
             else jira_text.happening(facts),
             metadata=facts,
+            involved=tuple(names[0] for names in people),
+            aliases={names[0]: names[1:] for names in people if names[1:]},
+            previous_identity=rules.previous_identity(payload),
         )
         return [compose(self.name, read)]

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from crewlet.sources import fields
+from crewlet.sources import adf, fields
 from crewlet.sources.atlassian import person
 from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import MAX_MENTIONS, MAX_SCANNED, without_between
@@ -62,22 +62,37 @@ def identity(payload: Payload) -> str:
     return key if _KEY.fullmatch(key) else ""
 
 
+def previous_identity(payload: Payload) -> str:
+    """Return the key that the issue had before this move to another project, or ''."""
+    moves = (one for one in changes(payload) if fields.text(one, "field").casefold() == "key")
+    key = fields.first(fields.text(one, "fromString") for one in moves)
+    return key if _KEY.fullmatch(key) else ""
+
+
+def involved(payload: Payload) -> list[tuple[str, ...]]:
+    """Return all names of the issue's assignee, reporter and creator."""
+    roles = ("assignee", "reporter", "creator")
+    return [names for role in roles if (names := person(payload, "issue", "fields", role))]
+
+
 def issue_id(payload: Payload) -> str:
     """Return Jira's internal issue id, which a lookup uses for a comment without an issue."""
     stated = fields.name(payload, "issue", "id") or fields.name(payload, "worklog", "issueId")
+    stated = stated or fields.name(payload, "attachment", "issueId")
     places = (fields.short(payload, name, "self") for name in ("comment", "worklog"))
     found = (match[1] for place in places if (match := _IN_SELF.search(place)))
     return stated or next(found, "")
 
 
 def sender(payload: Payload) -> tuple[str, ...]:
-    """Return all names of the acting user. Without `user`, use the comment or worklog author."""
+    """Return all names of the acting user. Without `user`, use the object's author."""
     for path in (
         ("user",),
         ("comment", "updateAuthor"),
         ("comment", "author"),
         ("worklog", "updateAuthor"),
         ("worklog", "author"),
+        ("attachment", "author"),
     ):
         if names := person(payload, *path):
             return names
@@ -122,12 +137,21 @@ def addressed(payload: Payload) -> Iterator[str]:
     what = event(payload)
     if what == "issue_created":
         yield from person(payload, "issue", "fields", "assignee")[:1]
-        yield from mentions(fields.text(payload, "issue", "fields", "description"))
+        yield from _mentioned(fields.at(payload, "issue", "fields", "description"))
     if what == "issue_updated":
         for entry in changes(payload):
             yield from _changed(entry, payload)
     if comment_deed(payload) == "created":
-        yield from mentions(fields.text(payload, "comment", "body"))
+        yield from _mentioned(fields.at(payload, "comment", "body"))
+    for who in fields.items(payload, "mentionedAccountIds"):  # only Forge sends it
+        yield fields.name(who)
+
+
+def _mentioned(text: object) -> tuple[str, ...]:
+    """Return the mentions in wiki markup or in an Atlassian document."""
+    if isinstance(text, str):
+        return mentions(text)
+    return tuple(dict.fromkeys(adf.mentions(text)))[:MAX_MENTIONS]
 
 
 def mentions(text: str) -> tuple[str, ...]:

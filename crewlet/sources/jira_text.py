@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crewlet.sources import fields
+from crewlet.sources import adf, fields
 from crewlet.sources import jira_rules as rules
 from crewlet.sources.atlassian import person
 from crewlet.sources.changes import NOTHING, change
@@ -24,7 +24,7 @@ def body(payload: Payload, metadata: Mapping[str, Any]) -> str:
     """Return the text that the user wrote, followed by the changes, or ''."""
     text = ""
     if rules.comment_deed(payload) in ("created", "updated"):
-        text = fields.text(payload, "comment", "body")
+        text = adf.text(fields.at(payload, "comment", "body"))
     elif rules.event(payload) == "issue_created":
         return _described(payload)
     if rules.event(payload) != "issue_updated":
@@ -36,7 +36,7 @@ def body(payload: Payload, metadata: Mapping[str, Any]) -> str:
 
 def _described(payload: Payload) -> str:
     """Return a new issue's description. Some deliveries have it only in the changelog."""
-    if stated := fields.text(payload, "issue", "fields", "description"):
+    if stated := adf.text(fields.at(payload, "issue", "fields", "description")):
         return stated
     entries = rules.changes(payload)
     found = (fields.text(one, "toString") for one in entries if _field(one) == "description")
@@ -87,6 +87,13 @@ def metadata(payload: Payload) -> dict[str, Any]:
             "changed": [fields.short(entry, "field") for entry in rules.changes(payload)],
             "comment_id": fields.name(payload, "comment", "id"),
             "comment": rules.comment_deed(payload),
+            "public": fields.flag(payload, "comment", "jsdPublic"),
+            "moved_from": f"jira:{old}" if (old := rules.previous_identity(payload)) else "",
+            "attachment": fields.short(payload, "attachment", "filename")
+            or fields.short(payload, "attachment", "fileName"),
+            "link_type": fields.short(payload, "issueLink", "issueLinkType", "name"),
+            "source_issue_id": _id(payload, "issueLink", "sourceIssueId"),
+            "destination_issue_id": _id(payload, "issueLink", "destinationIssueId"),
             "sender_name": _display_name(payload),
             "sprint": fields.short(payload, "sprint", "name"),
             "url": _url(payload),
@@ -100,7 +107,13 @@ def happening(metadata: Mapping[str, Any], details: str = "") -> str:
     words = str(metadata.get("event", "")).replace("_", " ")
     place = metadata.get("issue_key", "")
     text = f"{words} in {place}" if place else words
+    details = details or metadata.get("attachment") or metadata.get("link_type") or ""
     return f"{text} ({details})" if details else text
+
+
+def _id(payload: Payload, *path: str) -> str:
+    """Return an id as text. Webhooks send it as a number, and Forge as text."""
+    return str(fields.number(payload, *path) or fields.name(payload, *path))
 
 
 def _field(entry: Payload) -> str:

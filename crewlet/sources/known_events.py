@@ -88,7 +88,6 @@ _JIRA: Final = {
     "board comment component filter issue issuetype project sprint user version worklog": _CRUD,
     "attachment issuelink": "created deleted",
     "issue": "assigned mentioned viewed",
-    "comment": "mentioned",
     "issue_property": "set deleted",
     "sprint": "started closed",
     "version": "released unreleased moved",

@@ -1,8 +1,8 @@
 """Find the mentions in Markdown text: `@login`, `@login[bot]` and `@org/team`.
 
-As on the vendor's site, code spans and blocks, quoted lines, HTML comments, `<pre>`, `<code>`, URLs
-and e-mail addresses contain no mentions. Every step takes linear time, because a body can be 6 MiB
-and parsing runs on the event loop.
+Code spans and blocks, quoted lines, HTML comments, `<pre>`, `<code>`, links, URLs and e-mail
+addresses contain no mentions. Every step takes linear time, because a body can be 6 MiB and parsing
+runs on the event loop.
 """
 
 from __future__ import annotations
@@ -37,9 +37,14 @@ _BACKTICKS: Final = re.compile(r"`+")
 _URL: Final = re.compile(r"\bhttps?://\S*", re.IGNORECASE)
 _HIDDEN: Final = (
     (re.compile(r"<!--"), re.compile(r"-->")),
-    (re.compile(r"<pre\b", re.IGNORECASE), re.compile(r"</pre\s{0,9}>", re.IGNORECASE)),
-    (re.compile(r"<code\b", re.IGNORECASE), re.compile(r"</code\s{0,9}>", re.IGNORECASE)),
+    *(
+        (re.compile(rf"<{tag}(?=[\s>])", re.I), re.compile(rf"</{tag}\s{{0,9}}>", re.I))
+        for tag in ("pre", "code", "a", "style", "script")
+    ),
 )
+_LINK: Final = re.compile(r"\[(?:[^\[\]]|\[bot\])*+\]\([^)\[\n]*+\)")
+_EMPHASIS_START: Final = re.compile(r"(?<![\w@])_{1,3}+(?=[^\s_])")
+_EMPHASIS_END: Final = re.compile(r"(?<=[^\s_])_{1,3}+(?!\w)")
 
 
 Names: TypeAlias = Callable[[str], Iterable[str]]
@@ -76,12 +81,26 @@ def _names(visible: str) -> Iterator[str]:
 
 
 def _visible_text(text: str) -> str:
-    """Return the text without code, quotes, HTML comments and URLs."""
+    """Return the text without code, quotes, HTML comments, links and emphasis marks."""
     paragraphs = "\n".join(_prose(text.splitlines())).split("\n\n")
     visible = "\n\n".join(_without_code_spans(paragraph) for paragraph in paragraphs)
     for opening, closing in _HIDDEN:
         visible = without_between(visible, opening, closing)
-    return _URL.sub(" ", visible)
+    visible = _URL.sub(" ", _LINK.sub(" ", visible))
+    return "\n\n".join(_without_emphasis(paragraph) for paragraph in visible.split("\n\n"))
+
+
+def _without_emphasis(paragraph: str) -> str:
+    """Blank the underscores around `_text_`, which would otherwise be read as part of a name."""
+    kept: list[str] = []
+    at = 0
+    while start := _EMPHASIS_START.search(paragraph, at):
+        end = _EMPHASIS_END.search(paragraph, start.end())
+        if end is None:
+            break
+        kept += (paragraph[at : start.start()], paragraph[start.end() : end.start()])
+        at = end.end()
+    return " ".join([*kept, paragraph[at:]])
 
 
 def _prose(lines: list[str]) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Mapping
 from html import unescape
@@ -25,6 +26,7 @@ _VERBS: Final[Mapping[str, str]] = {"create": "created", "update": "updated", "d
 """Older releases send actions in the present tense."""
 
 _ITEM_EVENTS: Final = frozenset({"issue", "workitem"})
+_CHANGE: Final = ("field", "old_value", "new_value", "old_identifier", "new_identifier")
 _DATES: Final = ("updated_at", "last_activity_at", "created_at")
 
 
@@ -40,7 +42,7 @@ class Plane(Source):
         return signed(header(headers, "X-Plane-Signature"), body, secret, prefix="")
 
     def delivery_key(self, headers: Mapping[str, str]) -> str:
-        """Return X-Plane-Delivery, which is the same across retries."""
+        """Return X-Plane-Delivery, which is new on each retry. The occurrence is not."""
         return header(headers, "X-Plane-Delivery").strip()
 
     def parse(self, headers: Mapping[str, str], payload: object) -> list[Parsed]:
@@ -69,19 +71,30 @@ class Plane(Source):
             body=_body(event, payload, happening),
             happening=happening,
             metadata=facts,
+            involved=tuple(rules.involved(event, payload)),
         )
         return [compose(self.name, read)]
 
 
 def _occurrence(event: str, identity: str, payload: Payload) -> str:
-    """Identify a comment or assignment. Each arrives twice, with different delivery ids."""
+    """Identify an event across retries and hooks. A comment or assignment also arrives twice."""
     comment = rules.uuid(rules.comment(payload), "id")
     at = fields.short(payload, "data", "updated_at")
     if comment and event.endswith(".created"):
         return f"{identity}:comment:{comment}" if identity else ""
     if identity and at and rules.field(payload) == "assignees":
         return f"{identity}:assignees:{at}"
-    return ""
+    if not (event_id := fields.name(payload, "event_id")) and not at:
+        return ""
+    changed = [_shown(fields.at(payload, "activity", key)) for key in _CHANGE]
+    parts = [event, event_id, fields.short(payload, "data", "id"), at, *changed]
+    return hashlib.sha256("\n".join(parts).encode()).hexdigest()[:32]
+
+
+def _shown(value: object) -> str:
+    """Return a plain value, or the plain entries of a list, as text."""
+    entries = value if isinstance(value, list) else [value]
+    return ",".join(str(entry) for entry in entries if isinstance(entry, str | int | float))
 
 
 def _body(event: str, payload: Payload, happening: str) -> str:

@@ -140,6 +140,17 @@ def addressed(name: str, payload: Payload) -> Iterator[str]:
             yield from _added_users(before, fields.items(data, "assignee_ids"))
 
 
+def involved(name: str, payload: Payload) -> list[str]:
+    """Return the creator and assignees of an item or page. Events of comments name neither."""
+    if kind(name) not in ("issue", *_ITEMS):
+        return []
+    data = fields.obj(payload, "data")
+    creators = [fields.at(data, key) for key in ("created_by", "created_by_id")]
+    return _people(
+        [*creators, *fields.items(data, "assignees"), *fields.items(data, "assignee_ids")]
+    )
+
+
 def mentions(html: str) -> tuple[str, ...]:
     """Return the users in the text's `<mention-component>` elements."""
     found: dict[str, None] = {}

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import hmac
 import re
+from codecs import BOM_UTF8
 from typing import Final
 
 _JSON: Final = re.compile(rb'("token"[ \t\r\n]{0,9}:[ \t\r\n]{0,9}")[^"\\]{0,500}(?=")')
@@ -13,12 +15,14 @@ _JSON_IN_FORM: Final = re.compile(
     rb"(%22token%22(?:%20|\+){0,9}(?:%3A|:)(?:%20|\+){0,9}%22)[^&%]{0,500}(?=%22)", re.IGNORECASE
 )
 
+_SIGNING_TOKEN: Final = b"whsec_"
 
-def signed(stated: str, body: bytes, secret: bytes, *, prefix: str = "sha256=") -> bool:
-    """Return whether `stated` is `prefix` followed by the hex HMAC-SHA256 of the body."""
-    digest = prefix + hmac.new(secret, body, hashlib.sha256).hexdigest()
-    matches = hmac.compare_digest(stated.encode("utf-8", "replace"), digest.encode())
-    return matches and bool(secret)
+
+def signed(
+    stated: str, body: bytes, secret: bytes, *, prefix: str = "sha256=", algorithm: str = "sha256"
+) -> bool:
+    """Return whether `stated` is `prefix` followed by the hex HMAC of the body."""
+    return _equal(stated, prefix + hmac.new(secret, body, algorithm).hexdigest()) and bool(secret)
 
 
 def is_token(stated: str, secret: bytes) -> bool:
@@ -33,6 +37,25 @@ def is_token(stated: str, secret: bytes) -> bool:
     return matches and bool(secret)
 
 
+def signed_standard(stated: str, content: bytes, token: bytes) -> bool:
+    """Return whether any space-separated signature in `stated` is valid by Standard Webhooks.
+
+    `token` is `whsec_` followed by the key in Base64. Any other token never matches.
+    """
+    try:
+        key = base64.b64decode(token.removeprefix(_SIGNING_TOKEN), validate=True)
+    except ValueError:
+        return False
+    if not key or not token.startswith(_SIGNING_TOKEN):
+        return False
+    wanted = "v1," + base64.b64encode(hmac.digest(key, content, "sha256")).decode()
+    return any(_equal(each, wanted) for each in stated.split())
+
+
+def _equal(stated: str, wanted: str) -> bool:
+    return hmac.compare_digest(stated.encode("utf-8", "replace"), wanted.encode())
+
+
 def without_tokens(body: bytes) -> bytes:
     """Replace the value of each JSON key or form field `token` with `***`.
 
@@ -40,7 +63,7 @@ def without_tokens(body: bytes) -> bytes:
     """
     if b"token" not in body.lower():
         return body
-    is_json = body.lstrip()[:1] in (b"{", b"[")
+    is_json = body.removeprefix(BOM_UTF8).lstrip()[:1] in (b"{", b"[")
     for pattern in (_JSON,) if is_json else (_IN_FORM, _JSON_IN_FORM):
         body = pattern.sub(rb"\1***", body)
     return body

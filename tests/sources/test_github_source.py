@@ -29,6 +29,10 @@ def test_a_shared_fixture_parses_as_expected(name: str) -> None:
         pytest.skip(f"no shared webhook data at {own.SHARED}; set CREWLET_WEBHOOK_DATA")
     folder = own.SHARED / "github"
     sent = json.loads((folder / "headers.json").read_text())[name]
+    if name == "pull_request_review__submitted_null_body.json":  # its code comments wake seats
+        [review] = parse("github", sent, (folder / name).read_bytes())
+        assert (review.verdict, review.addressed) == ("nothing", ())
+        return
     own.assert_as_expected(sent, (folder / name).read_bytes(), SHARED_ROWS[name])
 
 

@@ -17,7 +17,7 @@ from crewlet.sources.mentions import MAX_MENTIONS, added, mentions
         ("", ()),
         ("@octocat", ("octocat",)),
         ("hi @octocat, and @Hacktocat.", ("octocat", "Hacktocat")),
-        ("(@a) [@b] *@c* _@d_ '@e' @f's @g: @h; @i! @j?", tuple("abcefghij")),
+        ("(@a) [@b] *@c* _@d_ '@e' @f's @g: @h; @i! @j?", tuple("abcdefghij")),
         ("@octo-cat- then @x--y", ("octo-cat", "x")),
         ("@OctoCat @octocat @OCTOCAT", ("OctoCat",)),
         ("cc @acme/core-team, @acme/x.", ("team:acme/core-team", "team:acme/x")),

@@ -1,0 +1,75 @@
+"""Recognise the several events that GitHub sends for one act, so that the act wakes a seat once."""
+
+from __future__ import annotations
+
+import hashlib
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+import msgspec
+
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+from crewlet.sources.github_rules import THREADS
+
+_OPENING: Final = timedelta(seconds=2)
+"""A change by the author within this time of an item's creation is part of opening it."""
+
+_ITEMS: Final = frozenset({"issues", "pull_request"})
+_ADDRESSING: Final = frozenset({"assigned", "review_requested"})
+_DESCRIBING: Final = frozenset({"labeled", "milestoned", "typed"})
+
+
+def repeats_opening(event: str, action: str, payload: Payload) -> bool:
+    """Return whether this assignment or review request was made while opening the item."""
+    return action in _ADDRESSING and _while_opening(event, payload)
+
+
+def is_redundant(event: str, action: str, payload: Payload) -> bool:
+    """Return whether another event of the same act has all that this one says.
+
+    GitHub wraps each code comment in a review without text or verdict, and reports the labels of a
+    new item once more.
+    """
+    if (event, action) == ("pull_request_review", "submitted"):
+        review = fields.obj(payload, "review")
+        commented = fields.text(review, "state").casefold() == "commented"
+        return commented and not fields.text(review, "body").strip()
+    return action in _DESCRIBING and _while_opening(event, payload)
+
+
+def occurrence(event: str, action: str, payload: Payload, key: str) -> str:
+    """Identify the opening of an item together with its assignees and reviewers, or return ''.
+
+    The people are part of the id, so that an event that names another person is never dropped.
+    """
+    if not (event in _ITEMS and action == "opened") and not repeats_opening(event, action, payload):
+        return ""
+    item = fields.obj(payload, THREADS[event])
+    people = {
+        *fields.names(item, ["assignees"], "login"),
+        *fields.names(item, ["requested_reviewers"], "login"),
+        *fields.names(item, ["requested_teams"], "slug"),
+        fields.name(payload, "assignee", "login"),
+        fields.name(payload, "requested_reviewer", "login"),
+        fields.name(payload, "requested_team", "slug"),
+    }
+    stated = "\n".join([fields.moment(item, "created_at"), *sorted(people - {""})])
+    dated = _time(item, "created_at") is not None
+    return f"{key}:opened:{hashlib.sha256(stated.encode()).hexdigest()[:12]}" if dated else ""
+
+
+def _while_opening(event: str, payload: Payload) -> bool:
+    if event not in _ITEMS:
+        return False
+    item = fields.obj(payload, THREADS[event])
+    made, changed = _time(item, "created_at"), _time(item, "updated_at")
+    by_author = fields.name(item, "user", "login") == fields.name(payload, "sender", "login")
+    return by_author and made is not None and changed is not None and changed - made <= _OPENING
+
+
+def _time(item: Payload, key: str) -> datetime | None:
+    if not (stated := fields.moment(item, key)):
+        return None
+    found = msgspec.convert(stated, datetime)
+    return found if found.tzinfo else found.replace(tzinfo=UTC)
