@@ -20,8 +20,8 @@ Examples:
 Ctrl-C, SIGTERM or SIGHUP drains the node: no new turn starts and running turns may finish.
 A second Ctrl-C or SIGTERM stops it at once. Unhandled messages stay in their mailboxes.
 \b
-A revision that was applied with `crewlet apply` takes precedence over the file. --apply makes
-the file the active revision of the whole fleet.
+A node with its own broker runs the file, and prints what changed since its last revision.
+In a fleet the active revision takes precedence; --apply replaces it with the file.
 \b
 Exit codes: 0 stopped as asked, 1 failed, 2 a file or an option is wrong, 3 refused (another
 process holds the data folder, or a node of an older protocol runs in the fleet), 75 a handler

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Final
 
 from crewlet.company import Company
@@ -27,6 +28,8 @@ class CurrentCompany:
         self.company = company
         self.status = RevisionStatus()
         self.build_handlers = build_handlers
+        self.folder = Path()
+        """Where `build_handlers` looks for relative paths and modules."""
 
     def get(self) -> Company:
         """Return the company. Pass this method to a component that must see later revisions."""

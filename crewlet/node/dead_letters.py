@@ -22,6 +22,9 @@ PEEKED: Final = 100
 SEARCHED: Final = 100_000
 """Dead letters that are searched for an event id. `dlq replay --all` reads the same number."""
 
+COUNTED: Final = 1_000
+"""Newest dead letters that `seats` and `why` count."""
+
 
 class LetterRow(Struct, frozen=True, kw_only=True):
     """A dead letter in a listing."""
@@ -49,7 +52,7 @@ class ReplayRow(Struct, frozen=True, kw_only=True):
 
 
 def row_of(letter: DeadLetter) -> LetterRow:
-    event = _event(letter)
+    event = event_of(letter)
     return LetterRow(
         id=letter.id,
         handle=topics.handle_of(letter.mailbox.topic) or "",
@@ -64,10 +67,18 @@ def row_of(letter: DeadLetter) -> LetterRow:
     )
 
 
+async def by_seat(broker: CompanyBroker) -> dict[str, list[DeadLetter]]:
+    """Group the newest dead letters by handle, newest first. Shared mailboxes are under ''."""
+    found: dict[str, list[DeadLetter]] = {}
+    for letter in await broker.dead_letters(COUNTED):
+        found.setdefault(topics.handle_of(letter.mailbox.topic) or "", []).append(letter)
+    return found
+
+
 def shown(letter: DeadLetter) -> dict[str, Any]:
     """Return the row and the message body: as JSON if it is a valid event, otherwise as text."""
     row: dict[str, Any] = msgspec.to_builtins(row_of(letter))
-    if _event(letter) is not None:
+    if event_of(letter) is not None:
         row["event"] = msgspec.Raw(letter.body)
     else:
         row["event"] = letter.body.decode("utf-8", "replace")
@@ -88,7 +99,7 @@ async def replay(
     letter = await broker.dead_letter(id) or await _find_by_event(broker, id)
     if letter is None:
         return ReplayRow(id=id, note=await _refusal(ledger, id, seats))
-    event, topic = _event(letter), letter.mailbox.topic
+    event, topic = event_of(letter), letter.mailbox.topic
     row = ReplayRow(id=letter.id, event_id=event.id if event else "", message_id=_copy_id(letter))
     blocking = _blocking_keys(letter, event)
     if dry_run:
@@ -139,7 +150,7 @@ async def _earlier_replay(
 async def _find_by_event(broker: CompanyBroker, event_id: str) -> DeadLetter | None:
     """Find the dead letter of an event: recorded events and logs show only the event id."""
     for letter in await broker.dead_letters(SEARCHED):
-        event = _event(letter)
+        event = event_of(letter)
         if event is not None and event.id == event_id:
             return letter
     return None
@@ -181,7 +192,8 @@ def _copy_id(letter: DeadLetter) -> str:
     return f"replay-{letter.id}-{letter.at.timestamp():.6f}"
 
 
-def _event(letter: DeadLetter) -> Event | None:
+def event_of(letter: DeadLetter) -> Event | None:
+    """Return the event in a dead letter; None if its body is no event."""
     try:
         return decode(letter.body)
     except CorruptEvent:

@@ -15,6 +15,7 @@ from actors.fleet.spec import FleetSpec, Placeable
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.placement import WORKERS, Demand, Strategy
 from crewlet.company import Company
+from crewlet.node.dead_letter_alarm import DeadLetterAlarm
 from crewlet.node.retire import Retirement
 from crewlet.node.seat_factory import SeatFactory
 from crewlet.schedule.scheduler import Scheduler
@@ -53,11 +54,13 @@ class Singletons:
 def singletons_of(
     node: Node, leases: LeaseStore, cache: LeaseCache, more: Mapping[str, Run]
 ) -> Singletons:
-    """Return the retirement and scheduler singletons, and those in `more`."""
+    """Return the retirement, scheduler and dead-letter singletons, and those in `more`."""
     store, clock = node.broker.store, node.clock
     scheduler = Scheduler(node.current.get, node.queue, store, clock, node.node_id)
     retirement = Retirement(node, leases, cache)
-    return Singletons({**more, "retirement": retirement.run, "scheduler": scheduler.run})
+    alarm = DeadLetterAlarm(node.current.get, node.broker, node.queue, clock)
+    own = {"retirement": retirement.run, "scheduler": scheduler.run, "dead-letters": alarm.run}
+    return Singletons({**more, **own})
 
 
 class FleetSpecBuilder:

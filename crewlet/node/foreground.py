@@ -32,6 +32,7 @@ from crewlet.node.node import Node
 from crewlet.node.safe_output import safe_output
 from crewlet.node.start_files import node_settings, runnable_company
 from crewlet.sources import vendors
+from crewlet.wording import counted
 
 OK: Final = 0
 FAILED: Final = 1
@@ -151,6 +152,10 @@ async def _serve(node: Node, path: Path | None, data: Path, quiet: bool, secret:
     if node.reconcile.notice:
         console.warn(node.reconcile.notice)
     console.banner(node, data, secret)
+    for change in node.reconcile.changes:
+        console.line(change)
+    if node.reconcile.orphans:
+        console.warn(node.reconcile.orphans)
     node.queue.add_listener(console.event)
     demo = None
     if path is None and not quiet and (key := node.edge.secret("github")):
@@ -163,10 +168,8 @@ async def _serve(node: Node, path: Path | None, data: Path, quiet: bool, secret:
 
 async def _stop(node: Node, console: _Console) -> int:
     bound_s = node.settings.drain_timeout_s
-    running = len(node.turns.all_running())
-    console.line(
-        f"draining: {running} turn(s) running, at most {bound_s:.0f} s; again to stop at once"
-    )
+    running = counted(len(node.turns.all_running()), "turn")
+    console.line(f"draining: {running} running, at most {bound_s:.0f} s; again to stop at once")
     drained = await node.drain()
     for seat, key in drained.cut:
         console.warn(f"{seat}: the turn of {key} did not end in time; its messages were requeued")
@@ -223,7 +226,8 @@ class _Console:
     def banner(self, node: Node, data: Path, secret: str) -> None:
         company = node.company
         agents, seats = len(company.agents()), len(company.seats)
-        self.line(f"{company.name}: {seats} seats, {agents} of them agents")
+        which = "an agent" if agents == 1 else "agents"
+        self.line(f"{company.name}: {counted(seats, 'seat')}, {agents} of them {which}")
         for seat in company.seats:
             self.line(f"  {seat.handle:<12} {seat.kind:<6} {seat.name}")
         for path in _webhook_paths(company) if node.url else ():

@@ -120,6 +120,7 @@ class Node:
         if folder is None and not isinstance(company, Company):
             folder = Path(company).parent
         self._company_folder = folder
+        self.current.folder = folder or Path()
         self._turn = turn
         self._reflect = reflect
         self._lookups = Lookups(lookups or {}, folder)

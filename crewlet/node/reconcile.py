@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 import structlog
+from msgspec import structs
 
 from actors.failpoints import reached
 from actors.ports import BrokerError, Clock
@@ -21,6 +22,7 @@ from actors.runtime import SeatRuntime
 from crewlet import topics
 from crewlet.broker.port import CompanyBroker, Subscription
 from crewlet.company import Company, parse_company
+from crewlet.company.problems import FileRefused, Problem
 from crewlet.coordination.store import Conflict
 from crewlet.errors import ConfigError, NodeRefused, StoreUnavailable
 from crewlet.events import Event, types
@@ -28,9 +30,10 @@ from crewlet.node.current_company import CurrentCompany
 from crewlet.node.fleet import FleetService
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes
 from crewlet.node.pauses import SeatHolds
+from crewlet.node.removed_seats import removed_seats, warning
 from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.queue import Publisher
-from crewlet.revisions.difference import Difference, difference
+from crewlet.revisions.difference import Difference, difference, listed
 from crewlet.revisions.events import RevisionEvents
 from crewlet.revisions.node_status import RevisionStatus
 from crewlet.revisions.revision import Revision, digest_of, revision_of
@@ -77,6 +80,10 @@ class RevisionReconciler:
         self.roster = Roster(broker.store, clock)
         self.notice = ""
         """A warning for the operator if the node started with another revision than its file."""
+        self.changes: list[str] = []
+        """What the node's file changed at the start, as lines for the operator."""
+        self.orphans = ""
+        """A warning for the operator if removed seats had messages at the start."""
         self._current = current
         self._node_id = node_id
         self._broker = broker
@@ -109,15 +116,23 @@ class RevisionReconciler:
         while not await self._choose_company(alone=alone, forced=forced):
             pass  # another revision was activated in the meantime
         await self.roster.register(seat.handle for seat in self._current.company.agents())
+        self.orphans = await self.orphan_warning(self._current.company)
+        if self.orphans:
+            log.warning("removed_seats_have_messages", detail=self.orphans)
+
+    async def orphan_warning(self, company: Company) -> str:
+        """Describe the messages of seats that `company` lacks; '' if none, or if unknown."""
+        try:
+            return warning(await removed_seats(company, self.roster, self._broker))
+        except (StoreUnavailable, BrokerError) as error:
+            log.warning("removed_seats_not_listed", error=str(error))
+            return ""
 
     async def _choose_company(self, *, alone: bool, forced: bool) -> bool:
         """Choose between file and active revision. Return False after a conflicting write."""
         own, active = self._current.company, await self._first_read()
         last = None if active is None else active.revision
-        past: list[str] = []
-        if last is not None and digest_of(own.source_text) != last.digest:
-            past = [each.digest for each in await self.revisions.all()]
-        match at_start(own, last, past, alone=alone, forced=forced):
+        match at_start(own, last, (), alone=alone, forced=forced):
             case "apply":
                 return await self._activate_file(own, active)
             case "active" if last is not None:
@@ -145,8 +160,11 @@ class RevisionReconciler:
         except Conflict:
             return False
         self._current.status = self._current.status.taken(revision)
-        await self._events.activated(revision, await self._change(last, own))
+        change = await self._change(last, own)
+        await self._events.activated(revision, change)
         if last is not None:
+            parts = {"revision": (str(revision.number),), **listed(change)}
+            self.changes = [f"{key:<12} {', '.join(each)}" for key, each in parts.items() if each]
             log.info("file_applied", revision=revision.number, before=last.number)
         return True
 
@@ -292,9 +310,28 @@ class RevisionReconciler:
 
     async def check_file(self, text: str, name: str) -> Company:
         """`checked`, without blocking the event loop for a large file."""
-        company = await _parse(text, name)
-        self._current.build_handlers(company)
+        try:
+            company = await _parse(text, name)
+        except FileRefused as refused:
+            raise FileRefused([self._located(one) for one in refused.problems]) from None
+        try:
+            self._current.build_handlers(company)
+        except ConfigError as error:
+            raise ConfigError(
+                f"{error}\nnode {self._node_id} resolves relative paths and modules from "
+                f"{self._current.folder.absolute()}, where its own company file is"
+            ) from None
         return company
+
+    def _located(self, problem: Problem) -> Problem:
+        """Say whose environment was read: the user's shell may well have the variable."""
+        if not problem.message.startswith("the environment variable"):
+            return problem
+        where = (
+            f" (in the process of node {self._node_id}, not in your shell: "
+            "set it there and restart the node)"
+        )
+        return structs.replace(problem, message=problem.message + where)
 
     async def company_of(self, revision: Revision, *, fresh: bool = False) -> Company:
         """Parse a revision, unless it is the one being applied here or, without `fresh`, the one

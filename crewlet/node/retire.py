@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -23,11 +24,12 @@ from crewlet import topics
 from crewlet.coordination.store import Conflict
 from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
-from crewlet.events.bodies import SeatRetired
+from crewlet.events.bodies import SeatRetired, SeatRetirementScheduled
 from crewlet.events.ids import derived_id
 from crewlet.revisions import retirement
 from crewlet.revisions.retirement import Retire, SeatRecord, next_step
 from crewlet.revisions.roster import WORK_S, Known
+from crewlet.wording import counted
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -35,12 +37,36 @@ if TYPE_CHECKING:
 SWEEP_S: Final = 900.0
 """Interval between sweeps: 15 minutes (docs/contract.md 152)."""
 
+REMINDER: Final = timedelta(hours=1)
+"""Each sweep in this time before a deletion of messages announces it again."""
+
 OWNER: Final = ":retirement"
 """Suffix of the owner in the lease of a seat that is being retired."""
 
 BOXES: Final = (topics.inbox_of, topics.control_of, topics.reflect_of)
 
 log = structlog.get_logger(__name__)
+
+
+async def announce_deletion(node: Node, handle: str, record: SeatRecord, mail: int) -> None:
+    """Record when a removed seat's mailboxes will be deleted. Warn if they have messages."""
+    at = retirement.delete_at(record)
+    if at is None:
+        return
+    summary = (
+        f"{handle} was removed: its mailboxes, with {counted(mail, 'message')}, are deleted at "
+        f"{at:%Y-%m-%d %H:%M:%S} UTC; `crewlet seat keep {handle}` postpones that"
+    )
+    if mail:
+        log.warning("seat_retirement_scheduled", seat=handle, mail=mail, at=at.isoformat())
+    body = SeatRetirementScheduled(agent_role=handle, delete_at=at, mail=mail, summary=summary)
+    kind, now = types.SEAT_RETIREMENT_SCHEDULED, node.clock.now()
+    await node.queue.record(Event.new(kind, at=now, trace=Trace.root(), body=body))
+
+
+def _is_due_soon(record: SeatRecord, now: datetime) -> bool:
+    at = retirement.delete_at(record)
+    return record.state == "absent" and at is not None and at - now <= REMINDER
 
 
 class Retirement:
@@ -109,8 +135,11 @@ class Retirement:
                 await self._node.reconcile.roster.write(handle, step, last)
                 if step.state == "absent":
                     log.info("seat_absent", seat=handle, mail=mail.get(handle, 0))
+                    await announce_deletion(self._node, handle, step, mail.get(handle, 0))
             elif isinstance(step, Retire) and last is not None:
                 await self._retire(handle, last, mail.get(handle, 0), own_lease)
+            elif record is not None and mail.get(handle) and _is_due_soon(record, now):
+                await announce_deletion(self._node, handle, record, mail[handle])
         except Conflict:
             return  # the seat is being registered: the next sweep checks it again
 
@@ -168,7 +197,7 @@ class Retirement:
     async def _announce(self, handle: str, marked: SeatRecord) -> None:
         """Record `seat_retired`. Its id derives from the absence, so a successor adds no copy."""
         since = marked.absent_since or marked.since
-        messages = "1 message" if marked.mail == 1 else f"{marked.mail} messages"
+        messages = counted(marked.mail, "message")
         body = SeatRetired(
             agent_role=handle,
             absent_since=since,

@@ -14,9 +14,14 @@ from msgspec import Struct
 from actors.consumer.seat import INBOX
 from actors.delivery import Mailbox
 from actors.messages import BoxState
+from actors.node import ROUTER
 from actors.ports import BrokerError, MailboxState
 from crewlet import topics
 from crewlet.company import Contact, Seat
+from crewlet.errors import CorruptEvent, StoreUnavailable
+from crewlet.events import decode, types
+from crewlet.node.dead_letters import by_seat
+from crewlet.node.removed_seats import RemovedSeat, removed_seats
 from crewlet.turns.outage import SETUP, Outage
 
 if TYPE_CHECKING:
@@ -25,12 +30,16 @@ if TYPE_CHECKING:
 AT_A_TIME: Final = 64
 """Seats that are queried concurrently. Thousands at once would delay each other and the node."""
 
+TURNS_READ: Final = 1_000
+"""Newest recorded turns that are searched for the last turn of a seat."""
+
 
 class SeatRow(Struct, frozen=True, kw_only=True):
     """One seat. `state` is a word, followed in brackets by its holds or its conversation.
 
     `waiting` and `in_flight` are the broker's counts, None if it does not answer. `turns` counts
-    the turns on this node since its start, None if the seat is on another node."""
+    the turns on this node since its start, None if the seat is on another node. `dead` counts
+    its dead letters."""
 
     handle: str
     name: str
@@ -43,11 +52,63 @@ class SeatRow(Struct, frozen=True, kw_only=True):
     in_flight: int | None = None
     turns: int | None = None
     last_turn: datetime | None = None
+    dead: int | None = None
 
 
 async def seat_rows(node: Node) -> list[SeatRow]:
     """Return all rows in the order of the company file."""
     return await rows_of(node, node.company.seats, await mail_of(node, topics.INBOXES) or {})
+
+
+async def with_history(node: Node, rows: Sequence[SeatRow]) -> list[SeatRow]:
+    """Add what the broker stores: removed seats with messages, dead letters, earlier turns.
+
+    If the broker does not answer, the rows stay as they are."""
+    try:
+        removed = await removed_seats(node.company, node.reconcile.roster, node.broker)
+        dead = await by_seat(node.broker)
+        unknown = any(row.kind == "agent" and row.last_turn is None for row in rows)
+        last = await _last_turns(node) if unknown else {}
+    except (BrokerError, StoreUnavailable):
+        return list(rows)
+    found = [
+        row
+        if row.kind == "human"
+        else msgspec.structs.replace(
+            row,
+            dead=len(dead.get(row.handle, ())),
+            last_turn=row.last_turn or last.get(row.handle),
+        )
+        for row in (*rows, *map(_removed_row, removed))
+    ]
+    if shared := len(dead.get("", ())):
+        state = "has dead letters"
+        row = SeatRow(handle=ROUTER, name="", kind="shared", unit="", contact={}, state=state)
+        found.append(msgspec.structs.replace(row, dead=shared))
+    return found
+
+
+def _removed_row(seat: RemovedSeat) -> SeatRow:
+    return SeatRow(
+        handle=seat.handle,
+        name="",
+        kind="removed",
+        unit="",
+        contact={},
+        state=f"removed (messages kept {seat.kept})",
+        waiting=seat.waiting,
+        in_flight=seat.in_flight,
+    )
+
+
+async def _last_turns(node: Node) -> dict[str, datetime]:
+    """Return each seat's last turn among the recorded ones, which outlast a restart."""
+    found = {}
+    for _, body in await node.broker.recent(topics.event(types.AGENT_TURN_COMPLETED), TURNS_READ):
+        with contextlib.suppress(CorruptEvent):
+            event = decode(body)
+            found[event.value("agent_role", str, "")] = event.timestamp
+    return found
 
 
 async def mail_of(node: Node, pattern: str) -> Mapping[Mailbox, MailboxState] | None:
@@ -121,7 +182,8 @@ async def _state(node: Node, seat: Seat) -> str:
     outage = node.outages.holding(seat.handle)
     if outage is not None and outage.hold in box.holds:
         return f"{box_state(box)}: {outage_text(outage)}"
-    return box_state(box)
+    state, failure = box_state(box), node.turns.tally(seat.handle).failure
+    return f"failing ({failure})" if failure and state == "idle" else state
 
 
 def outage_text(outage: Outage) -> str:

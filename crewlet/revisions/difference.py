@@ -45,6 +45,18 @@ class Difference(Struct, frozen=True, kw_only=True):
         return any(getattr(self, name) for name in self.__struct_fields__)
 
 
+def listed(change: Difference) -> dict[str, tuple[str, ...]]:
+    """The changes as `apply` and `up` print them, by heading."""
+    return {
+        "added": change.added,
+        "removed": change.removed,
+        "seats": tuple(f"{seat.handle}: {', '.join(seat.fields)}" for seat in change.changed),
+        "routes": change.routes,
+        "integrations": change.integrations,
+        "settings": change.settings,
+    }
+
+
 def difference(old: Company, new: Company) -> Difference:
     """The changes from `old` to `new`."""
     before = {seat.handle: seat for seat in old.seats}

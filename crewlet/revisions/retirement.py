@@ -23,7 +23,7 @@ class SeatRecord(Struct, frozen=True, kw_only=True):
 
     `since` is when it entered its state. `absent_since` is when it was first seen to be absent,
     kept until it returns. `by` identifies who is retiring it. `mail` is the number of messages
-    deleted with it.
+    deleted with it. `keep_until` is set by an operator to postpone the retirement.
     """
 
     state: State
@@ -31,6 +31,7 @@ class SeatRecord(Struct, frozen=True, kw_only=True):
     absent_since: datetime | None = None
     by: str = ""
     mail: int = 0
+    keep_until: datetime | None = None
 
 
 class Retire(Struct, frozen=True):
@@ -51,13 +52,28 @@ def next_step(
         return absent(now)
     match record.state:
         case "absent":
-            since = record.absent_since or record.since
-            return Retire() if now - since >= GRACE else None
+            return Retire() if now >= _due(record) else None
         case "retiring":
             return Retire()
         case "retired":
             return absent(now) if listed else None
     raise AssertionError(f"{record.state} is not a seat state")
+
+
+def delete_at(record: SeatRecord) -> datetime | None:
+    """When the seat's mailboxes are due for deletion; None if it was not yet found absent."""
+    return None if record.state == "present" else _due(record)
+
+
+def _due(record: SeatRecord) -> datetime:
+    usual = (record.absent_since or record.since) + GRACE
+    return max(usual, record.keep_until or usual)
+
+
+def kept(record: SeatRecord, *, until: datetime, now: datetime) -> SeatRecord:
+    """Postpone the retirement of a removed seat. An earlier, longer postponement is replaced."""
+    removed = absent(now) if record.state == "present" else record
+    return msgspec.structs.replace(removed, keep_until=until)
 
 
 def present(now: datetime) -> SeatRecord:

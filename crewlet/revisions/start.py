@@ -18,12 +18,11 @@ def at_start(
 ) -> Start:
     """Choose the company to start with. Raises NodeRefused if the store is another company's.
 
-    `past` holds the digests of earlier revisions. `alone`: no other node can reach the store.
-    `forced`: the operator asked to apply the file.
+    `alone`: no other node can reach the store. `forced`: the operator asked to apply the file.
+    `past` is a released argument and has no effect.
 
-    A file that matches a past revision is outdated. An unknown file on a single node is an edit and
-    is applied. In a fleet it may come from a forgotten host, so it must not replace the active
-    revision.
+    A single node runs the file that it is given. In a fleet the file may come from a forgotten
+    host, so it must not replace the active revision.
     """
     if active is None:
         return "apply" if own.source_text else "file"
@@ -37,5 +36,4 @@ def at_start(
     digest = digest_of(own.source_text)
     if digest == active.digest:
         return "file"
-    edited = alone and digest not in past
-    return "apply" if forced or edited else "active"
+    return "apply" if forced or alone else "active"

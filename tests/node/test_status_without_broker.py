@@ -72,21 +72,19 @@ def test_a_seat_of_an_unreachable_node_is_still_shown() -> None:
     on_nodes(test, "n1", "n2")
 
 
-def test_only_the_owner_reports_the_turns_of_a_seat() -> None:
-    """Another node does not know the count and shows None."""
-
+def test_the_turns_of_a_seat_are_those_that_its_owner_counts() -> None:
     async def test(*nodes: Operated) -> None:
         owner = nodes[0].node.fleet.owner_of("dev")
         mine, other = sorted(nodes, key=lambda node: node.node.node_id != owner)
         await mine.node.send("dev", "hello")
         await until(lambda: mine.node.turns.tally("dev").turns == 1)
         assert seat_of(await mine.ask("seats"), "dev")["turns"] == 1
-        assert seat_of(await other.ask("seats"), "dev")["turns"] is None
+        assert seat_of(await other.ask("seats"), "dev")["turns"] == 1
         assert (await other.one("seat.show", handle="dev"))["turns"] == 1
         await mine.one("seat.move", handle="dev", node=other.node.node_id)
         await until(lambda: mine.node.fleet.owner_of("dev") == other.node.node_id)
         row = seat_of(await mine.ask("seats"), "dev")
-        assert (row["turns"], row["last_turn"]) == (None, None)
+        assert not row["turns"] and row["last_turn"] is not None
 
     on_nodes(test, "n1", "n2")
 

@@ -64,6 +64,9 @@ GOOD: dict[str, dict[str, object]] = {
     "trace.off": {"handle": "dev"},
     "why": {"handle": "dev"},
     "top": {},
+    "answer": {"event_id": "e1", "timeout_s": 1},
+    "seats.local": {"handles": ["dev"]},
+    "seat.keep": {"handle": "dev"},
 }
 """One valid call of every verb. Free text contains "secret", which must never be recorded."""
 

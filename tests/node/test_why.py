@@ -15,7 +15,7 @@ from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet import topics
 from crewlet.a2a.channel import Channel
-from crewlet.broker.port import Waiting
+from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.events import Trace
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.verbs.why_rules import Facts, reasons
@@ -101,6 +101,7 @@ SITUATIONS = (
     seen(box=box(paused=True), draining=True),
     seen(box=HELD, pause=Pause(paused=True, by="ann", at=AT), outage=OUTAGE),
     seen(turn=STUCK),
+    seen(dead=(DeadLetter("1", topics.inbox_of("dev"), "no", 25, AT, "m1", b""),), dead_shared=1),
     seen(turn=TURN, waker=Waker("qa", 99, 100)),
     seen(
         mail=states(in_flight=1), oldest=Waiting(1, AT, "m1", b"", True), asked=((QUESTION, 9.0),)

@@ -51,7 +51,7 @@ def test_the_first_file_becomes_the_first_revision(alone: bool, forced: bool):
 @pytest.mark.parametrize(
     ("known", "alone", "forced", "wanted"),
     [
-        (True, True, False, "active"),
+        (True, True, False, "apply"),  # an edit that was undone
         (True, False, False, "active"),
         (False, False, False, "active"),  # a forgotten host must not change the fleet
         (False, True, False, "apply"),  # an edited file on a single node
@@ -59,7 +59,7 @@ def test_the_first_file_becomes_the_first_revision(alone: bool, forced: bool):
         (False, False, True, "apply"),
     ],
 )
-def test_the_active_revision_wins_over_an_old_file_and_in_a_fleet(
+def test_the_active_revision_wins_only_in_a_fleet(
     known: bool, alone: bool, forced: bool, wanted: str
 ):
     past = [revision(2, "older").digest] if known else []

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Mapping
+from datetime import datetime
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -16,8 +17,9 @@ from actors.ports import NoMailbox
 from crewlet import topics
 from crewlet.errors import NodeRefused, PublishUnknown
 from crewlet.events import Event, decode, encode
-from crewlet.node.seats import seat_rows
+from crewlet.node.seats import mail_of, rows_of, with_history
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows, the_handle
+from crewlet.node.verbs.peers import Handles, with_remote_states
 from crewlet.version import __version__
 
 if TYPE_CHECKING:
@@ -33,6 +35,12 @@ SEND_S: Final = 13.0
 SCANNED: Final = 1_000
 """Newest events that are searched for a type pattern."""
 
+FILTERED: Final = 10_000
+"""Newest events that are searched for a seat."""
+
+_SEAT_KEYS: Final = ("agent_role", "target", "recipient", "notified")
+_SEAT_LISTS: Final = ("woken", "recipients", "participants", "added", "removed", "changed")
+
 
 class Send(Struct, frozen=True, forbid_unknown_fields=True):
     handle: str
@@ -44,6 +52,15 @@ class Events(Struct, frozen=True, forbid_unknown_fields=True):
     follow: bool = False
     last: int = 20
     type: str = "*"
+    seat: str = ""
+    since: Annotated[datetime, msgspec.Meta(tz=True)] | None = None
+
+    def matches(self, event: Event) -> bool:
+        return (
+            fnmatchcase(event.type, self.type)
+            and (self.since is None or event.timestamp >= self.since)
+            and (not self.seat or _concerns(event, self.seat))
+        )
 
 
 class CompanyVerbs:
@@ -57,6 +74,7 @@ class CompanyVerbs:
             "status": Operation(Nothing, self.status),
             "drain": Operation(Nothing, self.drain, target=lambda _: self._node.node_id),
             "seats": Operation(Nothing, self.seats),
+            "seats.local": Operation(Handles, self.local_seats),
             "send": Operation(Send, self.send, target=the_handle),
             "events": Operation(Events, self.events, follows=True),
         }
@@ -91,7 +109,18 @@ class CompanyVerbs:
         yield {"node": self._node.node_id, "state": "draining"}
 
     async def seats(self, _: Nothing, caller: Caller) -> Rows:
-        for row in await seat_rows(self._node):
+        node = self._node
+        mail = await mail_of(node, topics.INBOXES)
+        rows = await rows_of(node, node.company.seats, mail or {})
+        if mail is not None:  # if the broker is silent, each further request would time out too
+            rows = await with_history(node, await with_remote_states(node, rows, caller))
+        for row in rows:
+            yield row
+
+    async def local_seats(self, args: Handles, caller: Caller) -> Rows:
+        """Answer another node's listing with the states of these seats."""
+        seats = [seat for handle in args.handles if (seat := self._node.company.seat(handle))]
+        for row in await rows_of(self._node, seats, {}):
             yield row
 
     async def send(self, args: Send, caller: Caller) -> Rows:
@@ -124,19 +153,18 @@ class CompanyVerbs:
         if args.follow:
             subscription = await self._node.queue.subscribe_stream(topics.EVENTS, on_event)
         try:
-            for body in await self._recent(args):
-                event = decode(body)
+            for event in await self._recent(args):
                 seen[event.id] = None
                 yield _event_row(event)
             while subscription is not None:
                 event = await waiting.get()
-                if event.id not in seen and fnmatchcase(event.type, args.type):
+                if event.id not in seen and args.matches(event):
                     yield _event_row(event)
         finally:
             if subscription is not None:
                 await subscription.close()
 
-    async def _recent(self, args: Events) -> list[bytes]:
+    async def _recent(self, args: Events) -> list[Event]:
         """Return the last events of a type. A pattern searches only the newest `SCANNED`."""
         pattern, most = topics.EVENTS, args.last
         if not args.last:
@@ -147,9 +175,16 @@ class CompanyVerbs:
             pattern = topics.event(args.type)
         else:
             return []
-        found = await self._node.broker.recent(pattern, most)
-        wanted = [body for topic, body in found if fnmatchcase(topic.split(".", 2)[-1], args.type)]
-        return wanted[-args.last :]
+        found = await self._node.broker.recent(pattern, FILTERED if args.seat else most)
+        events = (decode(body) for _, body in found)
+        return [event for event in events if args.matches(event)][-args.last :]
+
+
+def _concerns(event: Event, handle: str) -> bool:
+    """Whether the event is about the seat, or woke or skipped it."""
+    return any(event.value(key, str, "") == handle for key in _SEAT_KEYS) or any(
+        handle in event.value(key, list, []) for key in _SEAT_LISTS
+    )
 
 
 def _event_row(event: Event) -> dict[str, Any]:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from actors.admin import Caller
 from actors.node import ROUTER
+from crewlet.node.fleet import NodeRow
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows, the_node
+from crewlet.node.verbs.peers import ask_peer
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -23,6 +26,10 @@ class Labels(Struct, frozen=True, forbid_unknown_fields=True):
     """An empty value removes the label."""
 
     labels: dict[str, str]
+
+
+class _Status(Struct, frozen=True):
+    running: list[object]
 
 
 class FleetVerbs:
@@ -45,8 +52,17 @@ class FleetVerbs:
         return the_node(args) or self._node.node_id
 
     async def nodes(self, _: Nothing, caller: Caller) -> Rows:
-        for row in await self._node.fleet.nodes():
+        rows = await self._node.fleet.nodes()
+        for row in await asyncio.gather(*(self._with_running(row, caller) for row in rows)):
             yield row
+
+    async def _with_running(self, row: NodeRow, caller: Caller) -> NodeRow:
+        """Ask another live node how many turns it runs."""
+        if row.running is not None or row.state in ("silent", "gone"):
+            return row
+        for status in await ask_peer(self._node, row.id, "status", Nothing(), caller, _Status):
+            return structs.replace(row, running=len(status.running))
+        return row
 
     async def leases(self, _: Nothing, caller: Caller) -> Rows:
         for row in await self._node.fleet.leases():

@@ -28,9 +28,11 @@ from crewlet.node.verbs.operation import (
     agent_seat,
     box_of,
     consumer,
+    removed_record,
     the_handle,
 )
 from crewlet.node.verbs.seat import LIFTED_BY, check_reason
+from crewlet.turns.constituent import whatever_of
 from crewlet.turns.outage import HOLDS
 
 if TYPE_CHECKING:
@@ -38,6 +40,9 @@ if TYPE_CHECKING:
 
 MOST: Final = 100
 """Maximum number of messages that `inbox peek` shows."""
+
+TEXT_SHOWN: Final = 2_000
+"""Characters of a message's text in a row. `--whole` shows all."""
 
 Command = Literal["describe", "quiesce", "unquiesce", "hold", "lift"]
 """Commands that an operator may send to a consumer: the state machine inputs that can be undone."""
@@ -76,6 +81,8 @@ class PeekRow(Struct, frozen=True, kw_only=True):
     source: str = ""
     summary: str = ""
     size: int = 0
+    sender: str = ""
+    text: str = ""
 
 
 class InspectionVerbs:
@@ -148,7 +155,8 @@ class InspectionVerbs:
 
     async def peek(self, args: Peek, caller: Caller) -> Rows:
         """List the messages of an inbox. Any node can do this: the broker stores them."""
-        agent_seat(self._node, args.handle)
+        if await removed_record(self._node, args.handle) is None:
+            agent_seat(self._node, args.handle)
         if not 0 < args.most <= MOST:
             raise Refused("bad_args", f"between 1 and {MOST} messages are shown", exit=2)
         now = self._node.clock.now()
@@ -210,6 +218,7 @@ def _since(now: datetime, then: datetime) -> float:
 
 def _peeked(message: Waiting, now: datetime, *, whole: bool) -> dict[str, Any]:
     event = _event(message.body)
+    content = whatever_of(event) if event else None
     row = PeekRow(
         position=message.position,
         waits_s=max(0.0, _since(now, message.at)),
@@ -219,12 +228,18 @@ def _peeked(message: Waiting, now: datetime, *, whole: bool) -> dict[str, Any]:
         source=event.source if event else "",
         summary=event.summary if event else "not an event: it will be dropped as corrupt",
         size=len(message.body),
+        sender=content.sender if content else "",
+        text=_shortened(content.body) if content else "",
     )
     shown = msgspec.structs.asdict(row)
     if whole:
         text = message.body.decode("utf-8", "replace")
         shown["event"] = msgspec.Raw(message.body) if event else text
     return shown
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= TEXT_SHOWN else f"{text[:TEXT_SHOWN]}..."
 
 
 def _event(body: bytes) -> Event | None:

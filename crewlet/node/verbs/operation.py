@@ -11,7 +11,9 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from actors.messages import BoxState, Description
 from actors.node import ROUTER
+from crewlet import topics
 from crewlet.company import Seat
+from crewlet.revisions.roster import Known
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -42,6 +44,14 @@ def agent_seat(node: Node, handle: str) -> Seat:
     else:
         what = f"there is no seat {handle[:SHOWN]!r} in this company"
     raise Refused("unknown_seat", f"{what}; agent seats: {known} (`crewlet seats` shows all)")
+
+
+async def removed_record(node: Node, handle: str) -> Known | None:
+    """Return the roster record of a seat that is no longer an agent of the company, if any."""
+    seat = node.company.seat(handle)
+    if (seat is not None and seat.is_agent) or not topics.is_handle(handle):
+        return None
+    return await node.reconcile.roster.of(handle)
 
 
 async def consumer(node: Node, name: str) -> Description:

@@ -13,7 +13,7 @@ from crewlet.company import Company
 from crewlet.coordination.store import Conflict
 from crewlet.errors import ConfigError
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows
-from crewlet.revisions.difference import Difference, difference
+from crewlet.revisions.difference import Difference, difference, listed
 from crewlet.revisions.revision import SHORT, Revision, digest_of
 from crewlet.revisions.store import Active
 
@@ -73,7 +73,8 @@ class RevisionVerbs:
                 "another revision was applied in the meantime, so nothing was changed: check "
                 "`crewlet revision diff`, then apply the file again if you still want it",
             ) from None
-        yield self._answer(revision, change, changed=revision is not before)
+        answer = self._answer(revision, change, changed=revision is not before)
+        yield {**answer, "warning": await self._node.reconcile.orphan_warning(company)}
 
     async def tried(self, args: File, caller: Caller) -> Rows:
         """Dry run: check the file like `apply` and report what it would change."""
@@ -87,7 +88,8 @@ class RevisionVerbs:
             "digest": digest_of(company.source_text)[:SHORT],
             "changed": False,
             "note": note,
-            **_shown(change),
+            **listed(change),
+            "warning": await self._node.reconcile.orphan_warning(company),
         }
 
     async def _checked(self, args: File) -> tuple[Company, Active | None]:
@@ -124,7 +126,7 @@ class RevisionVerbs:
             "digest": revision.digest[:SHORT],
             "changed": changed,
             "note": note,
-            **_shown(change),
+            **listed(change),
         }
 
     # -- history ----------------------------------------------------------------------
@@ -159,7 +161,7 @@ class RevisionVerbs:
             change = difference(await company_of(old), await company_of(new))
         except ConfigError:  # for example an unset variable: the text diff is still valid
             change = Difference()
-        yield {"old": old.number, "new": new.number, **_shown(change), "text": list(lines)}
+        yield {"old": old.number, "new": new.number, **listed(change), "text": list(lines)}
 
 
 def _numbered(kept: Sequence[Revision], number: int | None) -> Revision:
@@ -181,18 +183,6 @@ def _row(revision: Revision, *, active: bool) -> dict[str, Any]:
         "at": revision.at,
         "by": revision.by,
         "digest": revision.digest[:SHORT],
-    }
-
-
-def _shown(change: Difference) -> dict[str, Any]:
-    seats = [f"{seat.handle}: {', '.join(seat.fields)}" for seat in change.changed]
-    return {
-        "added": change.added,
-        "removed": change.removed,
-        "seats": seats,
-        "routes": change.routes,
-        "integrations": change.integrations,
-        "settings": change.settings,
     }
 
 

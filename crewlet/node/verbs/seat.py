@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from datetime import timedelta
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from actors.admin import Caller, Refused
 from actors.consumer.actor import UNCONFIRMED
@@ -15,8 +16,10 @@ from actors.consumer.seat import CONTROL, INBOX, REFLECT
 from actors.machines import signals
 from actors.messages import BoxState
 from crewlet import topics
+from crewlet.coordination.store import Conflict
 from crewlet.errors import StoreUnavailable
 from crewlet.node.pauses import PAUSED, Pause
+from crewlet.node.retire import announce_deletion
 from crewlet.node.seats import box_state, brakes_of, seat_row
 from crewlet.node.verbs.operation import (
     AnyOperation,
@@ -27,8 +30,10 @@ from crewlet.node.verbs.operation import (
     agent_seat,
     box_of,
     consumer,
+    removed_record,
     the_handle,
 )
+from crewlet.revisions.retirement import delete_at, kept
 from crewlet.runs.active import RUN
 from crewlet.turns.outage import HOLDS
 from crewlet.turns.steps import NO_HANDLER
@@ -77,6 +82,11 @@ class Delete(Struct, frozen=True, forbid_unknown_fields=True):
     yes: str
 
 
+class Keep(Struct, frozen=True, forbid_unknown_fields=True):
+    handle: str
+    days: Annotated[int, Meta(ge=1, le=3650)] = 7
+
+
 class SeatVerbs:
     """Implements the `seat` verbs."""
 
@@ -97,6 +107,7 @@ class SeatVerbs:
             "seat.delete": (Delete, self.delete),
         }
         return {
+            "seat.keep": Operation(Keep, self.keep, target=the_handle),
             "seat.show": Operation(OfSeat, self.show, where="owner", or_here=True),
             **{
                 name: Operation(
@@ -270,6 +281,26 @@ class SeatVerbs:
         gone = "1 message is" if lost == 1 else f"{lost} messages are"
         note = f"{gone} gone; `crewlet seat attach {args.handle}` creates new mailboxes"
         yield self._done(args.handle, any(deleted), note)
+
+    async def keep(self, args: Keep, caller: Caller) -> Rows:
+        """Postpone the deletion of a removed seat's mailboxes."""
+        node, handle, now = self._node, args.handle, self._node.clock.now()
+        known = await removed_record(node, handle)
+        if known is None:
+            agent_seat(node, handle)
+            raise Refused("not_so", f"{handle} is in the company: its messages do not expire")
+        if known.record.state in ("retiring", "retired"):
+            raise Refused("too_late", f"{handle} is retired: its mailboxes are deleted")
+        record = kept(known.record, until=now + timedelta(days=args.days), now=now)
+        try:
+            await node.reconcile.roster.write(handle, record, known)
+        except Conflict:
+            raise Refused("conflict", f"{handle} changed meanwhile: try again", exit=1) from None
+        states = await node.broker.list(topics.inbox(handle))
+        mail = sum(state.waiting + state.in_flight for state in states)
+        await announce_deletion(node, handle, record, mail)
+        note = f"its messages are kept until {delete_at(record):%Y-%m-%d %H:%M:%S} UTC"
+        yield self._done(handle, True, note)
 
     def _done(self, handle: str, changed: bool, note: str) -> Done:
         return Done(target=handle, node=self._node.node_id, changed=changed, note=note)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from actors.admin import Endpoint
+from crewlet.node.verbs.answer import AnswerVerbs
 from crewlet.node.verbs.channel import ChannelVerbs
 from crewlet.node.verbs.company import CompanyVerbs
 from crewlet.node.verbs.dead_letters import DeadLetterVerbs
@@ -31,6 +32,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
     """Return all operations of a node by verb name."""
     return {
         **CompanyVerbs(node).table(),
+        **AnswerVerbs(node).table(),
         **DeadLetterVerbs(node).table(),
         **ChannelVerbs(node).table(),
         **RevisionVerbs(node).table(),

@@ -14,6 +14,7 @@ from actors.ports import MailboxState
 from crewlet import topics
 from crewlet.node.seats import SeatRow, mail_of, rows_of
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows
+from crewlet.node.verbs.peers import with_remote_states
 from crewlet.turns.running import WINDOW
 
 if TYPE_CHECKING:
@@ -54,6 +55,9 @@ class TopVerbs:
             (handle for handle in agents if sizes[handle] or handle in turns), key=_by(sizes)
         )
         named = [seat for handle in busy[: _most(args)] if (seat := node.company.seat(handle))]
+        rows = await rows_of(node, named, mail)
+        if counted is not None:
+            rows = await with_remote_states(node, rows, caller)
         yield {
             "node": node.node_id,
             "at": node.clock.now(),
@@ -65,14 +69,14 @@ class TopVerbs:
             "seats": len(agents),
             "here": sum(node.fleet.owner_of(handle) == node.node_id for handle in agents),
             "busy": len(busy),
-            "busiest": [self._row(row) for row in await rows_of(node, named, mail)],
+            "busiest": [self._row(row) for row in rows],
         }
 
     def _row(self, row: SeatRow) -> dict[str, Any]:
         """`waker` is the sender that woke the seat most often in the last ten minutes.
 
-        The waker and the turn counts are known only on the seat's own node."""
-        here = row.turns is not None
+        The waker and the rate of turns are known only on the seat's own node."""
+        here = row.owner in ("", self._node.node_id)
         waker = self._node.turns.tally(row.handle).wakes.most(self._node.clock.now())
         per_minute = 0.0 if waker is None else round(waker.total / MINUTES, 1)
         return {

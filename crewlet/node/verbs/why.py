@@ -16,9 +16,17 @@ from crewlet import topics
 from crewlet.a2a.channel import Channel
 from crewlet.company import Seat
 from crewlet.errors import StoreUnavailable
+from crewlet.node.dead_letters import by_seat
 from crewlet.node.fleet import BEHIND
 from crewlet.node.pauses import Pause
-from crewlet.node.verbs.operation import AnyOperation, OfSeat, Operation, Rows, agent_seat
+from crewlet.node.verbs.operation import (
+    AnyOperation,
+    OfSeat,
+    Operation,
+    Rows,
+    agent_seat,
+    removed_record,
+)
 from crewlet.node.verbs.why_rules import Facts, Reason, reasons, removed
 from crewlet.turns.running import Waker
 
@@ -44,11 +52,8 @@ class WhyVerbs:
 
     async def _gone(self, handle: str) -> Reason | None:
         """Return the reason for a seat that was removed from the company; None for any other."""
-        seat = self._node.company.seat(handle)
-        if (seat is not None and seat.is_agent) or not topics.is_handle(handle):
-            return None
         try:
-            known = await self._node.reconcile.roster.of(handle)
+            known = await removed_record(self._node, handle)
         except StoreUnavailable:
             return None
         return None if known is None else removed(handle, known.record)
@@ -96,6 +101,7 @@ class WhyVerbs:
         node, inbox = self._node, topics.inbox_of(facts.handle)
         states = await node.broker.list(inbox.topic)
         oldest = await node.broker.peek(inbox, 1)
+        dead = await by_seat(node.broker)
         pause: Pause | None = None
         asked: list[Channel] = []
         with contextlib.suppress(StoreUnavailable):
@@ -111,6 +117,8 @@ class WhyVerbs:
             oldest_in_hand=any(line.position == one.position for line in held for one in oldest),
             pause=pause,
             in_hand=len(held),
+            dead=tuple(dead.get(facts.handle, ())),
+            dead_shared=len(dead.get("", ())),
             asked=_open_questions(asked, facts.handle, node.clock.now()),
         )
 

@@ -12,15 +12,16 @@ from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet.a2a.channel import Channel
 from crewlet.broker.health import Trouble
-from crewlet.broker.port import Waiting
+from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.seats import outage_text
-from crewlet.revisions.retirement import GRACE, SeatRecord
+from crewlet.revisions.retirement import SeatRecord, delete_at
 from crewlet.runs.active import RUN
 from crewlet.runs.state_machine import Run, RunState
 from crewlet.turns.outage import PROVIDER, SETUP, Outage
 from crewlet.turns.running import RunningTurn, Waker
 from crewlet.turns.steps import NO_HANDLER
+from crewlet.wording import counted
 
 KNOWN: Final = 10
 """Maximum number of nodes that a reason lists."""
@@ -33,7 +34,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     on this node. `draining`: this node starts no turns. `mail` and `oldest` are None if the broker
     does not answer or has no such mailbox. `oldest_in_hand`: the oldest message is in flight on
     this node. `asked`: its open questions, with their age in seconds. `waker`: the agent that woke
-    it most often recently."""
+    it most often recently. `dead`: its dead letters, newest first. `dead_shared`: the number of
+    dead letters of shared mailboxes."""
 
     handle: str
     node: str
@@ -61,6 +63,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     in_hand: int = 0
     asked: tuple[tuple[Channel, float], ...] = ()
     waker: Waker | None = None
+    dead: tuple[DeadLetter, ...] = ()
+    dead_shared: int = 0
 
 
 class Reason(Struct, frozen=True):
@@ -113,8 +117,13 @@ def _owner(facts: Facts) -> Iterator[Reason]:
     elif facts.owner is None:
         yield Reason("no_owner", "no node works it now; `crewlet node ls` lists the nodes")
     elif facts.owner != facts.node:  # the owner would have answered this call itself
-        then = "when its session has ended another node takes it over; `crewlet node ls`"
-        yield Reason("silent", f"{facts.owner} works it, and does not answer: {then}")
+        if facts.connected:  # otherwise the broker is the cause, and `_node` has said so
+            yield Reason(
+                "silent",
+                f"{facts.owner} works it, and no reply arrived in time: the brokers may be "
+                f"electing a leader, so ask again; if {facts.owner} is down, another node takes "
+                "the seat over when its session has ended (`crewlet node ls`)",
+            )
     elif facts.box is None:
         made = "its mailboxes exist and its holds are known"
         yield Reason("not_here", f"{facts.node} has its lease, and starts it by itself once {made}")
@@ -206,7 +215,7 @@ def _slot(facts: Facts) -> Iterator[Reason]:
     if facts.box is None or not facts.box.running or facts.turn is not None:
         return
     if facts.full:
-        why = f"it waits for a slot: {facts.running} turns run on {facts.node}"
+        why = f"it waits for a slot: {facts.node} runs {counted(facts.running, 'turn')}"
         yield Reason("slot", f"{why} (`crewlet ps --on {facts.node}`); it starts when one ends")
     else:
         yield Reason("starting", "it has received messages: its turn is starting or has just ended")
@@ -262,6 +271,23 @@ def _asked(facts: Facts) -> Iterator[Reason]:
         )
 
 
+def _dead(facts: Facts) -> Iterator[Reason]:
+    if facts.dead:
+        last = facts.dead[0]
+        yield Reason(
+            "dead_letters",
+            f"it has {counted(len(facts.dead), 'dead letter')}; the last failed at "
+            f"{last.at:%Y-%m-%d %H:%M:%S} UTC: {last.reason}; `crewlet dlq show {last.id}`, "
+            f"`crewlet dlq replay {last.id}`",
+        )
+    if facts.dead_shared:
+        yield Reason(
+            "unrouted",
+            f"shared mailboxes have {counted(facts.dead_shared, 'dead letter')}; a webhook among "
+            "them may have been meant for this seat: `crewlet dlq list`",
+        )
+
+
 RULES: Final[tuple[Rule, ...]] = (
     _node,
     _protocol,
@@ -276,6 +302,7 @@ RULES: Final[tuple[Rule, ...]] = (
     _retries,
     _mail,
     _asked,
+    _dead,
 )
 
 
@@ -292,11 +319,10 @@ def removed(handle: str, record: SeatRecord) -> Reason:
             f"the company has no agent {handle}: it was retired with {mail} "
             f"at {record.since:%Y-%m-%d %H:%M:%S} UTC",
         )
-    since = record.absent_since or record.since
-    if record.state != "present":
-        until = f"until {since + GRACE:%Y-%m-%d %H:%M:%S} UTC, when its mailboxes are deleted"
+    if (at := delete_at(record)) is not None:
+        until = f"until {at:%Y-%m-%d %H:%M:%S} UTC, when its mailboxes are deleted"
     else:
         until = "for a day, until its mailboxes are deleted"
     gone = f"the company has no agent {handle} any more"
-    hint = "`crewlet apply` a file that has it"
+    hint = f"`crewlet apply` a file that has it, or postpone with `crewlet seat keep {handle}`"
     return Reason("removed", f"{gone}; its messages are kept {until}: {hint}")
