@@ -19,19 +19,20 @@ from crewlet.cli.options import node_option, output_option
 from crewlet.cli.output import Output
 from crewlet.cli.remote_command import OrderedGroup
 from crewlet.cli.table import Column
+from crewlet.cli.terminal import visible_json
 
 ALL: Final = 100_000
 
 LETTERS: Final = (
     Column("id"),
     Column("handle"),
-    Column("topic"),
-    Column("group"),
-    Column("deliveries"),
+    Column("topic", spare=5),
+    Column("group", spare=6),
+    Column("deliveries", spare=2),
     Column("at"),
-    Column("type"),
-    Column("event_id"),
-    Column("size"),
+    Column("type", spare=1),
+    Column("event_id", spare=3),
+    Column("size", spare=4),
     Column("reason", free=True),
 )
 REPLAYED: Final = (
@@ -197,4 +198,4 @@ def _show(row: bytes) -> None:
     event = msgspec.json.decode(row, type=dict[str, msgspec.Raw]).get("event")
     sink.write_text(table.pairs(keys))
     if event is not None:
-        sink.write(b"event\n" + msgspec.json.format(bytes(event), indent=2) + b"\n")
+        sink.write(b"event\n" + visible_json(msgspec.json.format(bytes(event), indent=2)) + b"\n")

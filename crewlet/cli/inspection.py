@@ -36,6 +36,13 @@ def _trace_row(row: Row) -> Row:
     return {**row, "effects": words, "given": f"({missed} missed)" if missed else row.get("given")}
 
 
+def _with_text(row: Row) -> Row:
+    """Show what the message says, if it has a text."""
+    if not row.get("text"):
+        return row
+    return {**row, "summary": ": ".join(str(row[key]) for key in ("sender", "text") if row[key])}
+
+
 PLAIN: Final = (
     RemoteCommand(
         words="tree",
@@ -125,12 +132,13 @@ INBOX: Final = (
         columns=(
             Column("position"),
             Column("waits_s"),
-            Column("handed_out"),
+            Column("handed_out", spare=1),
             Column("type"),
-            Column("event_id"),
-            Column("size"),
+            Column("event_id", spare=3),
+            Column("size", spare=2),
             Column("summary", free=True),
         ),
+        shown=_with_text,
         examples="inbox peek dev\ninbox peek dev 1 --whole -o json",
     ),
 )

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import shlex
+import sys
+import threading
+import time
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +18,14 @@ from crewlet.cli.exits import FAILED, REFUSED, Failed
 from crewlet.cli.options import DEFAULT_DATA, ON
 
 NAMED: Final = "--data DIR, or CREWLET_DATA"
+
+LOCK: Final = "node.lock"
+"""The lock file of crewlet.node.data_folder, which is too slow to import here."""
+
+START_S: Final = 15.0
+"""How long a command waits for a node that is starting."""
+
+POLL_S: Final = 0.1
 
 
 def ask(
@@ -30,7 +42,12 @@ def ask(
     verb, args = _routed(verb, args or {}, follow=follow)
     output = sink.descriptor() if follow else None
     try:
-        yield from AdminClient(data).call_raw(verb, args, endless=follow, output=output)
+        try:
+            yield from AdminClient(data).call_raw(verb, args, endless=follow, output=output)
+        except NotRunning:
+            if not _wait_for_start(data):
+                raise
+            yield from AdminClient(data).call_raw(verb, args, endless=follow, output=output)
     except NotRunning:
         raise Failed(not_running(data), REFUSED) from None
     except CallFailed as error:
@@ -39,6 +56,42 @@ def ask(
         raise Failed(f"the node on {data} did not reply completely: {error}", FAILED) from None
     except ValueError as error:
         raise Failed(str(error), FAILED) from None
+
+
+def _wait_for_start(data: Path) -> bool:
+    """Wait while a process holds the folder without serving its socket. True once it serves."""
+    from actors.admin import AdminClient, NotRunning
+
+    until, pause, told = time.monotonic() + START_S, threading.Event(), False
+    while (pid := _holder(data)) is not None:
+        state = f"the node on {data} (pid {pid}) is starting or stopping"
+        if time.monotonic() >= until:
+            raise Failed(f"{state}, and has no socket yet; see its log, or try again", REFUSED)
+        if not told and sys.stderr.isatty():
+            click.echo(f"crewlet: {state}; waiting", err=True)
+        told = True
+        pause.wait(POLL_S)
+        with suppress(NotRunning):
+            return bool(list(AdminClient(data).call_raw("status")))
+    return False
+
+
+def _holder(data: Path) -> int | None:
+    """Return the process that has the folder's lock file open.
+
+    The lock itself is not tested, because that could refuse a node that starts at this moment.
+    """
+    lock = (data / LOCK).resolve()
+    try:
+        pid = int(lock.read_text())
+    except (OSError, ValueError):
+        return None
+    import psutil
+
+    with suppress(psutil.Error, ValueError):
+        if any(file.path == str(lock) for file in psutil.Process(pid).open_files()):
+            return pid
+    return None
 
 
 def _routed(

@@ -1,7 +1,8 @@
 """Prints rows in the formats of `-o table|json|jsonl`.
 
 JSON is UTF-8 in every locale and keeps the node's bytes, so numbers are not rounded and strings are
-not wrapped. Tables use the locale's encoding.
+not wrapped; only characters that would control a terminal are escaped. Tables use the
+locale's encoding.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import msgspec
 from crewlet.cli import stdout as sink
 from crewlet.cli import table
 from crewlet.cli.table import Column, Row
+from crewlet.cli.terminal import visible_json
 
 Format = Literal["table", "json", "jsonl"]
 
@@ -112,9 +114,9 @@ def _lines(rows: Iterable[bytes]) -> int:
 
 
 def _pretty(row: bytes) -> bytes:
-    return msgspec.json.format(row, indent=2)
+    return visible_json(msgspec.json.format(row, indent=2))
 
 
 def _compact(row: bytes) -> bytes:
     """Format as one line; a forwarded JSON value may contain line breaks."""
-    return msgspec.json.format(row, indent=-1)
+    return visible_json(msgspec.json.format(row, indent=-1))

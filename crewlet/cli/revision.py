@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -74,6 +75,6 @@ def diff(old: int | None, new: int | None, data: Path, out: Output) -> None:
 
 def _text(text: str) -> None:
     """Write the text unchanged to a pipe; escape control characters on a terminal."""
-    if sink.rich_here():
+    if sys.stdout.isatty():
         text = "".join(f"{visible(line)}\n" for line in text.splitlines())
     sink.write(text.encode())

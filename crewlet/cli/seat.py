@@ -22,23 +22,25 @@ Examples:
   crewlet seats | grep dev
   crewlet seats -o json | jq '.[] | select(.waiting > 0) | .handle'
 \b
-WAITING counts undelivered messages, IN_FLIGHT those in a turn or waiting for a retry. TURNS
-counts the turns on the answering node since its start, for the seats that it runs. An empty
-cell means that there is no value or that this node does not know it.
+WAITING counts undelivered messages, IN_FLIGHT those in a turn or waiting for a retry, DEAD the
+dead letters. TURNS counts the turns since the seat's node started. An empty cell means that
+there is no value or that it is unknown. Removed seats are listed while they have messages.
+A narrow terminal hides the less important columns; `crewlet seats | cat` prints all.
 """
 
 COLUMNS: Final = (
     Column("handle"),
-    Column("name"),
-    Column("kind"),
-    Column("unit"),
-    Column("state"),
+    Column("name", spare=3),
+    Column("kind", spare=4),
+    Column("unit", spare=5),
+    Column("state", free=True),
     Column("owner"),
     Column("waiting"),
     Column("in_flight"),
-    Column("turns"),
-    Column("last_turn"),
-    Column("contact"),
+    Column("turns", spare=1),
+    Column("last_turn", spare=2),
+    Column("contact", spare=6),
+    Column("dead"),
 )
 
 
@@ -146,6 +148,23 @@ ACTS: Final = (
         params=(handle(), node_id(required=True)),
         columns=DONE,
         examples="seat move dev n2",
+    ),
+    RemoteCommand(
+        words="seat keep",
+        about="Postpone the deletion of a removed seat's messages.",
+        more="Without this, they are deleted 24 hours after the seat was removed from the company.",
+        params=(
+            handle(),
+            click.Option(
+                ["--days"],
+                type=click.IntRange(1, 3650),
+                default=7,
+                show_default=True,
+                help="Keep them for this long from now.",
+            ),
+        ),
+        columns=DONE,
+        examples="seat keep developer\nseat keep developer --days 30",
     ),
     RemoteCommand(
         words="seat delete",

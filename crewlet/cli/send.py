@@ -2,32 +2,60 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from pathlib import Path
+from typing import Any, Final
 
 import click
 
+from crewlet.cli import stdout as sink
+from crewlet.cli.exits import PARTIAL, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import node_option, output_option
-from crewlet.cli.output import Output
+from crewlet.cli.output import Output, encode
+from crewlet.cli.terminal import visible, visible_lines
 
 EPILOG = """\b
 Examples:
   crewlet send dev "Read the README and list what is missing"
+  crewlet send dev "What is open?" --wait
   git log --oneline | crewlet send dev -
   crewlet send dev "Go on" -o json | jq -r .event_id
 \b
 Returns once the task is stored. The seat handles it as soon as it is free.
+\b
+With --wait, the answer is printed, and failed attempts are reported on standard error.
+Exit codes: 0 answered, 1 the task failed for good or the node stopped, 3 refused,
+4 no answer within the timeout; the task stays in the inbox.
 """
+
+TIMEOUT_S: Final = 600.0
 
 
 @click.command(epilog=EPILOG)
 @click.argument("handle")
 @click.argument("text")
 @click.option("--sender", metavar="NAME", help="The sender that the seat sees; default: none.")
+@click.option("--wait", is_flag=True, help="Wait for the seat's answer and print it.")
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.FloatRange(0, 86400, min_open=True),
+    metavar="SECONDS",
+    help=f"Time limit of --wait, which it implies; default {TIMEOUT_S:.0f}.",
+)
 @node_option
 @output_option
-def send(handle: str, text: str, sender: str | None, data: Path, out: Output) -> None:
+def send(
+    handle: str,
+    text: str,
+    sender: str | None,
+    wait: bool,
+    timeout_s: float | None,
+    data: Path,
+    out: Output,
+) -> None:
     """Put a task into a seat's inbox.
 
     The seat HANDLE gets TEXT as a task_assigned event; `-` reads it from standard input.
@@ -40,7 +68,48 @@ def send(handle: str, text: str, sender: str | None, data: Path, out: Output) ->
     if sender is not None:
         args["sender"] = _utf8(sender)
     for row in ask(data, "send", args):
-        out.one(row)
+        if wait or timeout_s is not None:
+            _print_answer(handle, json.loads(row), timeout_s or TIMEOUT_S, data, out)
+        else:
+            out.one(row)
+
+
+def _print_answer(
+    handle: str, sent: dict[str, Any], timeout_s: float, data: Path, out: Output
+) -> None:
+    """Wait for the end of the task. Raises Failed unless a turn has answered it."""
+    result = _result(handle, sent["event_id"], timeout_s, data)
+    if out.format != "table":
+        out.one(encode({**sent, **result}))
+    elif answer := result["answer"]:
+        text = visible_lines(answer) if sys.stdout.isatty() else answer
+        sink.write_text(text.removesuffix("\n") + "\n")
+    if result["outcome"] == "timeout":
+        raise Failed(
+            f"{handle} did not answer within {timeout_s:g} s; the task stays in its inbox: "
+            f"`crewlet why {handle}`, `crewlet events --seat {handle}`",
+            PARTIAL,
+        )
+    if result["outcome"] != "ack":
+        raise Failed(_outcome_text(handle, result))
+    if not result["answer"] and out.format == "table":
+        click.echo(f"crewlet: {handle} finished the task without an answer", err=True)
+
+
+def _result(handle: str, event_id: str, timeout_s: float, data: Path) -> dict[str, Any]:
+    request = {"event_id": event_id, "timeout_s": timeout_s}
+    for row in ask(data, "answer", request, follow=True):
+        progress: dict[str, Any] = json.loads(row)
+        if progress.pop("final"):
+            return progress
+        click.echo(f"crewlet: {_outcome_text(handle, progress)}; still waiting", err=True)
+    raise Failed(f"the node stopped before {handle} answered; the task is stored as {event_id}")
+
+
+def _outcome_text(handle: str, row: dict[str, Any]) -> str:
+    if row["outcome"] == "dead_letter":
+        return visible(row["reason"])
+    return visible(", ".join(filter(None, (f"{handle}: turn {row['outcome']}", row["reason"]))))
 
 
 def _utf8(text: str) -> str:

@@ -8,12 +8,21 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from crewlet.cli.terminal import visible, width
+
+if TYPE_CHECKING:
+    from rich.table import Table
 
 Row = Mapping[str, object]
 
 GAP = "  "
+
+FREE_WANTED = 30
+FREE_LEAST = 10
+"""Spare columns are hidden until a free column has FREE_WANTED cells. Below FREE_LEAST, the other
+columns wrap."""
 
 
 @dataclass(frozen=True)
@@ -21,13 +30,14 @@ class Column:
     """A column that shows the row's `key` under `header` (by default the key).
 
     `least` is its width in a stream, where later rows are unknown. `free` marks text of any length,
-    which only a terminal truncates.
+    which only a terminal truncates. A narrow terminal hides `spare` columns, the highest first.
     """
 
     key: str
     header: str = ""
     least: int = 0
     free: bool = False
+    spare: int = 0
 
     @property
     def title(self) -> str:
@@ -76,21 +86,49 @@ def pairs(row: Row) -> str:
     return "".join(_line([key, visible(cell(value))], [widest, 0]) for key, value in row.items())
 
 
-def framed(rows: Sequence[Row], columns: Sequence[Column]) -> None:
-    """Print a table on a terminal. Handles and ids wrap on a narrow one; they are not cut."""
-    from rich.console import Console
+def fitted(rows: Sequence[Row], columns: Sequence[Column], room: int) -> dict[Column, int]:
+    """Choose the columns for a terminal of width `room`, and the width of each."""
+    widths = {
+        column: max([width(column.title), *(width(column.cell(row)) for row in rows)])
+        for column in columns
+    }
+
+    def needed(free_width: int) -> int:
+        cells = (min(size, free_width) if each.free else size for each, size in widths.items())
+        return sum(cells) + len(GAP) * (len(widths) - 1)
+
+    for column in sorted(columns, key=lambda column: -column.spare):
+        if column.spare and needed(FREE_WANTED) > room:
+            del widths[column]
+    free = [column for column in widths if column.free]
+    for column in free:
+        widths[column] = min(widths[column], max(FREE_LEAST, (room - needed(0)) // len(free)))
+    return widths
+
+
+def rich_table(rows: Sequence[Row], columns: Sequence[Column], room: int) -> Table:
+    """Build a table for a terminal. Free text is cut; handles and ids wrap and are never cut."""
     from rich.table import Table
     from rich.text import Text
 
+    widths = fitted(rows, columns, room)
     table = Table(box=None, pad_edge=False, header_style="bold")
-    for column in columns:
+    for column, size in widths.items():
         if column.free:
-            table.add_column(column.title, overflow="ellipsis", no_wrap=True)
+            table.add_column(column.title, overflow="ellipsis", no_wrap=True, max_width=size)
         else:
             table.add_column(column.title, overflow="fold")
     for row in rows:
-        table.add_row(*(Text(column.cell(row)) for column in columns))
-    Console(soft_wrap=False, highlight=False).print(table)
+        table.add_row(*(Text(column.cell(row)) for column in widths))
+    return table
+
+
+def framed(rows: Sequence[Row], columns: Sequence[Column]) -> None:
+    """Print a table on a terminal."""
+    from rich.console import Console
+
+    console = Console(soft_wrap=False, highlight=False)
+    console.print(rich_table(rows, columns, console.width))
 
 
 def _line(cells: Sequence[str], widths: Sequence[int]) -> str:

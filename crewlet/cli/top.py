@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import json
-import threading
-from collections.abc import Mapping
+import os
+import select
+import sys
+import termios
+import tty
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,8 +19,9 @@ from crewlet.cli import stdout as sink
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import node_option, output_option
 from crewlet.cli.output import Output
-from crewlet.cli.table import Column, cell, plain
+from crewlet.cli.table import Column, plain, rich_table
 from crewlet.cli.terminal import visible
+from crewlet.wording import counted
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -30,12 +36,12 @@ Examples:
 BUSIEST = (
     Column("handle"),
     Column("owner"),
-    Column("state"),
+    Column("state", free=True),
     Column("waiting"),
     Column("in_flight"),
-    Column("turns"),
-    Column("turns_per_minute", "a minute"),
-    Column("waker", "woken by"),
+    Column("turns", spare=1),
+    Column("turns_per_minute", "a minute", spare=2),
+    Column("waker", "woken by", spare=3),
 )
 
 
@@ -54,7 +60,7 @@ BUSIEST = (
 def top(every: float, once: bool, data: Path, out: Output) -> None:
     """Watch a node's load and its busiest seats.
 
-    Refreshes until Ctrl-C. In a pipe or file, and with -o json, prints one snapshot.
+    Refreshes until q or Ctrl-C. In a pipe or file, and with -o json, prints one snapshot.
     """
     if out.format != "table":
         out.one(_snapshot(data, 10))
@@ -75,14 +81,41 @@ def _live(data: Path, every: float) -> None:
     from rich.console import Console
     from rich.live import Live
 
-    console, pause = Console(highlight=False), threading.Event()
-    with Live(console=console, screen=True, auto_refresh=False) as live:
+    console = Console(highlight=False)
+    with _keyboard() as keys, Live(console=console, screen=True, auto_refresh=False) as live:
         try:
             while True:
-                live.update(_render(json.loads(_snapshot(data, console.height - 5))), refresh=True)
-                pause.wait(every)
+                snapshot = json.loads(_snapshot(data, console.height - 5))
+                live.update(_render(snapshot, console.width), refresh=True)
+                if _quit_within(keys, every):
+                    return
         except (KeyboardInterrupt, SystemExit):
-            return  # Ctrl-C is the normal way to leave
+            return  # Ctrl-C is a normal way to leave
+
+
+@contextmanager
+def _keyboard() -> Iterator[list[int]]:
+    """Yield the descriptor that delivers single keys, or none if the input is no terminal."""
+    if not sys.stdin.isatty():
+        yield []
+        return
+    fd = sys.stdin.fileno()
+    before = termios.tcgetattr(fd)
+    tty.setcbreak(fd)
+    try:
+        yield [fd]
+    finally:
+        with suppress(termios.error):  # the terminal may have been closed
+            termios.tcsetattr(fd, termios.TCSADRAIN, before)
+
+
+def _quit_within(keys: list[int], wait_s: float) -> bool:
+    """Wait for the next refresh. True if `q` was pressed or the terminal was closed."""
+    ready, _, _ = select.select(keys, [], [], wait_s)
+    if not ready:
+        return False
+    pressed = os.read(ready[0], 64)
+    return not pressed or b"q" in pressed.lower()
 
 
 def _headers(snapshot: Mapping[str, Any]) -> tuple[str, str]:
@@ -93,19 +126,15 @@ def _headers(snapshot: Mapping[str, Any]) -> tuple[str, str]:
         f"{snapshot['node']}  cpu {snapshot['cpu_percent']:.0f} %  "
         f"rss {snapshot['rss_mib']:.0f} MiB  running {snapshot['running']}  "
         f"{load if known else 'the broker does not answer'}",
-        f"{snapshot['seats']} seats, {snapshot['here']} of them here, {snapshot['busy']} busy",
+        f"{counted(snapshot['seats'], 'seat')}, {snapshot['here']} of them here, "
+        f"{snapshot['busy']} busy",
     )
 
 
-def _render(snapshot: Mapping[str, Any]) -> RenderableType:
+def _render(snapshot: Mapping[str, Any], room: int) -> RenderableType:
     from rich.console import Group
-    from rich.table import Table
     from rich.text import Text
 
     head, seats = _headers(snapshot)
-    table = Table(box=None, pad_edge=False, header_style="bold", expand=True)
-    for column in BUSIEST:
-        table.add_column(column.title, overflow="ellipsis", no_wrap=True)
-    for row in snapshot["busiest"]:
-        table.add_row(*(Text(visible(cell(row.get(column.key)))) for column in BUSIEST))
+    table = rich_table(snapshot["busiest"], BUSIEST, room)
     return Group(Text(visible(head), style="bold"), Text(seats), Text(), table)
