@@ -36,7 +36,18 @@ def target_problem(target: str, folder: Path, given: str) -> TargetProblem | Non
     module, colon, path = target.partition(":")
     if not colon or not module or not path:
         return TargetProblem(f"{target!r} is not of the form 'module:function'")
-    spec = _find(module, folder)
+    top = module.partition(".")[0]
+    problems = [_problem(spec, module, path, folder, given) for spec in _candidates(top, folder)]
+    if not problems:
+        similar = nearest(top, (each.stem for each in sorted(folder.glob("*.py"))))
+        return TargetProblem(f"no module {top!r} is in {folder} or installed{similar}")
+    return None if None in problems else problems[0]
+
+
+def _problem(
+    top: ModuleSpec, module: str, path: str, folder: Path, given: str
+) -> TargetProblem | None:
+    spec = _descend(top, module)
     if not isinstance(spec, ModuleSpec):
         return spec
     if spec.origin is None and spec.submodule_search_locations is not None:
@@ -55,14 +66,9 @@ def target_problem(target: str, folder: Path, given: str) -> TargetProblem | Non
     return _name_problem(tree, file, path, given) or _import_problem(tree, file, folder)
 
 
-def _find(module: str, folder: Path) -> ModuleSpec | TargetProblem | None:
-    """Find a module through its packages. None means that only an import can tell."""
-    top, *rest = module.split(".")
-    spec = _top_level(top, folder)
-    if spec is None:
-        similar = nearest(top, (each.stem for each in sorted(folder.glob("*.py"))))
-        return TargetProblem(f"no module {top!r} is in {folder} or installed{similar}")
-    for name in rest:
+def _descend(spec: ModuleSpec, module: str) -> ModuleSpec | TargetProblem:
+    """Find a dotted module, starting at its top-level package."""
+    for name in module.split(".")[1:]:
         inner = _inside(spec, name)
         if inner is None:
             if name == "py":
@@ -74,16 +80,19 @@ def _find(module: str, folder: Path) -> ModuleSpec | TargetProblem | None:
     return spec
 
 
-def _top_level(name: str, folder: Path) -> ModuleSpec | None:
-    """Search in the order of `import_target.load`. No code runs for a top-level name."""
+def _candidates(name: str, folder: Path) -> list[ModuleSpec]:
+    """Return the top-level modules that `import_target.load` may use, the folder's own first.
+
+    Searching for a top-level name runs no code.
+    """
     own = PathFinder.find_spec(name, [str(folder)])
     try:
         installed = importlib.util.find_spec(name)
     except (ImportError, ValueError):
         installed = None
-    if installed is None or (installed.origin is None and own is not None):
-        return own
-    return installed
+    if own is not None and own.origin and (name in sys.stdlib_module_names or name == "actors"):
+        return [own]
+    return [spec for spec in (own, installed) if spec is not None]
 
 
 def _inside(package: ModuleSpec, name: str) -> ModuleSpec | None:
@@ -122,6 +131,10 @@ def _name_problem(tree: ast.Module, file: Path, path: str, given: str) -> Target
         return None
     if isinstance(node, ast.ClassDef) or _is_data(tree, node):
         return TargetProblem(f"{name} in {file} is not a function")
+    if isinstance(node, _FUNCTIONS) and _yields(node):
+        return TargetProblem(
+            f"{name} in {file}:{node.lineno} uses `yield`, so a call would not run it: use `return`"
+        )
     if isinstance(node, _FUNCTIONS) and not _takes_one(node.args):
         return TargetProblem(
             f"{name} in {file}:{node.lineno} must take exactly one argument, {given}"
@@ -162,6 +175,14 @@ def _is_data(tree: ast.Module, name: ast.AST) -> bool:
     )
 
 
+def _yields(scope: ast.AST) -> bool:
+    return any(
+        isinstance(node, (ast.Yield, ast.YieldFrom)) or _yields(node)
+        for node in ast.iter_child_nodes(scope)
+        if not isinstance(node, (*_FUNCTIONS, ast.Lambda))
+    )
+
+
 def _takes_one(arguments: ast.arguments) -> bool:
     positional = len(arguments.posonlyargs) + len(arguments.args)
     return (
@@ -183,7 +204,7 @@ def _import_problem(tree: ast.Module, file: Path, folder: Path) -> TargetProblem
         else:
             continue
         for top in (name.partition(".")[0] for name in names):
-            if top not in sys.modules and _top_level(top, folder) is None:
+            if top not in sys.modules and not _candidates(top, folder):
                 text = f"{file}:{node.lineno} imports {top!r}, which is not installed"
                 return TargetProblem(text, certain=False)
     return None

@@ -23,6 +23,7 @@ from actors import failpoints
 from actors.ports import BrokerError
 from crewlet import logs
 from crewlet.company import Company, NodeSettings, load_company
+from crewlet.company.load import CompanyFile
 from crewlet.demo import webhooks
 from crewlet.errors import CrewletError, NodeRefused
 from crewlet.events import Event, types
@@ -30,7 +31,7 @@ from crewlet.node.child_processes import end_children, reap_orphans
 from crewlet.node.garbage import collected_seldom
 from crewlet.node.node import Node
 from crewlet.node.safe_output import safe_output
-from crewlet.node.start_files import node_settings, runnable_company
+from crewlet.node.start_files import check_code, company_file, node_settings
 from crewlet.sources import vendors
 from crewlet.wording import counted
 
@@ -75,15 +76,16 @@ def run_foreground(
         _arm_failpoints()
         settings = _settings(node_file, port)
         logs.configure(debug=settings.debug)
+        file = company_file(company) if company else None
+        loaded, secret = (file.accepted(), "") if file else _demo()
     except CrewletError as error:
         return _refused(error)
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
     try:
-        loaded, secret = _company(company)  # imports handlers, which may ask for the loop
         folder = company.parent if company else None
         node = Node(loaded, settings=settings, data=data, folder=folder, watchdog=True, apply=apply)
-        code = loop.run_until_complete(_serve_with_gc_policy(node, company, data, quiet, secret))
+        code = loop.run_until_complete(_serve_with_gc_policy(node, file, data, quiet, secret))
     except (CrewletError, BrokerError) as error:
         code = _refused(error)
     _close_loop(loop, code)
@@ -118,26 +120,30 @@ def _settings(path: Path | None, port: int | None) -> NodeSettings:
     return msgspec.structs.replace(settings, api=api)
 
 
-def _company(path: Path | None) -> tuple[Company, str]:
-    """Return the company and the secret generated for the demo (empty if none was generated)."""
-    if path is not None:
-        return runnable_company(path), ""
+def _demo() -> tuple[Company, str]:
+    """Return the demo company and the secret generated for it (empty if none was generated)."""
     generated = "" if os.environ.get(SECRET) else secrets.token_hex(16)
     env = {**os.environ, SECRET: generated} if generated else dict(os.environ)
     return load_company(DEMO, env=env), generated
 
 
 async def _serve_with_gc_policy(
-    node: Node, path: Path | None, data: Path, quiet: bool, secret: str
+    node: Node, file: CompanyFile | None, data: Path, quiet: bool, secret: str
 ) -> int:
     async with collected_seldom():
-        return await _serve(node, path, data, quiet, secret)
+        return await _serve(node, file, data, quiet, secret)
 
 
-async def _serve(node: Node, path: Path | None, data: Path, quiet: bool, secret: str) -> int:
+async def _start(node: Node, file: CompanyFile | None) -> None:
+    if file is not None:
+        check_code(file)  # here, because a module may use the running loop when it is imported
+    await node.start()
+
+
+async def _serve(node: Node, file: CompanyFile | None, data: Path, quiet: bool, secret: str) -> int:
     stop = _StopSignals(node)
     stop.install()
-    starting = asyncio.ensure_future(node.start())
+    starting = asyncio.ensure_future(_start(node, file))
     stopping = asyncio.ensure_future(node.stopping.wait())
     await asyncio.wait((starting, stopping), return_when=asyncio.FIRST_COMPLETED)
     if node.lost:  # another process has its id: the start raises that error
@@ -158,7 +164,7 @@ async def _serve(node: Node, path: Path | None, data: Path, quiet: bool, secret:
         console.warn(node.reconcile.orphans)
     node.queue.add_listener(console.event)
     demo = None
-    if path is None and not quiet and (key := node.edge.secret("github")):
+    if file is None and not quiet and (key := node.edge.secret("github")):
         demo = asyncio.ensure_future(webhooks.post_all(node.url, key))
     await stopping
     if demo is not None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from crewlet.company import Company, FileRefused, NodeSettings
-from crewlet.company.load import read_company
+from crewlet.company import FileRefused, NodeSettings
+from crewlet.company.load import CompanyFile, read_company
 from crewlet.company.node_file import read_node_settings
 from crewlet.company.problems import Report
 from crewlet.handlers.check_file import check_references, warn_of_missing_handlers
@@ -22,13 +22,20 @@ def node_settings(path: Path | None) -> NodeSettings:
     return settings
 
 
-def runnable_company(path: Path) -> Company:
-    """Load the company file and import its functions. Raise FileRefused with all errors."""
+def company_file(path: Path) -> CompanyFile:
+    """Read the company file. If it is invalid, raise FileRefused with all errors."""
     file = read_company(path, Report(str(path)))
+    if file.report:
+        check_code(file, imports=False)
+    return file
+
+
+def check_code(file: CompanyFile, *, imports: bool = True) -> None:
+    """Check the file's functions and programs. Raise FileRefused with all errors."""
     warn_of_missing_handlers(file)
-    check_references(file, path.parent, imports=not file.report)
+    check_references(file, Path(file.report.file).parent, imports=imports)
     _print_warnings(file.report)
-    return file.accepted()
+    file.accepted()
 
 
 def _print_warnings(report: Report) -> None:

@@ -17,7 +17,7 @@ from crewlet.cli import init as init_module
 from crewlet.cli.app import run
 from crewlet.company import load_company
 from crewlet.errors import ConfigError
-from crewlet.node.start_files import runnable_company
+from crewlet.node.start_files import check_code, company_file
 
 DEV = "name: Acme\nroles:\n  - name: Dev\n"
 GOOD = "def answer(turn):\n    return 'done'\n"
@@ -37,6 +37,10 @@ def crewlet(tmp_path, monkeypatch, capfd):
     yield call
     for name in ("job", "jobs", "jobs.inner", "work"):
         sys.modules.pop(name, None)
+
+
+def start_like_up():
+    check_code(company_file(Path("acme.yaml")))
 
 
 def write(handler, files=None):
@@ -59,6 +63,8 @@ def write(handler, files=None):
         ("python: job:answer", {"job.py": "def answer(): ...\n"}, "exactly one argument"),
         ("python: job:answer", {"job.py": "def answer(a, *, b): ...\n"}, "exactly one argument"),
         ("python: job:answer", {"job.py": "answer = 42\n"}, "is not a function"),
+        ("python: job:answer", {"job.py": "def answer(turn):\n    yield\n"}, "uses `yield`"),
+        ("python: queue:answr", {"queue.py": GOOD}, "did you mean 'answer'?"),
         ("python: job:Answer", {"job.py": "class Answer: ...\n"}, "is not a function"),
         ("python: jobs.iner:answer", {"jobs/inner.py": GOOD}, "has no module 'iner'"),
         ("python: jobs.inner:other", {"jobs/inner.py": GOOD}, "has no 'other'"),
@@ -76,7 +82,7 @@ def test_check_and_up_refuse_a_handler_with_its_position_and_seat(crewlet, handl
     assert (code, out[: len(start)]) == (1, start)
     assert cause in out
     with pytest.raises(ConfigError) as refused:
-        runnable_company(Path("acme.yaml"))
+        start_like_up()
     assert str(refused.value).startswith(start)
     assert crewlet("check", "acme.yaml", "--file-only")[0] == 0
 
@@ -98,7 +104,24 @@ def test_check_and_up_refuse_a_handler_with_its_position_and_seat(crewlet, handl
 def test_check_accepts_a_function_that_up_accepts(crewlet, target, source):
     write(f"python: job:{target}", {"job.py": source})
     assert crewlet("check", "acme.yaml", "--strict")[0] == 0
-    assert runnable_company(Path("acme.yaml")).name == "Acme"
+    start_like_up()
+
+
+@pytest.mark.parametrize("module", ["actors", "queue", "click"])
+def test_check_finds_a_module_that_has_the_name_of_an_installed_one(crewlet, module):
+    write(f"python: {module}:answer", {f"{module}.py": GOOD})
+    assert crewlet("check", "acme.yaml", "--strict")[0] == 0
+    start_like_up()
+
+
+@pytest.mark.long
+def test_up_imports_handlers_in_its_event_loop_and_refuses_with_a_position(crewlet):
+    write("python: job:answr", {"job.py": f"import asyncio\nasyncio.get_running_loop()\n{GOOD}"})
+    up = [sys.executable, "-m", "crewlet", "up", "acme.yaml", "--port", "0"]
+    ended = subprocess.run(up, capture_output=True, text=True, timeout=60, check=False)
+    assert ended.returncode == 2
+    assert ended.stderr.startswith("crewlet: acme.yaml:5:15: roles[0].handler.python: seat dev: ")
+    assert "has no 'answr'" in ended.stderr
 
 
 @pytest.mark.field("R18")
@@ -135,7 +158,7 @@ def test_a_warning_fails_only_a_strict_check_and_up_prints_it(
     assert crewlet("check", "acme.yaml", "--strict") == (1, err, "")
     code, out, _ = crewlet("check", "acme.yaml", "-o", "json")
     assert (code, [row["severity"] for row in json.loads(out)]) == (0, ["warning"])
-    runnable_company(Path("acme.yaml"))
+    start_like_up()
     assert capfd.readouterr().err == f"crewlet: {err}"
 
 
@@ -162,7 +185,9 @@ def test_file_only_ignores_the_variables_of_another_machine_but_no_mistake(crewl
     with Path("acme.yaml").open("a") as file:
         file.write('integrations: {generic: {ci: {secret: "${NO_SUCH_KEY}", header: X-Key}}}\n')
         file.write("routes: [{on: generic/ci/*, to: dev}]\n")
-    Path("node.yaml").write_text("stream:\n  cluster: {peers: ['a:1', 'b:1', 'c:1']}\n")
+    Path("node.yaml").write_text(
+        "stream:\n  replicas: 3\n  cluster: {peers: ['a:1', 'b:1', 'c:1']}\n"
+    )
     check = ("check", "acme.yaml", "--node", "node.yaml", "--strict")
     assert crewlet(*check)[0] == 1
     assert crewlet(*check, "--file-only")[0] == 0
@@ -173,7 +198,7 @@ def test_file_only_ignores_the_variables_of_another_machine_but_no_mistake(crewl
 def test_an_embedded_node_names_the_seat_and_line_of_a_refused_handler(crewlet):
     write("command: ./gone.sh")
     with pytest.raises(ConfigError, match=r"^seat dev \(line 3\): .*gone.sh"):
-        Node("acme.yaml")
+        asyncio.run(Node("acme.yaml").start())
 
 
 @pytest.mark.field("UD")
@@ -207,12 +232,12 @@ def test_init_writes_a_company_that_answers(crewlet, handler):
         answers = asyncio.Queue()
         settings = NodeSettings(stream=StreamSettings(type="memory"))
         node = Node("acme/company.yaml", settings=settings, web=False, admin=False)
-        node.on_answer(answers.put_nowait)
         async with node:
+            node.on_answer(lambda _, answer: answers.put_nowait(answer))
             await node.send("developer", "hello")
             return await asyncio.wait_for(answers.get(), 30)
 
-    assert "eveloper read" in asyncio.run(ask()).text
+    assert "eveloper read" in asyncio.run(ask())
 
 
 @pytest.mark.field("G13")
