@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import Final
@@ -17,6 +18,7 @@ from crewlet.a2a.closing import ChannelCloser
 from crewlet.a2a.store import ChannelStore
 from crewlet.company import Company, Seat
 from crewlet.errors import AskRefused
+from crewlet.events.ids import work_key
 from crewlet.queue import Publisher
 from crewlet.turn import SeatView
 from crewlet.turns.context import AskOrigin
@@ -69,7 +71,7 @@ class AskService:
         if why := refusal(self._company(), asker, handle, brief):
             raise AskRefused(why)
         wanted = Channel(
-            id=channel_id(asker.handle, asker.work_key, handle, ordinal),
+            id=await self._channel_id(asker, handle, ordinal),
             asker=asker.handle,
             target=handle,
             brief=brief,
@@ -100,6 +102,19 @@ class AskService:
             return ()
         near = reachable(self._company(), asker.handle)
         return [SeatView(handle=s.handle, name=s.name, unit=s.unit, goal=s.goal) for s in near]
+
+    async def _channel_id(self, asker: AskOrigin, handle: str, ordinal: int) -> str:
+        """The id of the channel that an earlier run of this work opened, or else a new one.
+
+        A rerun may have more or fewer events. So a channel is named after one event, and a turn
+        looks under each of its events. Released versions named it after the whole set.
+        """
+        keys = dict.fromkeys([*(work_key([id]) for id in asker.triggers), asker.work_key])
+        ids = [channel_id(asker.handle, key, handle, ordinal) for key in keys]
+        if len(ids) == 1:
+            return ids[0]
+        stored = await asyncio.gather(*(self._channels.get(id) for id in ids))
+        return next((one.channel.id for one in stored if one is not None), ids[0])
 
     async def _publish(self, channel: Channel) -> None:
         """Publish the question from the stored channel. An earlier attempt may have died first."""

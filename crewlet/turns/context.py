@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
@@ -29,13 +30,14 @@ class AskOrigin(Struct, frozen=True, kw_only=True):
     trace: Trace
     conversation: str = ""
     work_item: WorkItem | None = None
+    triggers: tuple[str, ...] = ()
 
 
 class Asks(Protocol):
     """Sends questions to other seats."""
 
     async def ask(self, asker: AskOrigin, ordinal: int, handle: str, brief: str) -> str:
-        """Ask the turn's `ordinal`-th question and return its channel id.
+        """Ask the turn's `ordinal`-th question to this seat and return its channel id.
 
         The question is sent once, however often the turn runs. Raises AskRefused. After
         StoreUnavailable or BrokerError the result is unknown and a retry is safe.
@@ -59,12 +61,13 @@ class NodeTurnContext:
         self._asker = asker
         self._asks = asks
         self._turns = turns
-        self._asked = 0
+        self._asked: Counter[str] = Counter()
         self._over = False
 
     async def ask(self, handle: str, brief: str) -> Ack:
         """Ask a colleague. Refused questions are numbered too, so numbers repeat in every rerun."""
-        number, self._asked = self._asked, self._asked + 1
+        number = self._asked[handle]
+        self._asked[handle] += 1
         if self._over:
             raise AskRefused("the turn is over: ask before it ends")
         if self._asks is None:
@@ -99,4 +102,5 @@ def asker_of(turn: Turn, trace: Trace) -> AskOrigin:
         trace=trace,
         conversation=turn.conversation.conversation_identity,
         work_item=turn.work_item,
+        triggers=tuple(event.id for event in turn.events),
     )

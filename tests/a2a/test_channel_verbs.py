@@ -117,7 +117,7 @@ def test_a_handler_in_a_thread_asks_and_waits() -> None:
     async def main() -> None:
         colleagues = Colleagues()
         outcome = await wrap(work, 10)(a_turn().at(a_context(colleagues)))
-        assert colleagues.asked == [(0, "ops", "one"), (1, "qa", "two")]
+        assert colleagues.asked == [(0, "ops", "one"), (0, "qa", "two")]
         assert isinstance(outcome, Ack) and "asked qa on channel a2a-" in (outcome.answer or "")
 
     asyncio.run(main())
