@@ -5,9 +5,10 @@ handlers before it loads the broker client.
 """
 
 from importlib import import_module
+from importlib.machinery import PathFinder as _PathFinder
+from importlib.util import find_spec as _find_spec
 from typing import TYPE_CHECKING, Any
 
-from crewlet.compat import ALIASES as _ALIASES
 from crewlet.version import __version__
 
 if TYPE_CHECKING:
@@ -74,4 +75,20 @@ def __getattr__(name: str) -> Any:
     return getattr(import_module(_MODULE_OF[name]), name)
 
 
-_ALIASES.install(__name__)
+def _install_aliases() -> None:
+    """Load the released names. This first imports `actors`, which a user's file may hide."""
+    spec = _find_spec("actors")
+    if spec is not None:
+        folders = list(spec.submodule_search_locations or ())
+        if _PathFinder.find_spec("actors.aliases", folders) is None:
+            raise ImportError(
+                f"{spec.origin or folders[0]} hides the package `actors`, which is part of "
+                "crewlet: rename it or move it into a package",
+                name="actors",
+            )
+    from crewlet.compat import ALIASES
+
+    ALIASES.install(__name__)
+
+
+_install_aliases()

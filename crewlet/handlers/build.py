@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any
@@ -50,5 +49,6 @@ def wrap(
     strays: OverdueCalls | None = None,
 ) -> Handler:
     """Make a handler from a sync or async callable. A timeout of 0 means no limit."""
-    name = inspect.unwrap(function).__qualname__ if inspect.isroutine(function) else repr(function)
+    # Not the repr, which for a partial shows its arguments, such as a key.
+    name = getattr(function, "__qualname__", type(function).__qualname__)
     return CallableHandler(checked(function, name), timeout_s, on_overdue, strays)

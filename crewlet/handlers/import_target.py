@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import hashlib
 import importlib
+import importlib.util
 import inspect
 import sys
 from collections.abc import Callable
+from contextlib import suppress
+from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
+from types import ModuleType
 from typing import Any, Final
 
 from crewlet.errors import ConfigError
@@ -14,23 +19,31 @@ from crewlet.errors import ConfigError
 HANDLER: Final = "handler python"
 """The default name of the company file's key in error messages."""
 
+_ABSENT: Final = object()
+
 
 def load(
     target: str, folder: Path | None = None, *, key: str = HANDLER, given: str = "the turn"
 ) -> Callable[..., Any]:
     """Import and return the callable that `target` names. Raise ConfigError if that fails.
 
-    `folder` (the company file's folder) is searched after the installed packages. `given` describes
-    the callable's single argument in error messages.
+    `folder` (the company file's folder) is searched after the installed packages, but before the
+    standard library and crewlet's `actors`. `given` describes the callable's single argument in
+    error messages.
     """
     module_name, colon, path = target.partition(":")
     if not colon or not module_name or not path:
         raise ConfigError(f"{key}: {target!r} is not of the form 'module:function'")
-    found: Any = _module(module_name, target, folder, key)
-    for name in path.split("."):
-        if not hasattr(found, name):
-            raise ConfigError(f"{key}: {target!r}: {module_name} has no {path!r}")
-        found = getattr(found, name)
+    try:
+        module = _module(module_name, path, None if folder is None else folder.resolve())
+    except (Exception, SystemExit) as error:
+        raise ConfigError(
+            f"{key}: {target!r} cannot be imported: {type(error).__name__}: {error}"
+        ) from error
+    found = _attribute(module, path)
+    if found is _ABSENT:
+        where = getattr(module, "__file__", None) or "a module without a file"
+        raise ConfigError(f"{key}: {target!r}: {module_name} has no {path!r} (looked in {where})")
     return checked(found, target, key=key, given=given)
 
 
@@ -40,6 +53,10 @@ def checked(
     """Return `found` if it is a function of one argument. Otherwise raise ConfigError."""
     if inspect.isclass(found) or not callable(found):
         raise ConfigError(f"{key}: {target!r} is not a function")
+    if inspect.isgeneratorfunction(found) or inspect.isasyncgenfunction(found):
+        raise ConfigError(
+            f"{key}: {target!r} uses `yield`, so a call would not run it: use `return`"
+        )
     try:
         inspect.signature(found).bind(object())
     except TypeError:
@@ -49,13 +66,46 @@ def checked(
     return found  # type: ignore[no-any-return]
 
 
-def _module(name: str, target: str, folder: Path | None, key: str) -> Any:
-    if folder is not None and str(folder.resolve()) not in sys.path:
-        sys.path.append(str(folder.resolve()))
-        importlib.invalidate_caches()
-    try:
+def _module(name: str, path: str, folder: Path | None) -> ModuleType:
+    if folder is None:
         return importlib.import_module(name)
-    except (Exception, SystemExit) as error:
-        raise ConfigError(
-            f"{key}: {target!r} cannot be imported: {type(error).__name__}: {error}"
-        ) from error
+    if str(folder) not in sys.path:
+        sys.path.append(str(folder))
+    importlib.invalidate_caches()
+    top = name.partition(".")[0]
+    if not _is_hidden(top, folder):
+        return importlib.import_module(name)
+    if top not in sys.stdlib_module_names and top != "actors":
+        with suppress(ModuleNotFoundError):
+            if _attribute(installed := importlib.import_module(name), path) is not _ABSENT:
+                return installed
+    return importlib.import_module(f"{_package_for(folder)}.{name}")
+
+
+def _is_hidden(top: str, folder: Path) -> bool:
+    """Whether the folder has a module of this name, but `import` would find another one."""
+    own = PathFinder.find_spec(top, [str(folder)])
+    if own is None:
+        return False
+    first = importlib.util.find_spec(top)
+    if first is None or first.origin is None:
+        return first is not None and own.origin is not None
+    if own.origin is None:  # a plain folder counts only if it has Python files
+        return any((folder / top).glob("*.py"))
+    return Path(first.origin).resolve() != Path(own.origin).resolve()
+
+
+def _package_for(folder: Path) -> str:
+    """Make the folder importable as a package, so that its modules replace no others."""
+    name = f"_company_{hashlib.sha256(bytes(folder)).hexdigest()[:8]}"
+    if name not in sys.modules:
+        spec = ModuleSpec(name, None, is_package=True)
+        spec.submodule_search_locations = [str(folder)]
+        sys.modules[name] = importlib.util.module_from_spec(spec)
+    return name
+
+
+def _attribute(found: object, path: str) -> object:
+    for name in path.split("."):
+        found = getattr(found, name, _ABSENT)
+    return found
