@@ -19,9 +19,10 @@ import structlog
 
 from crewlet.errors import TurnStopped
 from crewlet.handlers.handler import OnOverdue, allowed_s, bound, ignore_overdue, tell_overdue
-from crewlet.handlers.outcomes import ended_with, nak, outcome_of, raised, timed_out
+from crewlet.handlers.outcomes import ended_with, nak, outcome_of, raised, returned, timed_out
 from crewlet.handlers.overdue import OverdueCalls
-from crewlet.turn import Nak, Outcome, Turn
+from crewlet.logs import traceback_of
+from crewlet.turn import Abandon, Nak, Outcome, Turn
 
 log = structlog.get_logger()
 
@@ -149,13 +150,19 @@ def _outcome(turn: Turn, body: asyncio.Future[Any]) -> Outcome:
     if isinstance(error, TurnStopped):
         raise error
     if error is not None:
-        log.warning("handler_raised", turn_id=turn.turn_id, seat=turn.seat.handle, exc_info=error)
+        # As text, because a renderer that gets the exception may print the handler's variables.
+        trace = traceback_of(error)
+        log.warning("handler_raised", turn_id=turn.turn_id, seat=turn.seat.handle, exception=trace)
         return ended_with(error)
     value = body.result()
     if inspect.iscoroutine(value):
         value.close()
         return nak("the handler returned a coroutine: declare it with `async def`")
-    return outcome_of(value)
+    outcome = returned(value)
+    if isinstance(final := outcome_of(outcome), Abandon) and not isinstance(value, Abandon):
+        seat = turn.seat.handle
+        log.warning("handler_result_unusable", turn_id=turn.turn_id, seat=seat, reason=final.reason)
+    return outcome
 
 
 def _log_late(turn: Turn, body: asyncio.Future[Any], decided: Nak) -> None:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import re
-import shutil
 import signal
 import subprocess
 from collections.abc import Collection, Mapping, Sequence
@@ -22,6 +22,7 @@ from crewlet.handlers.handler import OnOverdue, allowed_s, bound, ignore_overdue
 from crewlet.handlers.outcomes import (
     MAX_ANSWER_BYTES,
     OutcomeFile,
+    TooLong,
     Unreadable,
     nak,
     raised,
@@ -31,9 +32,10 @@ from crewlet.handlers.outcomes import (
     written,
 )
 from crewlet.handlers.outcomes import VARIABLE as OUTCOME
+from crewlet.handlers.preflight import command_problem
 from crewlet.handlers.process import ChildProcess
 from crewlet.handlers.stderr import Lines
-from crewlet.turn import Defer, Nak, Outcome, Turn, Unavailable
+from crewlet.turn import Abandon, Defer, Misconfigured, Outcome, Turn, Unavailable
 
 log = structlog.get_logger()
 
@@ -43,22 +45,22 @@ _SECRET_NAME: Final = re.compile(r"CREWLET_.*(SECRET|TOKEN|PASSWORD|CREDENTIALS?
 KILL_GRACE_S: Final = 5.0
 """Seconds after SIGKILL until a process that is stuck in the kernel is reported as overdue."""
 
+LOGGED_TAIL: Final = 30
+"""Lines of stderr in the warning about a failed command."""
+
 
 def checked_program(command: Sequence[str], folder: Path | None) -> None:
-    """Raise ConfigError if the argument list cannot be run.
+    """Raise ConfigError if the command cannot start, and warn of any other problem.
 
-    A program given as a path must exist. A bare name may be installed later: if it is missing, this
-    logs a warning, and each turn fails with that reason.
+    A program on the PATH or a script argument may be installed later. Until then the seat is held.
     """
-    program = command[0]
-    if not program or any("\0" in argument for argument in command):
-        raise ConfigError("handler command: an argument is empty or holds a NUL byte")
-    if "/" in program:
-        path = _resolved(folder, program)
-        if not path.is_file() or not os.access(path, os.X_OK):
-            raise ConfigError(f"handler command: {path} is not an executable file")
-    elif shutil.which(program) is None:
-        log.warning("handler_program_missing", program=program)
+    problem = command_problem(command, folder)
+    if problem is None:
+        return
+    if problem.kind == "broken":
+        raise ConfigError(f"handler command: {problem.text}")
+    event = "handler_program_missing" if problem.kind == "missing" else "handler_command_suspect"
+    log.warning(event, program=command[0], problem=problem.text)
 
 
 def argv(command: Sequence[str], folder: Path | None) -> list[str]:
@@ -102,9 +104,9 @@ class CommandHandler:
     """Runs one process per turn, in a process group that ends with the call.
 
     Exit 0 is Ack with stdout as the answer, unless the command wrote an outcome to the file
-    CREWLET_OUTCOME. Exit 75 is Defer, 69 Unavailable and any other Nak, with the last line of
-    stderr as the reason. A timeout, a cancellation or an operator's stop sends the group SIGTERM,
-    then SIGKILL.
+    CREWLET_OUTCOME. Exit 75 is Defer, 69 Unavailable and any other Nak, with the error from
+    stderr as the reason. A missing program, interpreter or script is Misconfigured. A timeout, a
+    cancellation or an operator's stop sends the group SIGTERM, then SIGKILL.
     """
 
     def __init__(
@@ -118,7 +120,8 @@ class CommandHandler:
         self._command = tuple(command)
         self._timeout_s = timeout_s
         self._on_overdue = on_overdue
-        self._folder = folder
+        # Absolute, because a Python handler may change the process's working directory.
+        self._folder = (folder or Path()).absolute()
         self._secrets = frozenset(secrets)
 
     async def __call__(self, turn: Turn) -> Outcome:
@@ -148,15 +151,29 @@ class CommandHandler:
             if child.stderr.dropped:
                 _log(turn, "handler_stderr_cut", lines=child.stderr.dropped)
 
-    def _not_started(self, error: Exception) -> Nak:
-        return nak(f"cannot start {self._command[0]}: {raised(error).reason}")
+    def _not_started(self, error: Exception) -> Outcome:
+        """Only an error that the turn's content caused uses up an attempt."""
+        reason = reason_of(f"cannot start {self._command[0]}: {raised(error).reason}")
+        if wrong := self._misconfigured():
+            return wrong
+        if not isinstance(error, OSError):
+            return nak(reason)
+        if error.errno in (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC):
+            return Unavailable(reason)
+        return Misconfigured(reason, "check that the program runs here and that TMPDIR is writable")
+
+    def _misconfigured(self) -> Misconfigured | None:
+        problem = command_problem(self._command, self._folder)
+        if problem is None or problem.kind == "suspect":
+            return None
+        return Misconfigured(*map(reason_of, problem.cause_and_fix))
 
     async def _start(self, turn: Turn, file: OutcomeFile) -> ChildProcess:
         lines = Lines(lambda line: _log(turn, "handler_stderr", line=line))
         child = ChildProcess(MAX_ANSWER_BYTES, lines)
         command = argv(self._command, self._folder)
         variables = environment(turn, os.environ, file.path, self._secrets)
-        await process.start(command, variables, self._folder, child)
+        await child.start(command, variables, self._folder)
         return child
 
     async def _supervise(self, turn: Turn, child: ChildProcess, file: OutcomeFile) -> Outcome:
@@ -174,6 +191,15 @@ class CommandHandler:
             return timed_out(timeout_s)
         if child.stdout_cut:
             _log(turn, "handler_answer_cut", most=MAX_ANSWER_BYTES)
+        if child.left_behind:
+            fix = "start a job that must outlive the turn with setsid"
+            _warn(turn, "handler_children_killed", count=child.left_behind, fix=fix)
+        if child.exit_code in (0, process.EX_TEMPFAIL, process.EX_UNAVAILABLE):
+            return _outcome(child, file)
+        if wrong := self._misconfigured():  # `env` or the interpreter has started, and failed
+            return wrong
+        if len(tail := list(child.stderr.tail)[-LOGGED_TAIL:]) > 1:
+            _warn(turn, "handler_failed", exit_code=child.exit_code, exception="\n".join(tail))
         return _outcome(child, file)
 
     async def _end(self, turn: Turn, child: ChildProcess) -> None:
@@ -193,7 +219,7 @@ class CommandHandler:
 
 
 def _outcome(child: ChildProcess, file: OutcomeFile) -> Outcome:
-    code, last = child.exit_code, child.stderr.last
+    code, last = child.exit_code, child.stderr.summary()
     if code == 0:
         return _stated(file, child.stdout.decode("utf-8", "replace").strip())
     ended = _signal_name(-code) if code is not None and code < 0 else f"exit {code}"
@@ -210,6 +236,8 @@ def _stated(file: OutcomeFile, printed: str) -> Outcome:
     """After exit 0, return the outcome in the file, or else an Ack with the printed text."""
     try:
         data = file.read()
+    except TooLong as error:
+        return Abandon(f"the outcome that the command wrote cannot be read: {error}")
     except Unreadable as error:
         return nak(f"the outcome that the command wrote cannot be read: {error}")
     return said(printed) if data is None else written(data, printed)
@@ -224,3 +252,7 @@ def _signal_name(number: int) -> str:
 
 def _log(turn: Turn, event: str, **fields: object) -> None:
     log.info(event, turn_id=turn.turn_id, seat=turn.seat.handle, **fields)
+
+
+def _warn(turn: Turn, event: str, **fields: object) -> None:
+    log.warning(event, turn_id=turn.turn_id, seat=turn.seat.handle, **fields)

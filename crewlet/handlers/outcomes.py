@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import math
 import os
+import re
 import shutil
 import stat
 import tempfile
 from pathlib import Path
 from typing import Final, TypeAlias, cast, get_args
+from uuid import UUID
 
 import msgspec
 from msgspec import structs
 
 from crewlet.errors import AskRefused
+from crewlet.redaction import redacted
 from crewlet.turn import (
     Abandon,
     Ack,
@@ -57,6 +60,8 @@ _ONE_OF: Final = "one JSON object, `type` one of " + ", ".join(
     sorted(str(each.__struct_config__.tag) for each in get_args(_Stated))
 )
 
+_FINAL_TYPE: Final = re.compile(rb'"type"\s*:\s*"(ack|answered|suspend|abandon)"')
+
 VARIABLE: Final = "CREWLET_OUTCOME"
 """The environment variable that holds the path of the outcome file."""
 
@@ -68,39 +73,78 @@ class TimedOut(Nak, frozen=True, tag="timed_out"):
     """The turn exceeded its time limit. The node creates this outcome; handlers do not."""
 
 
+class OtherValue(Nak, frozen=True, tag="other_value"):
+    """A callable returned neither text nor an outcome. The node acts on `outcome`: no retry.
+
+    It is a Nak only because released callers of `wrap` test for one.
+    """
+
+    outcome: Ack | Abandon
+
+
 def outcome_of(value: object) -> Outcome:
-    """Convert a callable's return value to an outcome. An invalid value becomes a Nak."""
+    """Convert a callable's return value to an outcome.
+
+    Only a value that asks for a retry gets one: the function has ended, and has done its work.
+    """
     match value:
-        case None:
-            return Ack()
-        case str():
-            return answered(value)
-        case Ack(answer=None):
-            return value
-        case Ack(answer=str() as answer):
-            return answered(answer)
-        case Answered():
-            return _checked_answered(value)
+        case OtherValue():
+            return value.outcome
         case TimedOut():
             return value
-        case Nak(reason=str() as reason):
-            return nak(reason)
-        case Abandon(reason=str() as reason):
-            return Abandon(reason=reason_of(reason))
-        case Defer(reason=str() as reason):
-            return _with_retry_after(Defer, reason, value.retry_after_s)
-        case Unavailable(reason=str() as reason):
-            return _with_retry_after(Unavailable, reason, value.retry_after_s)
-        case Misconfigured(reason=str() as reason, fix=str() as fix):
-            return Misconfigured(reason_of(reason), reason_of(fix))
-        case Suspend(run_id=str() as run_id) if is_run_id(run_id):
-            return value
+        case Ack():
+            return _as_answer(value.answer)
+        case Answered():
+            return _checked_answered(value)
+        case Nak():
+            return nak(_text(value.reason))
+        case Abandon():
+            return Abandon(reason=reason_of(_text(value.reason)))
+        case Defer() | Unavailable():
+            kind = Defer if isinstance(value, Defer) else Unavailable
+            return _with_retry_after(kind, _text(value.reason), value.retry_after_s)
+        case Misconfigured():
+            return Misconfigured(reason_of(_text(value.reason)), reason_of(_text(value.fix)))
         case Suspend():
-            return nak(NO_RUN_ID)
-        case Ack() | Nak() | Defer() | Unavailable() | Abandon() | Misconfigured():
-            return nak(f"the handler's {type(value).__name__} does not hold text")
-        case _:
-            return nak(f"the handler returned {type(value).__name__}, not {ACCEPTED}")
+            return _checked_suspend(value.run_id)
+        case type() if issubclass(value, Nak | Defer | Unavailable | Misconfigured):
+            return nak(f"the handler returned the class {value.__name__}: call it with a reason")
+    return _as_answer(value)
+
+
+def returned(value: object) -> Outcome:
+    """`outcome_of` for the callable's own wrapper, which marks values of other types."""
+    outcome = outcome_of(value)
+    if isinstance(value, _Stated | str | None) or not isinstance(outcome, Ack | Abandon):
+        return outcome
+    return OtherValue(_wrong_type(value), outcome)
+
+
+def _as_answer(value: object) -> Ack | Abandon:
+    """Text is kept, bytes are decoded and data becomes JSON."""
+    if value is None:
+        return Ack()
+    if isinstance(value, str):
+        return answered(value)
+    try:
+        data = value if isinstance(value, bytes | bytearray) else msgspec.json.encode(value)
+    except Exception:  # encoding may run the value's own code
+        return Abandon(f"{_wrong_type(value)}; it has ended, so it is not run again")
+    return answered(data.decode("utf-8", "replace"))
+
+
+def _wrong_type(value: object) -> str:
+    return f"the handler returned {type(value).__name__[:100]}, not {ACCEPTED}"
+
+
+def _text(value: object) -> str:
+    return raised(value).reason if isinstance(value, BaseException) else str(value)
+
+
+def _checked_suspend(run_id: object) -> Suspend | Abandon:
+    """A retry would start the job again, so an invalid id abandons the turn."""
+    text = str(run_id) if isinstance(run_id, str | int | UUID) else ""
+    return Suspend(text) if is_run_id(text) else Abandon(NO_RUN_ID)
 
 
 def answered(text: str) -> Ack:
@@ -117,15 +161,13 @@ def is_run_id(text: str) -> bool:
 
 
 def _checked_answered(value: Answered) -> Outcome:
-    """Validate and limit an Answered. A str as `shown` is refused, although it is iterable."""
-    shown, text = cast(object, value.shown), cast(object, value.answer)
-    if not isinstance(shown, tuple | list) or not all(isinstance(one, str) for one in shown):
-        return nak("the handler's Answered needs a list of message identities as `shown`")
-    if text is not None and not isinstance(text, str):
-        return nak("the handler's Answered does not hold text")
-    answer = None if text is None else answered(text).answer
-    kept = (reason_of(one) for one in shown if 0 < len(one) <= MAX_IDENTITY)
-    return Answered(answer=answer, shown=tuple(dict.fromkeys(kept))[:MAX_SHOWN])
+    """Limit an Answered. A message whose identity is invalid gets a turn of its own."""
+    ack, shown = _as_answer(value.answer), cast(object, value.shown)
+    if isinstance(ack, Abandon):
+        return ack
+    listed = shown if isinstance(shown, tuple | list | set | frozenset) else (shown,)
+    kept = (_cut(one) for one in listed if isinstance(one, str) and 0 < len(one) <= MAX_IDENTITY)
+    return Answered(answer=ack.answer, shown=tuple(dict.fromkeys(kept))[:MAX_SHOWN])
 
 
 def nak(reason: str) -> Nak:
@@ -156,6 +198,11 @@ def ended_with(error: BaseException) -> Outcome:
 
 
 def reason_of(text: str) -> str:
+    """Make the text fit for events and logs: short, and without known secrets."""
+    return _cut(redacted(text))
+
+
+def _cut(text: str) -> str:
     """Truncate to MAX_REASON characters and replace surrogates, which cannot be encoded."""
     text = text.encode("utf-8", "replace").decode("utf-8")
     return text if len(text) <= MAX_REASON else text[: MAX_REASON - len(CUT)] + CUT
@@ -167,7 +214,7 @@ def said(text: str) -> Ack:
 
 
 def written(data: bytes, printed: str) -> Outcome:
-    """Parse the content of an outcome file. Invalid content becomes a Nak.
+    """Parse an outcome file. Invalid content is a Nak, unless its type rules out a retry.
 
     The content is one JSON object whose `type` names an outcome, such as `{"type": "unavailable",
     "reason": "no quota", "retry_after_s": 60}`. An ack or answered without an answer gets
@@ -176,7 +223,8 @@ def written(data: bytes, printed: str) -> Outcome:
     try:
         outcome = msgspec.json.decode(data, type=_Stated)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        return nak(f"the outcome that the command wrote does not fit: {error} ({_ONE_OF})")
+        reason = reason_of(f"the outcome that the command wrote does not fit: {error} ({_ONE_OF})")
+        return Abandon(reason) if _FINAL_TYPE.search(data) else Nak(reason)
     if isinstance(outcome, Ack | Answered) and outcome.answer is None:
         outcome = structs.replace(outcome, answer=said(printed).answer)
     return outcome_of(outcome)
@@ -198,6 +246,10 @@ def _with_retry_after(
 
 class Unreadable(Exception):
     """The outcome file cannot be read. The exception's text gives the reason."""
+
+
+class TooLong(Unreadable):
+    """The outcome file exceeds MAX_BYTES. The command has ended, so it is not run again."""
 
 
 class OutcomeFile:
@@ -224,7 +276,7 @@ class OutcomeFile:
         finally:
             os.close(fd)
         if len(data) > MAX_BYTES:
-            raise Unreadable(f"it is longer than {MAX_BYTES} bytes")
+            raise TooLong(f"it is longer than {MAX_BYTES} bytes")
         return data
 
     def close(self) -> None:

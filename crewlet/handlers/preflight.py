@@ -21,7 +21,7 @@ _HEAD_BYTES: Final = 512
 _OPERATOR: Final = re.compile(r"\|\|?|\|&|&&?|<|[12&]?>>?|[12]?>&[12]|[12&]?>>?/dev/null")
 _INTERPRETER: Final = re.compile(r"(python|pypy)[\d.]*|node(js)?|(ba|da|z|k)?sh|ruby|perl")
 _SHELL: Final = re.compile(r"(ba|da|z|k)?sh")
-_FLAG: Final = re.compile(r"-[uBEIOx]+|--")
+_FLAG: Final = re.compile(r"-[uBx]+|--")
 """Interpreter options that take no value, so that the next argument is still the script."""
 
 _TO_LF: Final = "convert it to LF line ends, for example with `dos2unix`"
@@ -38,6 +38,12 @@ class CommandProblem(Struct, frozen=True):
     text: str
     kind: Literal["broken", "missing", "suspect"] = "broken"
 
+    @property
+    def cause_and_fix(self) -> tuple[str, str]:
+        """The two halves of `text`. The fix may be empty."""
+        cause, _, fix = self.text.rpartition(": ")
+        return (cause, fix) if cause else (fix, "")
+
 
 def command_problem(command: Sequence[str], folder: Path | None) -> CommandProblem | None:
     """Return the most serious problem of a command that runs in `folder`, or None."""
@@ -45,9 +51,11 @@ def command_problem(command: Sequence[str], folder: Path | None) -> CommandProbl
         return CommandProblem("an argument is empty or holds a NUL byte")
     folder = (folder or Path()).absolute()
     try:
+        if not folder.is_dir():
+            return CommandProblem(f"the command's folder {folder} does not exist: restore it")
         return _program(command[0], folder) or _script(command, folder) or _shell_syntax(command)
     except OSError as error:
-        return CommandProblem(f"{error.filename} cannot be read: {error.strerror}")
+        return CommandProblem(f"{error.filename} cannot be read ({error.strerror})")
 
 
 def _program(program: str, folder: Path) -> CommandProblem | None:
@@ -57,9 +65,9 @@ def _program(program: str, folder: Path) -> CommandProblem | None:
     if not path.exists():
         if program.startswith(("~", "$")):
             return CommandProblem(_not_expanded(program))
-        return CommandProblem(f"{path} is not an executable file: it does not exist")
+        return CommandProblem(f"{path} does not exist: create it or correct the path")
     if not path.is_file():
-        return CommandProblem(f"{path} is not an executable file: it is a folder or a device")
+        return CommandProblem(f"{path} is a folder or a device: name the program in it")
     if not os.access(path, os.X_OK):
         fix = f"run `chmod +x {shlex.quote(str(path))}`"
         return CommandProblem(f"{path} is not an executable file: {fix}")

@@ -9,9 +9,12 @@ import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 
+from crewlet.handlers.pipes import InputPipe, OutputPipe
+from crewlet.handlers.process_group import GroupGuard, left_in
 from crewlet.handlers.stderr import Lines
 
 _PR_SET_PDEATHSIG: Final = 1
@@ -70,22 +73,26 @@ class ChildProcess(asyncio.SubprocessProtocol):
         loop = asyncio.get_running_loop()
         self.stdout = bytearray()
         self.stdout_cut = False
+        self.left_behind = 0
+        """The number of processes that were still in the group at `finish`, and were killed."""
         self.stderr = stderr
         self._most = most
         self._group_gone = False
         self._exited: asyncio.Future[None] = loop.create_future()
-        self._closed: asyncio.Future[None] = loop.create_future()
-        self._transport: asyncio.SubprocessTransport
-        self._stdin: asyncio.WriteTransport
+        self._transport: asyncio.SubprocessTransport | None = None
+        self._guard: GroupGuard | None = None
+        self._stdin = InputPipe()
+        self._outputs: list[OutputPipe] = []
 
     @property
     def exit_code(self) -> int | None:
         """The exit code: None while running, or the negated number of the fatal signal."""
-        return self._transport.get_returncode()
+        return None if self._transport is None else self._transport.get_returncode()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.SubprocessTransport, transport)
-        self._stdin = cast(asyncio.WriteTransport, self._transport.get_pipe_transport(0))
+        if self._guard is not None:
+            self._guard.watch(self._transport.get_pid())
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
         if fd == 2:
@@ -98,13 +105,38 @@ class ChildProcess(asyncio.SubprocessProtocol):
     def process_exited(self) -> None:
         _resolve(self._exited)
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        _resolve(self._closed)
+    async def start(
+        self, argv: Sequence[str], environment: Mapping[str, str], folder: Path | None
+    ) -> None:
+        """Start the process. Raise OSError, ValueError or SubprocessError if that fails.
+
+        It gets its own session, so that Ctrl-C in the terminal reaches only the node, which lets
+        running turns finish.
+        """
+        try:
+            self._guard = GroupGuard()
+            for fd in (1, 2):
+                self._outputs.append(OutputPipe(partial(self.pipe_data_received, fd)))
+            await asyncio.get_running_loop().subprocess_exec(
+                lambda: self,
+                *argv,
+                stdin=self._stdin.child_fd,
+                stdout=self._outputs[0].child_fd,
+                stderr=self._outputs[1].child_fd,
+                env=environment,
+                cwd=folder,
+                start_new_session=True,
+            )
+        except BaseException:
+            self.close()
+            raise
+        finally:
+            for pipe in (self._stdin, *self._outputs):
+                pipe.handed_over()
 
     def write(self, data: bytes) -> None:
         """Write all of stdin and close it. The child need not read it."""
-        self._stdin.write(data)
-        self._stdin.write_eof()
+        self._stdin.send(data)
 
     async def exited(
         self, timeout_s: float | None, unless: asyncio.Future[None] | None = None
@@ -115,21 +147,29 @@ class ChildProcess(asyncio.SubprocessProtocol):
         return self._exited.done()
 
     async def finish(self) -> None:
-        """After the exit, read the remaining output and then close."""
-        await asyncio.wait({self._closed}, timeout=PIPE_GRACE_S)
+        """After the exit, let children detach, read the remaining output and then close."""
+        assert self._transport is not None
+        self.left_behind, _ = await asyncio.gather(
+            left_in(self._transport.get_pid()),
+            asyncio.wait([pipe.ended for pipe in self._outputs], timeout=PIPE_GRACE_S),
+        )
         self.close()
 
     def close(self) -> None:
-        """Kill the rest of the group and close the pipes at once."""
+        """Kill the rest of the group and stop taking its output."""
         self.kill(signal.SIGKILL)
-        if self._stdin.get_write_buffer_size():  # its close() would wait for a reader
-            self._stdin.abort()
-        self._transport.close()
+        if self._guard is not None:
+            self._guard.dismiss()
+        self._stdin.close()
+        for pipe in self._outputs:
+            pipe.discard()
+        if self._transport is not None:
+            self._transport.close()
         self.stderr.end()
 
     def kill(self, number: signal.Signals) -> None:
         """Signal the whole group. Do nothing if it no longer exists."""
-        if self._group_gone:
+        if self._group_gone or self._transport is None:
             return
         # After the exit and a SIGKILL the group id may be reused, so never signal it again.
         self._group_gone = number == signal.SIGKILL and self._exited.done()
@@ -143,19 +183,8 @@ async def start(
     folder: Path | None,
     child: ChildProcess,
 ) -> None:
-    """Start the process. Raise OSError, ValueError or SubprocessError if that fails.
-
-    It gets its own session, so that Ctrl-C in the terminal reaches only the node, which lets
-    running turns finish.
-    """
-    await asyncio.get_running_loop().subprocess_exec(
-        lambda: child,
-        *argv,
-        env=environment,
-        cwd=folder,
-        start_new_session=True,
-        preexec_fn=dies_with_parent(),
-    )
+    """Released form of `ChildProcess.start`."""
+    await child.start(argv, environment, folder)
 
 
 def _resolve(future: asyncio.Future[None]) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections import deque
 from collections.abc import Callable
 from typing import Final
 
@@ -11,11 +13,25 @@ MAX_LINE: Final = 2000
 MAX_LINES: Final = 200
 """Maximum lines logged per turn; further lines are only counted."""
 
+TAIL_LINES: Final = 100
+"""How many of the last lines are kept, to find the error in."""
+
+_ERROR: Final = re.compile(
+    r"[\w.$]*(Error|Exception)( \[\w+\])?(:|$)|Exception in thread |Caused by: |panic: "
+    r"|thread .* panicked at |(?i:fatal|error):|\S+:\d+:in .*\(\w*Error\)$"
+)
+_TRAILER: Final = re.compile(
+    r"at .*(:\d+\)?|\))( \{)?$|\.\.\. \d+ more$|Node\.js v\d|\(Use `node |note: run with `RUST_"
+    r"|[\^}\]]+$|from \S+:\d+:in "
+)
+"""What runtimes print after the error: stack frames, versions and hints."""
+
 
 class Lines:
     """Splits bytes into lines and calls `on_line` for the first MAX_LINES non-blank ones.
 
-    `dropped` counts the further lines. `last` is the newest line, even if it was dropped.
+    `dropped` counts the further lines. `last` is the newest line, even if it was dropped. `tail`
+    has the newest lines with their indentation.
     """
 
     def __init__(self, on_line: Callable[[str], None]) -> None:
@@ -24,6 +40,7 @@ class Lines:
         self._passed = 0
         self.dropped = 0
         self.last = ""
+        self.tail: deque[str] = deque(maxlen=TAIL_LINES)
 
     def feed(self, data: bytes) -> None:
         *whole, rest = data.split(b"\n")
@@ -36,17 +53,27 @@ class Lines:
         """Flush the last, unterminated line at the end of the stream."""
         self._flush()
 
+    def summary(self) -> str:
+        """The last line that names an error, and the last line that is not part of a trace."""
+        lines = [line for line in map(str.strip, self.tail) if not _TRAILER.match(line)]
+        if not lines:
+            return self.last
+        error = next((line for line in reversed(lines) if _ERROR.match(line)), lines[-1])
+        return error if error == lines[-1] else f"{error[:300]} ... {lines[-1]}"
+
     def _extend(self, piece: bytes) -> None:
         room = 4 * MAX_LINE - len(self._partial)  # a character has at most four bytes
         if room > 0:
             self._partial += piece[:room]
 
     def _flush(self) -> None:
-        line = printable(self._partial.decode("utf-8", "replace").strip())[:MAX_LINE]
+        indented = printable(self._partial.decode("utf-8", "replace").rstrip())[:MAX_LINE]
+        line = indented.strip()
         self._partial.clear()
         if not line:
             return
         self.last = line
+        self.tail.append(indented)
         if self._passed == MAX_LINES:
             self.dropped += 1
             return

@@ -27,7 +27,7 @@ from actors.ports import Clock, ConsumerSpec
 from actors.runtime import IdTaken, SeatRuntime
 from actors.system import SystemClock
 from actors.watchdog import Watchdog
-from crewlet import topics
+from crewlet import logs, topics
 from crewlet.a2a.service import A2AService
 from crewlet.broker import open_broker
 from crewlet.broker.health import Supervising, Trouble, trouble_of
@@ -104,6 +104,7 @@ class Node:
         apply: bool = False,
         strategy: Strategy = fair_shares,
     ) -> None:
+        logs.use_standard_logging()
         loaded = company if isinstance(company, Company) else load_company(Path(company))
         self.current = CurrentCompany(loaded, self._build_handlers)
         self.settings = checked_settings(settings or NodeSettings(), own_broker=broker is None)
@@ -119,17 +120,19 @@ class Node:
         self._folder = None if broker is not None and not admin else DataFolder(Path(data))
         if folder is None and not isinstance(company, Company):
             folder = Path(company).parent
-        self._company_folder = folder
+        # Absolute, because a handler may change the process's working directory.
+        self._company_folder = None if folder is None else Path(folder).absolute()
         self.current.folder = folder or Path()
         self._turn = turn
         self._reflect = reflect
-        self._lookups = Lookups(lookups or {}, folder)
+        self._lookups = Lookups(lookups or {}, self._company_folder)
         self._web = WebServer() if web else None
         self._admin = admin
         self._apply = apply
         self._strategy = strategy
         self._given_broker = broker
         self._closers = AsyncExitStack()
+        self._early_listeners: list[Callable[[str, Event], None]] = []
         self._drained: NodeDrained | None = None
         self._watchdog = Watchdog(self._timing.valid_s) if watchdog else None
 
@@ -159,6 +162,8 @@ class Node:
             self.broker.store, self.protocol, ttl_s=self._timing.ttl_s, seal=self._seal
         )
         self.queue = Publisher(self.broker, node_id=self.node_id, clock=self.clock)
+        for listener in self._early_listeners:
+            self.queue.add_listener(listener)
         self.edge = WebhookEdge(self.current.get, self.queue, self.clock, self.trouble)
         self.ledger = Ledger(self.broker.store)
         self.pauses = Pauses(self.broker.store, self.queue, self.clock)
@@ -266,7 +271,7 @@ class Node:
     async def stop(self) -> None:
         """Drain, then stop all parts in reverse order. Idempotent."""
         try:
-            if self._drained is None:
+            if self._drained is None and hasattr(self, "runtime"):
                 await self.drain()
         finally:
             await self._closers.aclose()
@@ -326,6 +331,8 @@ class Node:
 
         Raises NodeRefused if `handle` is not an agent seat, StorageFull if the broker's disk has
         no room, and PublishUnknown if the broker does not confirm within `within_s`."""
+        if not hasattr(self, "queue"):
+            raise NodeRefused("the node has not started: send inside `async with node:`")
         seat = self.company.seat(handle)
         if seat is None or not seat.is_agent:
             known = ", ".join(s.handle for s in self.company.agents()[:20])
@@ -353,7 +360,10 @@ class Node:
             ):
                 heard(event.value("agent_role", str, ""), event.value("answer", str, ""))
 
-        self.queue.add_listener(listener)
+        if hasattr(self, "queue"):
+            self.queue.add_listener(listener)
+        else:
+            self._early_listeners.append(listener)
 
     def consumed(self, handle: str, box: str) -> ConsumerSpec:
         """Return the consumer spec of one of a seat's mailboxes."""

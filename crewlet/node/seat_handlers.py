@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import structlog
 
+from crewlet import redaction
 from crewlet.company import Company, HandlerSpec, Seat
 from crewlet.errors import ConfigError
 from crewlet.handlers import Handler, OverdueCalls, build_handler, wrap
@@ -37,7 +38,9 @@ class SeatHandlers:
         self._overdue_calls = strays
         self._folder = folder
         self._secrets = company.secrets()
+        redaction.register(self._secrets)
         self._agents = {seat.handle: seat for seat in company.agents()}
+        self._shared: dict[tuple[object, ...], Handler] = {}
         self._handlers = {handle: self._build(seat) for handle, seat in self._agents.items()}
 
     def get(self, handle: str) -> SeatHandler | None:
@@ -57,8 +60,12 @@ class SeatHandlers:
         if spec is None:
             log.warning("seat_without_handler", seat=seat.handle)
             return None
+        # Building a function or command reads files, so seats with the same one share it.
+        key = (spec.python, spec.command, spec.timeout_s)
+        if spec.openai is None and key in self._shared:
+            return self._shared[key]
         try:
-            return build_handler(
+            handler = self._shared[key] = build_handler(
                 spec,
                 on_overdue=overdue,
                 folder=self._folder,
@@ -68,6 +75,7 @@ class SeatHandlers:
         except ConfigError as error:
             line = f" (line {seat.line})" if seat.line else ""
             raise ConfigError(f"seat {seat.handle}{line}: {error}") from error
+        return handler
 
     def _spec_of(self, seat: Seat) -> HandlerSpec | None:
         """Precedence: the seat's own, then `Node(turn=...)` (None here), then the company's."""

@@ -17,10 +17,8 @@ from structlog.testing import capture_logs
 from crewlet.company import HandlerSpec
 from crewlet.errors import ConfigError
 from crewlet.handlers import build_handler, wrap
-from crewlet.handlers.outcomes import ACCEPTED, NO_RUN_ID, TimedOut
+from crewlet.handlers.outcomes import NO_RUN_ID, TimedOut
 from crewlet.turn import Abandon, Ack, Answered, Defer, Nak, Suspend, Turn
-
-NO_LIST = Nak("the handler's Answered needs a list of message identities as `shown`")
 
 
 def outcome_of_call(function: object, timeout_s: float = 5.0) -> object:
@@ -37,19 +35,18 @@ class TestOutcomes:
             (Ack(answer="yes"), Ack(answer="yes")),
             (Nak("no"), Nak("no")),
             (Defer("later", 2.0), Defer("later", 2.0)),
-            (7, Nak(f"the handler returned int, not {ACCEPTED}")),
             (Abandon("no"), Abandon("no")),
-            (Abandon(7), Nak("the handler's Abandon does not hold text")),  # type: ignore[arg-type]
+            (Abandon(7), Abandon("7")),  # type: ignore[arg-type]
             (Answered("yes", ("m1", "m1", "m2")), Answered("yes", ("m1", "m2"))),
             (Answered(shown=["m1", ""]), Answered(None, ("m1",))),  # type: ignore[arg-type]
-            (Answered(7), Nak("the handler's Answered does not hold text")),  # type: ignore[arg-type]
-            (Answered("yes", "m1"), NO_LIST),  # type: ignore[arg-type]
-            (Answered("yes", (7,)), NO_LIST),  # type: ignore[arg-type]
+            (Answered(7), Answered("7")),  # type: ignore[arg-type]
+            (Answered("yes", "m1"), Answered("yes", ("m1",))),  # type: ignore[arg-type]
+            (Answered("yes", (7,)), Answered("yes")),  # type: ignore[arg-type]
             (Suspend("r1"), Suspend("r1")),
-            (Suspend("x" * 201), Nak(NO_RUN_ID)),
-            (Suspend("two\nlines"), Nak(NO_RUN_ID)),
-            (Suspend(17), Nak(NO_RUN_ID)),  # type: ignore[arg-type]
-            (Ack(answer=7), Nak("the handler's Ack does not hold text")),  # type: ignore[arg-type]
+            (Suspend("x" * 201), Abandon(NO_RUN_ID)),
+            (Suspend("two\nlines"), Abandon(NO_RUN_ID)),
+            (Suspend(17), Suspend("17")),  # type: ignore[arg-type]
+            (Ack(answer=7), Ack("7")),  # type: ignore[arg-type]
         ],
     )
     def test_a_return_value_becomes_an_outcome(self, returned: object, expected: object) -> None:

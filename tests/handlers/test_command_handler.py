@@ -22,7 +22,7 @@ from crewlet.company import HandlerSpec
 from crewlet.errors import ConfigError
 from crewlet.handlers import build_handler
 from crewlet.handlers.outcomes import TimedOut
-from crewlet.turn import Ack, Defer, Nak, Outcome, Turn, Unavailable
+from crewlet.turn import Ack, Defer, Misconfigured, Nak, Outcome, Turn, Unavailable
 
 pytestmark = pytest.mark.certifies(275)
 
@@ -206,7 +206,7 @@ class TestEnding:
         pid, group, session = outcome.answer.split()
         assert pid == group == session
 
-    @pytest.mark.skipif(sys.platform != "linux", reason="PDEATHSIG is Linux's")
+    @pytest.mark.field("LB2")
     def test_a_command_dies_with_a_killed_node(self, tmp_path: Path) -> None:
         pid = tmp_path / "pid"
         script = f"""
@@ -214,7 +214,7 @@ import asyncio
 from crewlet.company import HandlerSpec
 from crewlet.handlers import build_handler
 from handler_turns import a_turn
-command = ("/bin/sh", "-c", "echo $$ > {pid}; exec sleep 60")
+command = ("/bin/sh", "-c", "sleep 60 & echo $! > {pid}; wait")
 asyncio.run(build_handler(HandlerSpec(command=command, timeout_s=60))(a_turn()))
 """
         node = subprocess.Popen([sys.executable, "-c", script], cwd=Path(__file__).parent)
@@ -260,19 +260,21 @@ class TestEnvironment:
 
 
 class TestPrograms:
-    def test_a_program_that_is_not_on_the_path_is_a_nak(self) -> None:
+    def test_a_program_that_is_not_on_the_path_holds_the_seat(self) -> None:
         with capture_logs() as logs:
             outcome = run(("no-such-program-here",))
-        assert isinstance(outcome, Nak)
-        assert outcome.reason.startswith("cannot start no-such-program-here: FileNotFoundError")
+        assert outcome == Misconfigured(
+            "the program 'no-such-program-here' is not on the PATH",
+            "install it or give its full path",
+        )
         assert "handler_program_missing" in [entry["event"] for entry in logs]
 
-    def test_a_program_with_an_invalid_format_is_a_nak(self, tmp_path: Path) -> None:
+    def test_a_program_with_an_invalid_format_holds_the_seat(self, tmp_path: Path) -> None:
         program = tmp_path / "work"
         program.write_bytes(b"\x00\x01")
         program.chmod(0o755)
         outcome = run((str(program),))
-        assert isinstance(outcome, Nak) and "cannot start" in outcome.reason
+        assert isinstance(outcome, Misconfigured) and "cannot start" in outcome.reason
 
     @pytest.mark.parametrize("command", [("/no/such/program",), ("/etc",), ("a", "b\0"), ("",)])
     def test_a_wrong_argv_is_refused_when_it_is_built(self, command: tuple[str, ...]) -> None:

@@ -14,7 +14,17 @@ from hypothesis import strategies as st
 from crewlet.company import HandlerSpec
 from crewlet.handlers import build_handler, wrap
 from crewlet.handlers.outcomes import MAX_BYTES, said
-from crewlet.turn import Abandon, Ack, Answered, Defer, Nak, Outcome, Suspend, Unavailable
+from crewlet.turn import (
+    Abandon,
+    Ack,
+    Answered,
+    Defer,
+    Misconfigured,
+    Nak,
+    Outcome,
+    Suspend,
+    Unavailable,
+)
 
 pytestmark = pytest.mark.certifies(275)
 
@@ -80,14 +90,33 @@ def test_stdout_is_the_answer_if_the_file_has_none() -> None:
         ('{"type": "bug", "reason": "x"}', "abandon, ack, answered, defer"),
         ('{"type": "timed_out", "reason": "x"}', "does not fit"),
         ('{"type": "defer", "reason": 7}', "does not fit"),
-        ('{"type": "suspend"}', "missing required field `run_id`"),
-        ('{"type": "suspend", "run_id": ""}', "Suspend needs a run_id"),
         ('{"type": "unavailable", "reason": "x", "retry_after_s": -1}', "-1.0, not seconds"),
     ],
 )
 def test_an_invalid_outcome_file_is_a_nak(text: str, why: str) -> None:
     outcome = states(text, prints="the answer")
     assert isinstance(outcome, Nak) and why in outcome.reason
+
+
+@pytest.mark.field("R14")
+@pytest.mark.parametrize(
+    ("text", "why"),
+    [
+        ('{"type": "suspend"}', "missing required field `run_id`"),
+        ('{"type": "suspend", "run_id": ""}', "Suspend needs a run_id"),
+        ('{"type": "ack", "answer": {"n": 1}}', "does not fit"),
+        ('{"type": "ack", "answer": "an "unescaped" quote"}', "does not fit"),
+    ],
+)
+def test_a_command_that_says_it_has_finished_is_not_run_again(text: str, why: str) -> None:
+    outcome = states(text)
+    assert isinstance(outcome, Abandon) and why in outcome.reason
+
+
+@pytest.mark.field("R14")
+def test_a_command_is_not_run_again_for_the_size_of_its_outcome() -> None:
+    outcome = run(f'head -c {MAX_BYTES + 1} /dev/zero > "$CREWLET_OUTCOME"')
+    assert isinstance(outcome, Abandon) and "longer than" in outcome.reason
 
 
 def test_the_file_of_a_failed_command_is_ignored() -> None:
@@ -102,7 +131,6 @@ def test_the_file_of_a_failed_command_is_ignored() -> None:
         'ln -s /etc/passwd "$CREWLET_OUTCOME"',
         'mkfifo "$CREWLET_OUTCOME"',
         'mkdir "$CREWLET_OUTCOME"',
-        f'head -c {MAX_BYTES + 1} /dev/zero > "$CREWLET_OUTCOME"',
     ],
 )
 def test_an_unreadable_outcome_file_is_a_nak_and_does_not_block(script: str) -> None:
@@ -122,9 +150,9 @@ def test_each_turn_has_its_own_file_which_is_deleted_afterwards(
     assert str(first.answer).startswith(str(tmp_path)) and list(tmp_path.iterdir()) == []
 
 
-def test_without_room_for_the_file_the_turn_fails(
+def test_without_room_for_the_file_the_seat_is_held(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "gone"))
     outcome = run("true")
-    assert isinstance(outcome, Nak) and "cannot start /bin/sh" in outcome.reason
+    assert isinstance(outcome, Misconfigured) and "cannot start /bin/sh" in outcome.reason

@@ -16,7 +16,7 @@ from crewlet.company import parse_company
 from crewlet.errors import AskRefused, ConfigError
 from crewlet.testing import simulate
 from crewlet.testing.simulation import Different, Promise, Record, play
-from crewlet.turn import Suspend, Turn, Unavailable
+from crewlet.turn import Nak, Suspend, Turn, Unavailable
 
 COMPANY = parse_company("""
 name: Company T
@@ -97,9 +97,9 @@ def test_a_violation_shows_the_handler_s_exception():
 
 
 def test_an_invalid_outcome_is_reported():
-    report = simulate(COMPANY, lambda turn: 17, seeds=[0], minutes=0.2)
+    report = simulate(COMPANY, lambda turn: Nak, seeds=[0], minutes=0.2)
     (reason,) = report.failures
-    assert reason.startswith("the handler returned int")
+    assert reason.startswith("the handler returned the class Nak")
 
 
 def test_a_question_to_a_colleague_is_refused_and_reported():
