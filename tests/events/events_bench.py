@@ -10,7 +10,7 @@ WIRE = {"id": "e1", "type": "x", "timestamp": "2026-03-01T10:00:00Z"}
 
 thorough = settings(derandomize=True, max_examples=300, deadline=None)
 
-DEEP = "[" * 100_000 + "]" * 100_000
+DEEP = "[" * 1_000_000 + "]" * 1_000_000  # Python 3.14 can decode 100,000 levels
 CORRUPT = [
     b"",
     b"\xff\xfe",
