@@ -35,6 +35,7 @@ class Delivery(Struct, frozen=True):
 
     `count` is 1 on the first delivery, and None if the broker's metadata was unreadable. `position`
     orders the messages of a mailbox and never changes. `receipt` is opaque to all but the broker.
+    `limit` is the number of deliveries that the message has; the reader sets it, not the broker.
     """
 
     mailbox: Mailbox
@@ -43,6 +44,13 @@ class Delivery(Struct, frozen=True):
     position: int
     receipt: str
     message_id: str = ""
+    limit: int = MAX_DELIVERIES
+
+    @property
+    def is_strict(self) -> bool:
+        """Whether the limit is below the default. It then has no room for hand-offs and holds, so
+        they use no delivery."""
+        return self.limit < MAX_DELIVERIES
 
 
 class ReceivedMessage(Struct, frozen=True):
@@ -57,7 +65,10 @@ class ReceivedMessage(Struct, frozen=True):
 
     @property
     def headroom(self) -> int | None:
-        return headroom(self.delivery.count)
+        count, limit = self.delivery.count, self.delivery.limit
+        if count is None or limit == MAX_DELIVERIES:
+            return headroom(count)
+        return max(0, limit - count)
 
 
 class Fence(Struct, frozen=True):
@@ -132,9 +143,13 @@ class Ack(Struct, frozen=True, tag="ack"):
 
 
 class Nak(Struct, frozen=True, tag="nak"):
-    """The turn failed. Its messages are retried after a backoff, behind the waiting ones."""
+    """The turn failed. Its messages are retried after a backoff, behind the waiting ones.
+
+    With `retry=False` they become dead letters at once.
+    """
 
     reason: str
+    retry: bool = True
 
 
 class Defer(Struct, frozen=True, tag="defer"):
@@ -150,6 +165,10 @@ class FreeNak(Nak, frozen=True, tag="free_nak"):
 
 class FreeDefer(Defer, frozen=True, tag="free_defer"):
     """A Defer that uses no delivery of its messages, nor of the others in their batch."""
+
+
+class HandlerDefer(Defer, frozen=True, tag="handler_defer"):
+    """A Defer that a turn has chosen. It uses a delivery even under a strict limit."""
 
 
 Outcome: TypeAlias = Ack | Nak | Defer

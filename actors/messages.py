@@ -9,6 +9,7 @@ from msgspec import Struct
 from actors.delivery import Delivery, Mailbox, Outcome, PartialOutcome, Verdict
 from actors.fleet.lease import SeatLease
 from actors.machines import signals
+from actors.machines.retry_policy import RetryPolicy, no_policy
 from actors.ports import BeginTurn, ConsumerSpec
 from actors.system import Address
 
@@ -58,7 +59,7 @@ class AttachBox(Struct, frozen=True):
 
     `life` is the sender's incarnation. `reclaim`: first requeue the orphaned deliveries of a shared
     mailbox. `patient`: retry until the broker answers, instead of replying `BoxRefused`. `tenure`
-    is the seat lease, None if there is none.
+    is the seat lease, None if there is none. `retry` gives the limit of the fetched deliveries.
     """
 
     box: str
@@ -68,6 +69,7 @@ class AttachBox(Struct, frozen=True):
     reclaim: bool
     patient: bool
     tenure: SeatLease | None = None
+    retry: Callable[[], RetryPolicy | None] = no_policy
 
 
 class BoxAttached(Struct, frozen=True):

@@ -23,7 +23,7 @@ from actors.delivery import (
     Verdict,
 )
 from actors.machines.mailbox_order import Attempts, Removal
-from actors.machines.retry_policy import Backoff
+from actors.machines.retry_policy import Backoff, RetryPolicy, no_policy
 
 
 class BrokerError(Exception):
@@ -266,7 +266,7 @@ class ConsumerSpec(Struct, frozen=True):
 
     `options` is read again for each batch. `backoff` spaces the retries of a failing message.
     `counted` is False for a handler that cannot crash the process: the start of its turns is then
-    not recorded.
+    not recorded. `retry` is read for each batch; its policy replaces `backoff` and the limit.
     """
 
     mailbox: Mailbox
@@ -275,6 +275,7 @@ class ConsumerSpec(Struct, frozen=True):
     options: Callable[[], BatchOptions] = BatchOptions
     backoff: Backoff = Backoff()
     counted: bool = True
+    retry: Callable[[], RetryPolicy | None] = no_policy
 
 
 # Released names, repeated from actors/compat.py because type checkers cannot read that table.

@@ -31,6 +31,7 @@ __all__ = [
     "Turn",
     "TurnEvent",
     "Unavailable",
+    "UnitView",
 ]
 
 
@@ -91,12 +92,35 @@ Outcome: TypeAlias = Ack | Answered | Nak | Defer | Abandon | Suspend | Unavaila
 
 
 class SeatView(Struct, frozen=True, kw_only=True):
-    """The seat that the turn is for."""
+    """A seat as the company file describes it. A colleague has only the first four fields.
+
+    `manages` and `reports_to` hold handles. `contact` maps a kind of account (`github_login`) to
+    the seat's account.
+    """
 
     handle: str
     name: str
     unit: str = ""
     goal: str = ""
+    backstory: str = ""
+    responsibilities: tuple[str, ...] = ()
+    manages: tuple[str, ...] = ()
+    reports_to: tuple[str, ...] = ()
+    email: str = ""
+    contact: Mapping[str, str] = field(default_factory=dict)
+
+    def __hash__(self) -> int:
+        return hash(self.handle)  # `contact` is not hashable
+
+
+class UnitView(Struct, frozen=True, kw_only=True):
+    """A unit that the seat belongs to. `lead` is a handle, or empty."""
+
+    name: str
+    type: str = ""
+    purpose: str = ""
+    goals: tuple[str, ...] = ()
+    lead: str = ""
 
 
 class Conversation(Struct, frozen=True, kw_only=True):
@@ -169,6 +193,8 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
     - `traceparent` is the W3C trace context of the turn.
     - `deadline` is when the turn times out (UTC), or None. `timeout_s` is the same limit in
       seconds, or 0.
+    - `mission`, `vision` and `policies` are the company's. `units` lists the seat's units,
+      outermost first.
     """
 
     turn_id: str
@@ -189,6 +215,10 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
     traceparent: str = ""
     deadline: datetime | None = None
     timeout_s: float = 0.0
+    mission: str = ""
+    vision: str = ""
+    policies: tuple[str, ...] = ()
+    units: tuple[UnitView, ...] = ()
 
     @property
     def text(self) -> str:

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final, Literal, TypeAlias
 
 import structlog
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from actors.consumer.broker_adapter import Reclaimer, as_leasing
 from actors.consumer.leased_mailbox import LeasedAttachment
@@ -398,6 +398,8 @@ class Gateway(Actor):
         deliveries: Sequence[Delivery] = ended.value  # type: ignore[assignment]
         if deliveries:
             reached("after_fetch")
+            if (policy := wanted.retry()) is not None:
+                deliveries = [structs.replace(one, limit=policy.attempts) for one in deliveries]
         since = self.clock.monotonic()
         for delivery in deliveries:
             held = InFlightDelivery(entry.owner, wanted.life, delivery, since)

@@ -481,7 +481,9 @@ class LeasedMailboxes:
         box = self.get(deliveries[0].mailbox) if deliveries else None
         if box is None or not (positions := box.in_flight(deliveries)):
             return
-        if max(map(box.order.crashes, positions)) >= ISOLATE_AFTER:
+        # Under a low limit, the last attempt is isolated at the latest.
+        after = max(1, min(ISOLATE_AFTER, deliveries[0].limit - 1))
+        if max(map(box.order.crashes, positions)) >= after:
             await self._isolate(box, deliveries)
             positions = box.in_flight(deliveries)  # they may be settled or abandoned by now
         if positions:

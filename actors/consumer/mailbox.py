@@ -103,7 +103,14 @@ class MailboxConsumer:
         self.attaching = True
         mailbox = plan.consumed.mailbox
         wanted = AttachBox(
-            self.name, self._life, mailbox, plan.epoch, plan.reclaim, patient, plan.tenure
+            self.name,
+            self._life,
+            mailbox,
+            plan.epoch,
+            plan.reclaim,
+            patient,
+            plan.tenure,
+            plan.consumed.retry,
         )
         self._owner.tell(self._gateway, wanted)
 
@@ -122,6 +129,8 @@ class MailboxConsumer:
         assert self.plan.consumed is not None
         letters: list[ReceivedMessage] = []
         spoiled: list[Delivery] = []
+        policy = self.plan.consumed.retry()
+        backoff = self.plan.consumed.backoff if policy is None else policy.backoff
         for delivery in deliveries:
             try:
                 letters.append(self.plan.consumed.read(delivery))
@@ -133,7 +142,7 @@ class MailboxConsumer:
                     position=delivery.position,
                     error=str(error)[:200],
                 )
-        self.step(signals.Pulled(tuple(letters), now, self.options(), tuple(spoiled)))
+        self.step(signals.Pulled(tuple(letters), now, self.options(), tuple(spoiled), backoff))
         if self.machine.state is State.COLLECTING:
             reached("mid_batch_linger")
 

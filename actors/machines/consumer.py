@@ -24,6 +24,7 @@ from actors.delivery import (
     FreeNak,
     FreeRequeue,
     FreeRetry,
+    HandlerDefer,
     Nak,
     Outcome,
     PartialOutcome,
@@ -33,9 +34,10 @@ from actors.delivery import (
 )
 from actors.machines.batching import BatchCollector
 from actors.machines.retry_policy import (
-    PROCESS_DIED,
     FailureCounts,
     exceeds_max_deliveries,
+    exhausted,
+    interrupted,
     requeue_or_dead_letter,
 )
 from actors.machines.signals import (
@@ -141,6 +143,7 @@ class Consumer:
 
     def _on_pulled(self, given: Pulled) -> None:
         self._recalled = False
+        self._failures.policy = given.backoff or self._failures.policy
         messages = self._runnable_messages(given)
         self._batch.add(messages, given.now, given.options)
         if not self._batch:
@@ -164,7 +167,7 @@ class Consumer:
         for message in given.letters:
             if exceeds_max_deliveries(message.delivery):
                 self._failures.forget(message.delivery.position)
-                discarded.append((message.delivery, Dead(reason=PROCESS_DIED)))
+                discarded.append((message.delivery, exhausted(message.delivery)))
             else:
                 kept.append(message)
         if discarded:
@@ -352,15 +355,12 @@ class Consumer:
         free: bool = False,
     ) -> Verdicts:
         """Requeue all messages that have not started, in partition order. Each has used up exactly
-        one delivery, unless `free`."""
+        one delivery, unless `free` or under a strict limit."""
         waiting, self._waiting = [*self._waiting, *self._batch.take_all()], []
         messages = [message for partition in waiting for message in partition.letters]
         if free:
             return [(message.delivery, FreeRequeue()) for message in messages]
-        return [
-            (message.delivery, requeue_or_dead_letter(message.delivery, reason))
-            for message in messages
-        ]
+        return [(message.delivery, interrupted(message.delivery, reason)) for message in messages]
 
     def _verdicts(self, partition: Partition, outcome: Outcome | PartialOutcome) -> Verdicts:
         if isinstance(outcome, PartialOutcome):
@@ -377,6 +377,8 @@ class Consumer:
                 return [(d, Done()) for d in deliveries]
             case FreeNak():
                 return [(d, FreeRetry(self._failures.failed(d.position))) for d in deliveries]
+            case Nak(reason=reason, retry=False):
+                return [(d, Dead(reason=reason)) for d in deliveries]
             case Nak(reason=reason):
                 failed = self._failures.failed
                 return [
@@ -388,7 +390,9 @@ class Consumer:
                     self._do(StartTimer(RESUME, max(0.0, after_s)))
                 if isinstance(outcome, FreeDefer):
                     return [(d, FreeRequeue()) for d in deliveries]
-                return [(d, requeue_or_dead_letter(d, reason)) for d in deliveries]
+                if isinstance(outcome, HandlerDefer):
+                    return [(d, requeue_or_dead_letter(d, reason)) for d in deliveries]
+                return [(d, interrupted(d, reason)) for d in deliveries]
 
     def _do(self, effect: Effect) -> None:
         self._effects.append(effect)

@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from actors.delivery import MAX_DELIVERIES, Dead, Delivery, Requeue, Retry, Verdict
+from actors.delivery import MAX_DELIVERIES, Dead, Delivery, FreeRequeue, Requeue, Retry, Verdict
 
 FIRST_BACKOFF_S: Final = 1.0
 LONGEST_BACKOFF_S: Final = 30.0
@@ -19,11 +19,23 @@ PROCESS_DIED: Final = "its last run ended with the process that ran it"
 class Backoff(Struct, frozen=True):
     """The wait before a retry: `first_s`, doubled with each failure up to `longest_s`.
 
-    Tests may shorten it. Production uses the defaults, which the contract specifies.
+    The contract specifies the defaults.
     """
 
     first_s: float = FIRST_BACKOFF_S
     longest_s: float = LONGEST_BACKOFF_S
+
+
+class RetryPolicy(Struct, frozen=True):
+    """How often a failing message is delivered, and the waits in between."""
+
+    attempts: int = MAX_DELIVERIES
+    backoff: Backoff = Backoff()
+
+
+def no_policy() -> RetryPolicy | None:
+    """The `retry` of a consumer that uses the defaults."""
+    return None
 
 
 def backoff_s(failures: int, policy: Backoff = Backoff()) -> float:  # noqa: B008 - it is frozen
@@ -36,12 +48,12 @@ def backoff_s(failures: int, policy: Backoff = Backoff()) -> float:  # noqa: B00
 def is_last_delivery(delivery: Delivery) -> bool:
     """True if the delivery limit is reached. False for an unknown count: the broker's own, higher
     limit ends that loop."""
-    return delivery.count is not None and delivery.count >= MAX_DELIVERIES
+    return delivery.count is not None and delivery.count >= delivery.limit
 
 
 def exceeds_max_deliveries(delivery: Delivery) -> bool:
     """True if the delivery is beyond the delivery limit and must not run."""
-    return delivery.count is not None and delivery.count > MAX_DELIVERIES
+    return delivery.count is not None and delivery.count > delivery.limit
 
 
 def requeue_or_dead_letter(
@@ -57,12 +69,24 @@ def requeue_or_dead_letter(
     return Requeue() if retry_after_s is None else Retry(delay_s=retry_after_s)
 
 
+def interrupted(delivery: Delivery, reason: str) -> Verdict:
+    """Return the verdict for a delivery that a hold, a hand-off or a shutdown has interrupted."""
+    return FreeRequeue() if delivery.is_strict else requeue_or_dead_letter(delivery, reason)
+
+
+def exhausted(delivery: Delivery) -> Dead:
+    """Return the verdict for a delivery beyond the limit."""
+    if delivery.limit == MAX_DELIVERIES:
+        return Dead(reason=PROCESS_DIED)
+    return Dead(reason=f"{PROCESS_DIED}, or `attempts` was lowered to {delivery.limit} since")
+
+
 class FailureCounts:
     """Failures per message, kept in memory for one attachment. They are counted apart from
     deliveries, because a hand-off uses a delivery but is not a failure."""
 
     def __init__(self, policy: Backoff = Backoff()) -> None:  # noqa: B008 - it is frozen
-        self._policy = policy
+        self.policy = policy
         self._counts: dict[int, int] = {}
 
     def __len__(self) -> int:
@@ -71,7 +95,7 @@ class FailureCounts:
     def failed(self, position: int) -> float:
         """Count a failure of the message at `position` and return its backoff in seconds."""
         self._counts[position] = self._counts.get(position, 0) + 1
-        return backoff_s(self._counts[position], self._policy)
+        return backoff_s(self._counts[position], self.policy)
 
     def forget(self, position: int) -> None:
         self._counts.pop(position, None)

@@ -41,19 +41,23 @@ class IllegalInput(Exception):
 
 
 class Attached(Struct, frozen=True):
-    """The mailbox is attached. `options` may change later; `backoff` is fixed until detach."""
+    """The mailbox is attached. `Pulled` may change `options` and `backoff` later."""
 
     options: BatchOptions
     backoff: Backoff = Backoff()
 
 
 class Pulled(Struct, frozen=True):
-    """A pull ended at `now` (seconds). `letters` were decoded; `spoiled` could not be."""
+    """A pull ended at `now` (seconds). `letters` were decoded; `spoiled` could not be.
+
+    `backoff`, if given, replaces the attachment's.
+    """
 
     letters: tuple[ReceivedMessage, ...]
     now: float
     options: BatchOptions
     spoiled: tuple[Delivery, ...] = ()
+    backoff: Backoff | None = None
 
 
 class PullFailed(Struct, frozen=True):

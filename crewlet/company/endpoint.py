@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -10,14 +10,18 @@ from crewlet.company.key import Key
 from crewlet.company.secret import Secret
 
 BASE_URL: Final = "https://api.openai.com/v1"
-REQUEST_TIMEOUT_S: Final = 120.0
+REQUEST_TIMEOUT_S: Final = 600.0
 ROUNDS: Final = 8
+
+OWN_FIELDS: Final = ("model", "messages", "input", "tools", "stream")
+"""Fields of a request that `extra_body` cannot set."""
 
 
 class ModelEndpoint(Struct, frozen=True, kw_only=True):
     """A model and the endpoint that serves it. Without `key`, requests carry no credentials.
 
     `rounds` limits the model requests of one turn; `request_timeout_s` limits each request.
+    `extra_body` is the text of a JSON object, or empty.
     """
 
     model: str
@@ -27,6 +31,11 @@ class ModelEndpoint(Struct, frozen=True, kw_only=True):
     temperature: float | None = None
     request_timeout_s: float = REQUEST_TIMEOUT_S
     rounds: int = ROUNDS
+    api: Literal["chat", "responses"] = "chat"
+    tools: bool = True
+    reasoning_effort: str = ""
+    max_completion_tokens: int | None = None
+    extra_body: str = ""
 
 
 OPENAI: Final = {
@@ -34,7 +43,7 @@ OPENAI: Final = {
         shape="line",
         default=BASE_URL,
         example="http://127.0.0.1:11434/v1",
-        about="Base URL of the endpoint; `/chat/completions` is appended.",
+        about="Base URL of the endpoint; `/chat/completions` or `/responses` is appended.",
     ),
     "model": Key(shape="line", required=True, example="gpt-5-mini", about="The model's name."),
     "key": Key(
@@ -52,8 +61,40 @@ OPENAI: Final = {
         default="the model's",
         minimum=0,
         maximum=2,
-        example="0.2",
-        about="Sampling temperature.",
+        example="1",
+        about="Sampling temperature; many reasoning models accept only 1.",
+    ),
+    "api": Key(
+        shape="line",
+        default="chat",
+        choices=("chat", "responses"),
+        example="responses",
+        about="The API of the endpoint: chat completions or Responses.",
+    ),
+    "tools": Key(
+        shape="flag",
+        default="true",
+        example="false",
+        about="Whether the model gets tools; without them it cannot ask colleagues.",
+    ),
+    "reasoning_effort": Key(
+        shape="line",
+        default="the model's",
+        example="low",
+        about="How much a reasoning model thinks, in the vendor's word.",
+    ),
+    "max_completion_tokens": Key(
+        shape="integer",
+        default="the model's",
+        minimum=1,
+        maximum=10_000_000,
+        example="4000",
+        about="Maximum tokens of one answer, including its reasoning.",
+    ),
+    "extra_body": Key(
+        shape="text",
+        example="""'{"top_p": 0.9}'""",
+        about="A JSON object, in quotes, with further fields of each request; null removes one.",
     ),
     "request_timeout_s": Key(
         shape="number",

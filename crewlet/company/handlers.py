@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from crewlet.company.endpoint import BASE_URL, REQUEST_TIMEOUT_S, ROUNDS, ModelEndpoint
+import msgspec
+
+from crewlet.company.endpoint import BASE_URL, OWN_FIELDS, REQUEST_TIMEOUT_S, ROUNDS, ModelEndpoint
 from crewlet.company.model import HandlerSpec
 from crewlet.company.problems import Report
 from crewlet.company.read_integrations import url_fault
@@ -63,4 +65,22 @@ def _endpoint(record: SectionValues, report: Report) -> ModelEndpoint:
         temperature=temperature,
         request_timeout_s=float(record.number("request_timeout_s", REQUEST_TIMEOUT_S)),
         rounds=int(record.number("rounds", ROUNDS)),
+        api="responses" if record.line("api") == "responses" else "chat",
+        tools=record.flag("tools", True),
+        reasoning_effort=record.line("reasoning_effort"),
+        max_completion_tokens=int(record.number("max_completion_tokens", 0)) or None,
+        extra_body=_extra_body(record, report),
     )
+
+
+def _extra_body(record: SectionValues, report: Report) -> str:
+    text = record.line("extra_body").strip()
+    try:
+        fields = msgspec.json.decode(text or "{}", type=dict[str, object])
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        example = """'{"top_p": 0.9}'"""
+        report.add(*record.at("extra_body"), f"a JSON object is needed here, such as {example}")
+        return ""
+    if taken := [name for name in OWN_FIELDS if name in fields]:
+        report.add(*record.at("extra_body"), f"crewlet sets `{taken[0]}` itself; leave it out")
+    return text

@@ -12,6 +12,7 @@ from actors.delivery import MAX_BATCH, MAX_LINGER_S
 from crewlet.company.endpoint import OPENAI
 from crewlet.company.key import Key, Section
 from crewlet.company.model import TURN_TIMEOUT_S, Contact
+from crewlet.company.retry import RETRY
 from crewlet.schedule.entry import MAX_JITTER_S
 
 SCHEDULING: Final = {
@@ -94,6 +95,12 @@ _COMPANY: Final = {
         shape="table", of="integrations", about="External systems that may send events."
     ),
     "handler": Key(shape="table", of="handler", about="Default handler of all agents."),
+    "retry": Key(
+        shape="table",
+        of="retry",
+        default="25 attempts",
+        about="Attempts of a failing message, and the waits between them.",
+    ),
     "scheduling": Key(shape="table", of="scheduling", about="Defaults of all schedules."),
     "dead_letters": Key(
         shape="table", of="dead_letters", about="The seat that is told about dead letters."
@@ -140,6 +147,12 @@ _UNIT: Final = {
         default="the outer unit's",
         about="Which nodes may run the seats of this unit and of its nested units.",
     ),
+    "retry": Key(
+        shape="table",
+        of="retry",
+        default="the outer unit's or the company's",
+        about="Attempts of a failing message, and the waits between them.",
+    ),
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the unit."),
     "roles": Key(shape="tables", of="role", about="The seats of the unit."),
     "units": Key(shape="tables", of="unit", spellings=("children",), about="Nested units."),
@@ -181,6 +194,12 @@ _ROLE: Final = {
         of="placement",
         default="the unit's, else any node",
         about="Which nodes may run the seat.",
+    ),
+    "retry": Key(
+        shape="table",
+        of="retry",
+        default="the unit's or the company's",
+        about="Attempts of a failing message, and the waits between them.",
     ),
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the role."),
 }
@@ -368,6 +387,7 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "contact": _CONTACT,
     "handler": _HANDLER,
     "openai": OPENAI,
+    "retry": RETRY,
     "placement": _PLACEMENT,
     "scheduling": SCHEDULING,
     "schedule": SCHEDULE,

@@ -17,6 +17,7 @@ from msgspec import Struct, field
 
 from actors.delivery import MAX_BATCH, MAX_LINGER_S, BatchOptions
 from actors.machines.placement import Demand
+from actors.machines.retry_policy import RetryPolicy
 from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.integrations import Integrations
 from crewlet.schedule.cron import UTC_ZONE
@@ -73,6 +74,7 @@ class Seat(Struct, frozen=True, kw_only=True):
     `unit` is the innermost unit's name, empty at the top level; `unit_path` lists all enclosing
     units, outermost first. `manages` holds handles. `placement` is the role's own, or else the
     whole placement of the innermost unit that has one. `line` is the role's line in the file.
+    `retry` has the keys of the company, the units and the role; None if none of them has any.
     """
 
     handle: str
@@ -89,6 +91,7 @@ class Seat(Struct, frozen=True, kw_only=True):
     agent_id: str = ""
     handler: HandlerSpec | None = None
     placement: Placement | None = None
+    retry: RetryPolicy | None = None
     line: int = 0
 
     @property
@@ -203,11 +206,23 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
             self._by_account[kind] = {account: seat for account, seat in accounts if account}
         return self._by_account[kind].get(fold(value))
 
+    def managers_of(self, handle: str) -> tuple[str, ...]:
+        """Return the handles of the seats that manage this one."""
+        return tuple(self._managers.get(handle, ()))
+
     # Indexes, built on first use: every routed event looks seats up, and there may be 10,000.
 
     @cached_property
     def _by_handle(self) -> dict[str, Seat]:
         return {seat.handle: seat for seat in reversed(self.seats)}
+
+    @cached_property
+    def _managers(self) -> dict[str, list[str]]:
+        managers: dict[str, list[str]] = {}
+        for seat in self.seats:
+            for handle in seat.manages:
+                managers.setdefault(handle, []).append(seat.handle)
+        return managers
 
     @cached_property
     def _by_id_or_name(self) -> dict[str, Seat]:

@@ -8,10 +8,12 @@ from typing import Final, Literal
 
 from msgspec import Struct, field, structs
 
+from actors.machines.retry_policy import RetryPolicy
 from crewlet.company.handlers import read_handler
 from crewlet.company.model import Contact, Placement, Seat, Unit, agent_id, fold
 from crewlet.company.problems import Mark, Report, nearest, shown
 from crewlet.company.reader import SectionValues
+from crewlet.company.retry import read_retry
 from crewlet.topics import is_handle
 
 _EMAIL: Final = re.compile(r"[^@\s]+@[^@\s]+")
@@ -53,11 +55,12 @@ class Placed(Struct, frozen=True):
 
 
 class _Role(Struct, frozen=True):
-    """A role of the file, with its enclosing units and its effective placement."""
+    """A role of the file, with its enclosing units and what it inherits from them."""
 
     record: SectionValues
     path: tuple[str, ...]
     placement: Placement | None
+    retry: RetryPolicy | None
 
 
 class Directory(Struct):
@@ -108,20 +111,28 @@ class Directory(Struct):
 
 def place_roles(record: SectionValues, company: str, directory: Directory) -> None:
     """Add a seat for every role to the directory, in file order."""
-    found = sorted(_roles(record, (), None, directory.report), key=lambda each: each.record.mark)
+    found = sorted(
+        _roles(record, (), None, None, directory.report), key=lambda each: each.record.mark
+    )
     for role in found:
         _place(role, company, directory)
     _check_accounts(directory)
 
 
 def _roles(
-    record: SectionValues, path: tuple[str, ...], inherited: Placement | None, report: Report
+    record: SectionValues,
+    path: tuple[str, ...],
+    inherited: Placement | None,
+    retry: RetryPolicy | None,
+    report: Report,
 ) -> Iterable[_Role]:
+    retry = read_retry(record, report, retry)
     for role in record.records("roles"):
-        yield _Role(role, path, read_placement(role, report, inherited))
+        placement = read_placement(role, report, inherited)
+        yield _Role(role, path, placement, read_retry(role, report, retry))
     for unit in record.records("units"):
         inner = read_placement(unit, report, inherited)
-        yield from _roles(unit, (*path, unit.line("name")), inner, report)
+        yield from _roles(unit, (*path, unit.line("name")), inner, retry, report)
 
 
 def _place(found: _Role, company: str, directory: Directory) -> None:
@@ -155,6 +166,7 @@ def _place(found: _Role, company: str, directory: Directory) -> None:
         agent_id=agent_id(company, handle) if kind == "agent" and company else "",
         handler=handler,
         placement=found.placement if kind == "agent" else None,
+        retry=found.retry if kind == "agent" else None,
         line=role.mark.line,
     )
     directory.add(role, seat)

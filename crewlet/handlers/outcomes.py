@@ -73,7 +73,7 @@ class TimedOut(Nak, frozen=True, tag="timed_out"):
     """The turn exceeded its time limit. The node creates this outcome; handlers do not."""
 
 
-class OtherValue(Nak, frozen=True, tag="other_value"):
+class OtherValue(Nak, frozen=True, kw_only=True, tag="other_value"):
     """A callable returned neither text nor an outcome. The node acts on `outcome`: no retry.
 
     It is a Nak only because released callers of `wrap` test for one.
@@ -97,7 +97,7 @@ def outcome_of(value: object) -> Outcome:
         case Answered():
             return _checked_answered(value)
         case Nak():
-            return nak(_text(value.reason))
+            return Nak(reason_of(_text(value.reason)), retry=bool(value.retry))
         case Abandon():
             return Abandon(reason=reason_of(_text(value.reason)))
         case Defer() | Unavailable():
@@ -117,7 +117,7 @@ def returned(value: object) -> Outcome:
     outcome = outcome_of(value)
     if isinstance(value, _Stated | str | None) or not isinstance(outcome, Ack | Abandon):
         return outcome
-    return OtherValue(_wrong_type(value), outcome)
+    return OtherValue(_wrong_type(value), outcome=outcome)
 
 
 def _as_answer(value: object) -> Ack | Abandon:

@@ -100,7 +100,13 @@ class SeatFactory:
         gone = SeatHandler(last.seat, None, last.timeout_s)
         dispatch = Dispatch(lambda: self._current.handlers.get(handle) or gone, self._services)
         box = topics.inbox_of(handle)
-        return ConsumerSpec(box, read, dispatch.run, lambda: self._current.company.batch_options)
+        return ConsumerSpec(
+            box,
+            read,
+            dispatch.run,
+            lambda: self._current.company.batch_options,
+            retry=lambda: (self._current.company.seat(handle) or last.seat).retry,
+        )
 
     def control(self, handle: str) -> ConsumerSpec:
         return ConsumerSpec(topics.control_of(handle), read_alone, self._services.runs.control)

@@ -16,7 +16,7 @@ provider rarely causes that, and a wrong verdict costs one delivery."""
 
 PATIENCE: Final = 10
 """After this many failures in a row without a verdict, the seat tries its other messages first. The
-tenth failure comes about 45 minutes after the first."""
+tenth failure comes about 30 minutes after the first."""
 
 MOST: Final = 100
 """The number of suspect messages remembered for each seat."""

@@ -15,7 +15,7 @@ import structlog
 from msgspec import UNSET, Struct, field
 
 from actors.consumer.leased_mailbox import is_leased
-from actors.delivery import Ack, Defer, FreeDefer, FreeNak, Nak
+from actors.delivery import Ack, Defer, FreeDefer, FreeNak, HandlerDefer, Nak
 from actors.delivery import Outcome as Settled
 from actors.failpoints import reached
 from actors.ports import BrokerError
@@ -39,6 +39,7 @@ from crewlet.turns.completion import CompletedTurn, CompletionRecorder
 from crewlet.turns.context import NodeTurnContext, asker_of
 from crewlet.turns.guard_events import GuardEvents
 from crewlet.turns.pending import PendingTurn
+from crewlet.turns.role import with_role
 from crewlet.turns.running import RunningTurn, waker_of
 from crewlet.turns.services import Services
 from crewlet.turns.suspend import TurnSuspender
@@ -158,6 +159,7 @@ class TurnRunner:
             timeout_s=timeout_s,
         )
         services = self._services
+        turn = with_role(turn, services.company(), work.seat)
         context = NodeTurnContext(
             asker_of(turn, trace), services.ask_service, services.turns, services.data
         )
@@ -187,6 +189,8 @@ class TurnRunner:
             case Unavailable() | Misconfigured():
                 return await self._unavailable(attempt, outcome)
             case Defer():
+                if attempt.work.letters[0].delivery.is_strict:
+                    return TurnResult(HandlerDefer(outcome.reason, outcome.retry_after_s), "defer")
                 return _result_of(outcome)
             case Stopped():
                 return await self._stopped(attempt, outcome)

@@ -99,7 +99,9 @@ class OfferRunAnswers:
 
 
 def _is_near_delivery_limit(message: ReceivedMessage) -> bool:
-    return message.headroom is not None and message.headroom <= RESERVE
+    """A first delivery is never near the limit, however few attempts the seat allows."""
+    reserve = min(RESERVE, message.delivery.limit - 2)
+    return message.headroom is not None and message.headroom <= reserve
 
 
 class CoalesceMessages:

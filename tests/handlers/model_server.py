@@ -1,4 +1,7 @@
-"""A fake chat completions server with scripted answers and faults."""
+"""A model endpoint with scripted answers and faults, for chat completions and Responses.
+
+Use `Models(...).transport` inside one process (also in virtual time), or `serving()` for a port.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
+import httpx
 import uvicorn
 from starlette.applications import Starlette
 from starlette.requests import Request
@@ -19,11 +23,16 @@ Json = dict[str, Any]
 Answer = Callable[[Json], Response]
 
 
-def completion(message: Json, finish_reason: str = "stop") -> Response:
+def raw(body: object, code: int = 200) -> Response:
+    """Any JSON value as an answer."""
+    return Response(json.dumps(body), code, media_type="application/json")
+
+
+def completion(message: Json, finish_reason: str = "stop", **more: object) -> Response:
     body = {"id": "c-1", "object": "chat.completion", "choices": [
         {"index": 0, "message": {"role": "assistant", **message}, "finish_reason": finish_reason}
     ]}  # fmt: skip
-    return Response(json.dumps(body), media_type="application/json")
+    return raw(body | more)
 
 
 def text(content: str) -> Response:
@@ -54,18 +63,20 @@ def status(code: int, message: str = "", **headers: str) -> Response:
 class Models:
     """Gives `answers` in order and repeats the last one.
 
-    `seen` records the requests, `keys` their authorization headers.
+    `seen` records the requests, `paths` their paths, `keys` their authorization headers.
     """
 
     def __init__(self, *answers: Response | Answer) -> None:
         self.answers = list(answers)
         self.seen: list[Json] = []
         self.keys: list[str] = []
+        self.paths: list[str] = []
         self.models = Response('{"data": []}')
         self.hang = False
         self.url = ""
 
     async def chat(self, request: Request) -> Response:
+        self.paths.append(request.url.path)
         self.keys.append(request.headers.get("authorization", ""))
         self.seen.append(json.loads(await request.body()))
         if self.hang:
@@ -76,16 +87,25 @@ class Models:
     async def list(self, request: Request) -> Response:
         return self.models
 
-    @asynccontextmanager
-    async def serving(self) -> AsyncIterator[Models]:
-        """Serve on a free port and set `url`."""
-        app = Starlette(
+    @property
+    def app(self) -> Starlette:
+        return Starlette(
             routes=[
                 Route("/v1/chat/completions", self.chat, methods=["POST"]),
+                Route("/v1/responses", self.chat, methods=["POST"]),
                 Route("/v1/models", self.list),
             ]
         )
-        server = uvicorn.Server(uvicorn.Config(app, lifespan="off", log_config=None))
+
+    @property
+    def transport(self) -> httpx.AsyncBaseTransport:
+        """Answers without a socket, for any base URL that ends in `/v1`."""
+        return httpx.ASGITransport(self.app)
+
+    @asynccontextmanager
+    async def serving(self) -> AsyncIterator[Models]:
+        """Serve on a free port and set `url`."""
+        server = uvicorn.Server(uvicorn.Config(self.app, lifespan="off", log_config=None))
         listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{listener.getsockname()[1]}/v1"
         served = asyncio.ensure_future(server.serve([listener]))

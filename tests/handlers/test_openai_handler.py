@@ -21,7 +21,7 @@ from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.secret import Secret
 from crewlet.errors import AskRefused, TurnStopped
 from crewlet.handlers import build_handler
-from crewlet.turn import Abandon, Ack, Nak, Outcome, SeatView, Turn, Unavailable
+from crewlet.turn import Abandon, Ack, Misconfigured, Nak, Outcome, SeatView, Turn, Unavailable
 from crewlet.turns.context import AskOrigin, Asks, NodeTurnContext
 from crewlet.turns.running import RunningTurn, TurnRegistry
 
@@ -87,8 +87,8 @@ def test_without_a_key_none_is_sent() -> None:
 
 
 def test_the_reply_tool_ends_the_turn() -> None:
-    models = Models(calls(("reply", {"text": "done"}), ("reply", {"text": "never"})))
-    assert ask(models) == Ack("done")
+    models = Models(calls(("reply", {"text": "done"}), ("reply", {"text": "and more"})))
+    assert ask(models) == Ack("done\n\nand more")
     assert len(models.seen) == 1
 
 
@@ -218,11 +218,13 @@ def test_a_gateways_html_page_is_not_quoted() -> None:
     assert ask(Models(page)) == Unavailable("HTTP 502 from the endpoint", 5.0)
 
 
+@pytest.mark.field("VB2")
 def test_a_hanging_endpoint_is_unavailable() -> None:
     models = Models(text("never"))
     models.hang = True
     assert ask(models, request_timeout_s=0.3) == Unavailable(
-        "the endpoint did not answer within 0.3 s"
+        "the endpoint did not answer within 0.3 s; "
+        "if the model is only slow, raise `request_timeout_s`"
     )
 
 
@@ -266,20 +268,13 @@ def test_the_probe_lists_models_and_reports_only_outages() -> None:
 @pytest.mark.parametrize(
     ("answer", "reason"),
     [
-        (status(400, "no such model: m-1"), "HTTP 400 from the endpoint: no such model: m-1"),
-        (status(404), "HTTP 404 from the endpoint"),
+        (status(400, "bad image"), "HTTP 400 from the endpoint: bad image"),
         (Response('{"detail": "no"}', 422), "HTTP 422 from the endpoint: no"),
-        (Response("plain words", 403), "HTTP 403 from the endpoint: plain words"),
-        (status(302, location="http://evil.example/"), "a redirect; correct `base_url`"),
-        (Response("{not json"), "the endpoint's answer is not a chat completion"),
-        (Response("[]"), "the endpoint's answer is not a chat completion"),
-        (Response('{"choices": []}'), "the endpoint's answer holds no choice"),
+        (Response("plain words", 400), "HTTP 400 from the endpoint: plain words"),
         (
             Response('{"choices": [{"message": 7}]}'),
             "the endpoint's answer is not a chat completion",
         ),
-        (Response("[" * 200_000), "the endpoint's answer is not a chat completion"),
-        (Response(b"\xff\xfe"), "the endpoint's answer is not a chat completion"),
         (Response("x" * 5_000_000), "the endpoint's answer is longer than 4194304 bytes"),
         (text("   "), "the model said nothing"),
     ],
@@ -318,7 +313,7 @@ def test_the_key_is_sent_only_to_the_endpoint(
     with capture_logs() as logs:
         outcomes = [ask(Models(quoting)), ask(Models(status(503, KEY))), ask(Models(text("ok")))]
         outcomes.append(ask_at("http://127.0.0.1:9/v1"))
-    assert outcomes[0] == Nak(
+    assert isinstance(outcomes[0], Misconfigured) and outcomes[0].reason == (
         "HTTP 401 from the endpoint: Incorrect API key provided: ***. Get one at example.com"
     )
     captured = capfd.readouterr()

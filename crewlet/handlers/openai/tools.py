@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.handlers.openai.prompt import MOST
-from crewlet.handlers.openai.wire import Json
+from crewlet.handlers.openai.reply import Json
 from crewlet.turn import SeatView
 
 NAMES: Final = "reply, a2a_ask"

@@ -28,12 +28,7 @@ def deferral_is_outside_the_budget(patch: Patches) -> None:
     """The delivery limit applies only to failures, so a message that is always deferred reaches the
     broker's own limit and is stuck.
     """
-    give_back = consumer.requeue_or_dead_letter
-
-    def lenient(one: Delivery, reason: str, retry_after_s: float | None = None) -> Any:
-        return Requeue() if retry_after_s is None else give_back(one, reason, retry_after_s)
-
-    patch.set(consumer, "requeue_or_dead_letter", lenient)
+    patch.set(consumer, "interrupted", lambda one, reason: Requeue())
 
 
 @TIER.fault(
@@ -117,4 +112,5 @@ def headroom_off_by_one(patch: Patches) -> None:
 )
 def budget_of_thirty(patch: Patches) -> None:
     """The delivery limit equals the broker's own, so the last delivery makes no dead letter."""
-    patch.set(budget, "MAX_DELIVERIES", 30)
+    patch.set(budget, "is_last_delivery", lambda one: (one.count or 0) >= 30)
+    patch.set(consumer, "exceeds_max_deliveries", lambda one: (one.count or 0) > 30)

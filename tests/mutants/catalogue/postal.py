@@ -151,7 +151,8 @@ def m17_no_catch_up_after_reconnect(patch: Patches) -> None:
 @TIER.fault(seeds("S12", "buried", 2), lines=(43,))
 def m18_no_delivery_limit(patch: Patches) -> None:
     """A message that always fails is still retried after its 25th delivery."""
-    patch.set(retry_policy, "MAX_DELIVERIES", 1000)
+    patch.set(retry_policy, "is_last_delivery", lambda one: False)
+    patch.set(consumer, "exceeds_max_deliveries", lambda one: False)
 
 
 @TIER.fault(seeds("S25", "buried", 2), lines=(43,))
