@@ -129,6 +129,10 @@ class EnvelopeFields(Struct, kw_only=True):
 
 ENVELOPE_KEYS: Final = frozenset(EnvelopeFields.__struct_fields__)
 
+SAMPLED: Final = "trace_sampled"
+"""Written only for a trace that is not sampled. Older nodes relay it like any unknown key."""
+
+_NOT_SAMPLED: Final = Raw(b"false")
 _wire: Final = msgspec.json.Decoder(EnvelopeFields)
 
 
@@ -148,6 +152,8 @@ def encode(event: Event) -> bytes:
         "delegation_chain": event.delegation_chain,
         "node": event.node,
     }
+    if not event.trace.sampled:
+        wire[SAMPLED] = False
     for key, value in event.body.items():
         wire.setdefault(key, value)
     return _encoder.encode(wire)
@@ -188,15 +194,16 @@ def opened(wire: EnvelopeFields, data: bytes) -> Event:
         fields = _fields.decode(data)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise CorruptEvent(f"not an event: {error}") from None
+    sampled = fields.get(SAMPLED) != _NOT_SAMPLED
+    if not sampled:
+        del fields[SAMPLED]
     return Event(
         id=wire.id,
         type=wire.type,
         timestamp=at(wire),
         source=wire.source or "",
         payload=wire.payload or {},
-        trace=Trace(
-            trace_id=wire.trace_id, span_id=wire.span_id, parent_span_id=wire.parent_span_id
-        ),
+        trace=Trace(wire.trace_id, wire.span_id, wire.parent_span_id, sampled),
         delegation_depth=wire.delegation_depth,
         parent_turn_id=wire.parent_turn_id,
         delegation_chain=wire.delegation_chain,

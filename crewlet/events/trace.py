@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-import re
 import secrets
 
 from msgspec import Struct
 from opentelemetry import trace as otel
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from crewlet.events.ids import new_span
 
-_TRACEPARENT = re.compile(r"00-([0-9a-f]{32})-([0-9a-f]{16})-[0-9a-f]{2}")
+_propagator = TraceContextTextMapPropagator()
 
 
 class Trace(Struct, frozen=True):
-    """An event's position in its trace: its own span and the parent span."""
+    """An event's position in its trace: its own span and the parent span.
+
+    `sampled` is the sampling decision of the trace's origin. Children keep it.
+    """
 
     trace_id: str
     span_id: str
     parent_span_id: str = ""
+    sampled: bool = True
 
     @staticmethod
     def root() -> Trace:
@@ -29,27 +33,33 @@ class Trace(Struct, frozen=True):
     def current() -> Trace:
         """Return the currently open span, else a new root."""
         context = otel.get_current_span().get_span_context()
-        if not context.is_valid:
-            return Trace.root()
+        return Trace.of(context) if context.is_valid else Trace.root()
+
+    @staticmethod
+    def of(context: otel.SpanContext, parent_span_id: str = "") -> Trace:
+        """Return the position of an OpenTelemetry span."""
         return Trace(
             trace_id=otel.format_trace_id(context.trace_id),
             span_id=otel.format_span_id(context.span_id),
+            parent_span_id=parent_span_id,
+            sampled=context.trace_flags.sampled,
         )
 
     @staticmethod
     def joined(traceparent: str | None) -> Trace:
         """Return a child of a request's W3C `traceparent`, or a root if it has no valid one."""
-        match = _TRACEPARENT.fullmatch((traceparent or "").strip().lower())
-        if match is None or set(match[1]) == {"0"} or set(match[2]) == {"0"}:
+        if not traceparent:
             return Trace.root()
-        return Trace(trace_id=match[1], span_id=new_span(), parent_span_id=match[2])
+        extracted = _propagator.extract({"traceparent": traceparent.strip()})
+        context = otel.get_current_span(extracted).get_span_context()
+        return Trace.of(context).child() if context.is_valid else Trace.root()
 
     def child(self) -> Trace:
         """Return a new child span."""
         if not self.trace_id:
             return Trace.root()
-        return Trace(trace_id=self.trace_id, span_id=new_span(), parent_span_id=self.span_id)
+        return Trace(self.trace_id, new_span(), self.span_id, self.sampled)
 
     @property
     def traceparent(self) -> str:
-        return f"00-{self.trace_id}-{self.span_id}-01"
+        return f"00-{self.trace_id}-{self.span_id}-{'01' if self.sampled else '00'}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime
 
 import pytest
 from hypothesis import given, settings
@@ -10,7 +11,7 @@ from hypothesis import strategies as st
 from opentelemetry import trace as otel
 from opentelemetry.trace import NonRecordingSpan, SpanContext, TraceFlags
 
-from crewlet.events import Trace
+from crewlet.events import Event, Trace, decode, encode
 
 TRACE_ID, SPAN_ID = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 HEADER = f"00-{TRACE_ID}-{SPAN_ID}-01"
@@ -42,7 +43,7 @@ def test_a_child_of_an_event_without_a_trace_starts_one() -> None:
 
 
 @pytest.mark.certifies(201)
-@pytest.mark.parametrize("header", [HEADER, f" {HEADER}\r\n", HEADER.upper(), HEADER[:-2] + "00"])
+@pytest.mark.parametrize("header", [HEADER, f" {HEADER}\r\n", f"01{HEADER[2:]}-more"])
 def test_a_request_that_names_a_trace_is_joined(header: str) -> None:
     joined = Trace.joined(header)
     assert (joined.trace_id, joined.parent_span_id) == (TRACE_ID, SPAN_ID)
@@ -58,6 +59,7 @@ def test_a_request_that_names_a_trace_is_joined(header: str) -> None:
         "",
         "garbage",
         HEADER[1:],
+        HEADER.upper(),
         HEADER + "0",
         f"ff-{TRACE_ID}-{SPAN_ID}-01",
         f"00-{'0' * 32}-{SPAN_ID}-01",
@@ -70,6 +72,18 @@ def test_an_invalid_traceparent_starts_a_new_trace(header: str | None) -> None:
     assert joined.trace_id != TRACE_ID
     assert joined.parent_span_id == ""
     assert is_whole(joined)
+
+
+@pytest.mark.field("L17")
+@pytest.mark.parametrize(("flags", "kept"), [("00", "00"), ("01", "01"), ("02", "00")])
+def test_the_senders_sampling_decision_survives_children_and_the_wire(
+    flags: str, kept: str
+) -> None:
+    trace = Trace.joined(HEADER[:-2] + flags).child()
+    event = Event.new("task_assigned", at=datetime(2026, 3, 1, tzinfo=UTC), trace=trace)
+    relayed = decode(encode(event))
+    assert relayed == event
+    assert relayed.trace.child().traceparent.endswith(f"-{kept}")
 
 
 @settings(derandomize=True, max_examples=200, deadline=None)
