@@ -15,23 +15,28 @@ class Integration(Struct, frozen=True, kw_only=True):
     """The secret that verifies a vendor's webhooks.
 
     `lookup` optionally names a `module:function` that finds the conversation of a payload that does
-    not contain it.
+    not contain it. `extra_secrets` lists further accepted secrets, separated by commas.
     """
 
     secret: Secret
     lookup: str = ""
+    extra_secrets: Secret | None = None
 
 
 class MattermostIntegration(Struct, frozen=True, kw_only=True):
     """Mattermost by outgoing webhook, by websocket, or both.
 
     `secret` holds the webhook tokens, separated by commas. `url` and `access_token` are given
-    together and enable the websocket.
+    together and enable the websocket; `access_token` may list several accounts in the same way.
     """
 
     secret: Secret | None = None
     url: str = ""
     access_token: Secret | None = None
+
+    def access_tokens(self) -> list[Secret]:
+        """Return the token of each listening account."""
+        return [Secret(token) for token in _listed(self.access_token)]
 
 
 class GenericIntegration(Struct, frozen=True, kw_only=True):
@@ -39,6 +44,7 @@ class GenericIntegration(Struct, frozen=True, kw_only=True):
 
     secret: Secret
     rule: Rule
+    extra_secrets: Secret | None = None
 
 
 Connection: TypeAlias = Integration | MattermostIntegration | GenericIntegration
@@ -74,14 +80,25 @@ class Integrations(Struct, frozen=True, kw_only=True):
             if isinstance(each, Integration) and each.lookup
         }
 
+    def extra_secrets(self, vendor: str) -> list[str]:
+        """Return the secrets that verify a vendor's webhooks beside its `secret`."""
+        found = self.of(vendor)
+        if found is None or isinstance(found, MattermostIntegration):
+            return []
+        return _listed(found.extra_secrets)
+
     def secrets(self) -> list[str]:
         """Return all secrets, so that they can be withheld from handlers.
 
-        Each Mattermost token is also listed alone, because the file may join several variables.
+        Each entry of a list is also returned alone, because the file may join several variables.
         """
         found = [secret.reveal() for secret in self._secrets()]
-        if self.mattermost is not None and self.mattermost.secret is not None:
-            found += (part.strip() for part in self.mattermost.secret.reveal().split(","))
+        for vendor in (*self.__struct_fields__, *(PREFIX + name for name in self.generic)):
+            found += self.extra_secrets(vendor)
+        if self.slack is not None:
+            found += _listed(self.slack.secret)
+        if self.mattermost is not None:
+            found += _listed(self.mattermost.secret) + _listed(self.mattermost.access_token)
         return list(dict.fromkeys(filter(None, found)))
 
     def _secrets(self) -> Iterator[Secret]:
@@ -91,3 +108,11 @@ class Integrations(Struct, frozen=True, kw_only=True):
                 yield each.secret
             if isinstance(each, MattermostIntegration) and each.access_token is not None:
                 yield each.access_token
+            if isinstance(each, Integration | GenericIntegration) and each.extra_secrets:
+                yield each.extra_secrets
+
+
+def _listed(secrets: Secret | None) -> list[str]:
+    """Return the distinct entries of a comma-separated list of secrets."""
+    parts = secrets.reveal().split(",") if secrets else ()
+    return list(dict.fromkeys(filter(None, (part.strip() for part in parts))))

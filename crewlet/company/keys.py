@@ -278,7 +278,7 @@ VENDORS: Final = {
     "jira": ("Jira", "The webhook's secret, or the `token` of its URL"),
     "confluence": ("Confluence", "The webhook's secret, or the `token` of its URL"),
     "plane": ("Plane", "The webhook's secret key"),
-    "slack": ("Slack", "The app's signing secret"),
+    "slack": ("Slack", "The signing secret of each app, separated by commas"),
 }
 """Vendors that are verified by one secret: display name, and the vendor's term for the secret."""
 
@@ -303,6 +303,12 @@ _LOOKUP: Final = Key(
     about="A `module:function` that finds the conversation of a payload that lacks it.",
 )
 
+_EXTRA_SECRETS: Final = Key(
+    shape="secret",
+    example="${OLD_WEBHOOK_SECRET}",
+    about="Further accepted secrets, separated by commas: for several hooks, or a rotation.",
+)
+
 _SECRETS: Final[Mapping[str, Section]] = {
     vendor: {
         "secret": Key(
@@ -311,6 +317,7 @@ _SECRETS: Final[Mapping[str, Section]] = {
             example=f"${{{vendor.upper()}_WEBHOOK_SECRET}}",
             about=f"{secret}; must come from an environment variable.",
         ),
+        "extra_secrets": _EXTRA_SECRETS,
     }
     | ({"lookup": _LOOKUP} if vendor in _WITH_LOOKUP else {})
     for vendor, (_, secret) in VENDORS.items()
@@ -330,7 +337,7 @@ _MATTERMOST: Final = {
     "access_token": Key(
         shape="secret",
         example="${MATTERMOST_ACCESS_TOKEN}",
-        about="Access token of the account that connects to the websocket.",
+        about="Access token of each account that listens, separated by commas.",
     ),
 }
 
@@ -346,6 +353,7 @@ _GENERIC: Final = {
         example="${DEPLOYS_SECRET}",
         about="Secret that verifies a delivery; must come from an environment variable.",
     ),
+    "extra_secrets": _EXTRA_SECRETS,
     "header": Key(
         shape="line",
         required=True,

@@ -29,7 +29,9 @@ def read_integrations(record: SectionValues, report: Report) -> Integrations:
         return Integrations()
     found = {vendor: integrations.record(vendor) for vendor in VENDORS}
     connected: dict[str, Any] = {
-        vendor: Integration(secret=secret, lookup=each.line("lookup"))
+        vendor: Integration(
+            secret=secret, lookup=each.line("lookup"), extra_secrets=each.secret("extra_secrets")
+        )
         for vendor, each in found.items()
         if each and (secret := each.secret("secret"))
     }
@@ -95,7 +97,9 @@ def _generic(record: SectionValues, report: Report) -> GenericIntegration | None
         algorithm=cast(Algorithm, record.line("algorithm") or "sha256"),
         **paths,
     )
-    return GenericIntegration(secret=secret, rule=rule)
+    return GenericIntegration(
+        secret=secret, rule=rule, extra_secrets=record.secret("extra_secrets")
+    )
 
 
 def _path(record: SectionValues, key: str, report: Report) -> str:

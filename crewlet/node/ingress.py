@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
@@ -12,6 +12,7 @@ from actors.ports import Clock
 from crewlet import sources, topics
 from crewlet.broker.health import STORAGE_FULL, Trouble
 from crewlet.company import Company, GenericIntegration, MattermostIntegration
+from crewlet.coordination.store import Store
 from crewlet.errors import StorageFull
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import NotificationSkipped, RawWebhook
@@ -19,8 +20,11 @@ from crewlet.events.ids import derived_id, new_id
 from crewlet.queue import Publisher
 from crewlet.sources.body import DELIVERY, RECEIVED, RULE
 from crewlet.sources.generic_rule import written
-from crewlet.sources.skip_reasons import ALREADY_ACCEPTED, accepted_before
+from crewlet.sources.skip_reasons import ALREADY_ACCEPTED, SOURCE_DISCONNECTED, accepted_before
 from crewlet.web import PostReceiver, listening
+from crewlet.web.mattermost_feed import FeedStatus, NodeServices
+from crewlet.web.refusals import Refusals
+from crewlet.web.slack_context import SlackContext
 
 ACCEPT_WITHIN_S: Final = 8.0
 """Time limit for publishing a webhook. GitHub gives up after 10 s."""
@@ -29,13 +33,14 @@ log = structlog.get_logger(__name__)
 
 
 class MattermostListener:
-    """Keeps the Mattermost websocket of an `ingress` node in line with the company file.
+    """Keeps the Mattermost websockets of an `ingress` node in line with the company file.
 
-    On a change it disconnects first and then reconnects. Posts in between arrive only through other
-    nodes or the account's webhook.
+    On a change it disconnects first and then reconnects, and fetches the posts in between.
     """
 
-    def __init__(self, receiver: PostReceiver) -> None:
+    def __init__(self, receiver: PostReceiver, services: NodeServices | None = None) -> None:
+        self.accounts: Sequence[FeedStatus] = ()
+        self._services = services
         self._receiver = receiver
         self._integration: MattermostIntegration | None = None
         self._closers = AsyncExitStack()
@@ -47,11 +52,12 @@ class MattermostListener:
             return
         await self.stop()
         self._integration = chat
-        await self._closers.enter_async_context(listening(chat, self._receiver))
+        sockets = listening(chat, self._receiver, self._services)
+        self.accounts = await self._closers.enter_async_context(sockets)
 
     async def stop(self) -> None:
         """Disconnect. Idempotent."""
-        self._integration = None
+        self._integration, self.accounts = None, ()
         await self._closers.aclose()
 
 
@@ -64,6 +70,7 @@ class WebhookEdge:
         queue: Publisher,
         clock: Clock,
         trouble: Callable[[], Trouble | None] = lambda: None,
+        store: Store | None = None,
     ) -> None:
         self._trouble = trouble
         self._company = company
@@ -71,12 +78,27 @@ class WebhookEdge:
         self._clock = clock
         self.ready = False
         self.draining = False
+        self.refusals = Refusals(clock.now)
+        is_slack_agent = self._is_agent("slack_user_id")
+        self._slack = None if store is None else SlackContext(store, is_slack_agent)
+        services = NodeServices(
+            store=store, is_agent=self._is_agent("mattermost_user_id"), record_gap=self._record_gap
+        )
+        self.mattermost = MattermostListener(self, services)
 
     def secret(self, vendor: str) -> bytes | None:
         """Return the vendor's webhook secret, or None if the company has none."""
         integration = self._company().integrations.of(vendor)
         secret = None if integration is None else integration.secret
         return None if secret is None else secret.reveal().encode()
+
+    def extra_secrets(self, vendor: str) -> Sequence[bytes]:
+        """Return the secrets that are accepted beside `secret`."""
+        return [secret.encode() for secret in self._company().integrations.extra_secrets(vendor)]
+
+    async def context(self, vendor: str, payload: object) -> Mapping[str, str]:
+        """Return pseudo-headers with facts that a verified payload leaves out."""
+        return await self._slack.of(payload) if self._slack and vendor == "slack" else {}
 
     def facts(self, vendor: str) -> Mapping[str, str]:
         """Return the pseudo-headers: the arrival time, and the rule of a generic source."""
@@ -124,6 +146,27 @@ class WebhookEdge:
         )
         stored = await self._queue.publish(topics.INBOUND, event, within_s=ACCEPT_WITHIN_S)
         return event, not stored.receipt.duplicate
+
+    def _is_agent(self, contact: str) -> Callable[[str], bool]:
+        def is_agent(account: str) -> bool:
+            seat = self._company().by_contact(contact, account)
+            return seat is not None and seat.kind != "human"
+
+        return is_agent
+
+    def _record_gap(self, detail: str) -> None:
+        source = "mattermost"
+        self._queue.record_soon(
+            Event.new(
+                types.NOTIFICATION_SKIPPED,
+                at=self._clock.now(),
+                trace=Trace.root(),
+                source=source,
+                body=NotificationSkipped(
+                    reason=SOURCE_DISCONNECTED, detail=detail, source_type=source
+                ),
+            )
+        )
 
     def _record_duplicate(self, vendor: str, delivery: str, event: Event) -> None:
         body = NotificationSkipped(

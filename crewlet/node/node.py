@@ -47,7 +47,7 @@ from crewlet.node.current_company import CurrentCompany
 from crewlet.node.data_folder import DataFolder
 from crewlet.node.fleet import FleetService
 from crewlet.node.fleet_spec import FleetSpecBuilder, singletons_of
-from crewlet.node.ingress import MattermostListener, WebhookEdge, check_storage
+from crewlet.node.ingress import WebhookEdge, check_storage
 from crewlet.node.joint_stop import wait_for_stopping_peers
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes
 from crewlet.node.pauses import Pauses, PauseWatch, SeatHolds
@@ -164,7 +164,9 @@ class Node:
         self.queue = Publisher(self.broker, node_id=self.node_id, clock=self.clock)
         for listener in self._early_listeners:
             self.queue.add_listener(listener)
-        self.edge = WebhookEdge(self.current.get, self.queue, self.clock, self.trouble)
+        self.edge = WebhookEdge(
+            self.current.get, self.queue, self.clock, self.trouble, self.broker.store
+        )
         self.ledger = Ledger(self.broker.store)
         self.pauses = Pauses(self.broker.store, self.queue, self.clock)
         self._a2a = A2AService(self.current.get, self.broker, self.queue, self.ledger, self.clock)
@@ -213,7 +215,7 @@ class Node:
             await self._web.start(make_app(self.edge, trouble=self.trouble), api.host, api.port)
             self._closers.push_async_callback(self._web.stop)
         if self._has_role("ingress"):
-            listener = MattermostListener(self.edge)
+            listener = self.edge.mattermost
             self._closers.push_async_callback(listener.stop)
             await listener.follow(self.company)
             self.reconcile.add_listener(listener.follow)

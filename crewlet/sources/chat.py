@@ -57,6 +57,12 @@ def _outside(text: str, mark: str) -> str:
     return " ".join(pieces[::2])
 
 
+def quoted(text: str, author: str = "", url: str = "") -> str:
+    """Format a forwarded message as a quotation, so that it is not read as the sender's words."""
+    head = " ".join(filter(None, ("[forwarded]", author, url)))
+    return "\n".join((head, *(f"> {line}" for line in text.splitlines())))
+
+
 def distinct(names: Iterable[str], *without: str) -> tuple[str, ...]:
     """Return up to MAX_MENTIONS distinct names in order, ignoring case, except `without`."""
     excluded = {name.casefold() for name in without}

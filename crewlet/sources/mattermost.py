@@ -9,7 +9,7 @@ from typing import Any, Final
 from crewlet.sources import fields, mattermost_posts
 from crewlet.sources.body import Unreadable, decode, decode_form, header, is_form
 from crewlet.sources.mattermost_posts import PostReading
-from crewlet.sources.notification import Notification, Parsed, Skip, Verdict
+from crewlet.sources.notification import Notification, Parsed, Reply, Skip, Verdict
 from crewlet.sources.signatures import is_token, without_tokens
 from crewlet.sources.skip_reasons import PARSER_REFUSED
 from crewlet.sources.source import Source, Unverified
@@ -66,6 +66,11 @@ class Mattermost(Source):
         """Decode JSON or the fields of a form. Raises Unreadable."""
         return decode_form(body) if is_form(headers) else decode(headers, body)
 
+    def reply(self, payload: object) -> Reply | None:
+        """Answer a slash command with `200 {}`. Mattermost shows any other status as an error."""
+        is_command = isinstance(payload, dict) and mattermost_posts.is_command(payload)
+        return Reply({}) if is_command else None
+
     def published(self, body: bytes) -> bytes:
         """Return the body with its token masked."""
         return without_tokens(body)
@@ -104,7 +109,6 @@ def _notification(event: str, reading: PostReading) -> Notification:
     kind = "direct message" if place.direct else "message"
     happened = event.replace("_", " ")
     from_human = reading.from_human
-    message = facts.get("message_id", "")
     return Notification(
         source=Mattermost.name,
         event_type=event,
@@ -115,8 +119,10 @@ def _notification(event: str, reading: PostReading) -> Notification:
         addressed=reading.addressed,
         subject=f"{kind if from_human else happened} in {where}" if where else happened,
         body=_body(reading) or (f"{happened} in {where}" if where else happened),
-        occurrence=f"mattermost:{message}" if from_human and message else "",
+        occurrence=f"mattermost:{reading.occurrence}" if reading.occurrence else "",
         metadata=facts,
+        involved=reading.involved,
+        sender_follows=reading.sender_follows,
     )
 
 
@@ -131,7 +137,7 @@ def _verdict(event: str, reading: PostReading, partition: str) -> Verdict:
 
 
 def _body(reading: PostReading) -> str:
-    """Return the text and the file names, or the number of files if they have no names."""
+    """Return the text, the file names or the number of files, and forwarded posts."""
     named = reading.facts.get("files", [])
     count = len(reading.facts.get("file_ids", []))
     lines = [
@@ -140,7 +146,7 @@ def _body(reading: PostReading) -> str:
     ]
     if count and not named:
         lines = [f"[{count} file{'s' if count > 1 else ''}]"]
-    return "\n".join(part for part in (reading.text, *lines) if part.strip())
+    return "\n".join(part for part in (reading.text, *lines, *reading.forwarded) if part.strip())
 
 
 def _refused(event_type: str, detail: str) -> Skip:

@@ -1,24 +1,29 @@
 """Extract the location, sender and addressed users from Mattermost posts.
 
 A post arrives as a JSON string in a websocket frame, or as the fields of an outgoing webhook or
-slash command. The latter two include neither the channel type nor the thread.
+slash command. The latter two do not include the channel type.
+
+The websocket client adds what it asked the server's API to a frame, under the key CONTEXT:
+`user_ids` by mentioned name, the `root_author` of a reply, and the `post` that a reaction answers.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from msgspec import Struct
 
 from crewlet.sources import fields
 from crewlet.sources.body import Unreadable, decode
-from crewlet.sources.chat import ChatPlace, distinct, moment, prose
+from crewlet.sources.chat import ChatPlace, distinct, moment, prose, quoted
 from crewlet.sources.fields import Payload
 
 UNKNOWN: Final = "unknown"
 POSTED: Final = "posted"
+REACTED: Final = "reaction_added"
+CONTEXT: Final = "crewlet"
 OUTGOING: Final = "outgoing_webhook"
 COMMAND: Final = "slash_command"
 
@@ -27,7 +32,7 @@ _PAIR: Final = frozenset({"D", "im"})
 _USER_POST_TYPES: Final = frozenset({"", "me", "slack_attachment"})
 _BOTS: Final = ("from_bot", "from_webhook", "from_plugin")
 _ID: Final = re.compile(r"[a-z0-9]{1,64}")
-_NAME: Final = re.compile(r"(?<![A-Za-z0-9_@.-])@([A-Za-z0-9][A-Za-z0-9._-]{0,63})")
+_NAME: Final = re.compile(r"(?<![A-Za-z0-9_@.-])_{0,3}@([A-Za-z0-9][A-Za-z0-9._-]{0,63})")
 _EVERYBODY: Final = frozenset({"channel", "all", "here"})
 _LISTED_FILES: Final = 20
 
@@ -42,6 +47,10 @@ class PostReading(Struct, frozen=True, kw_only=True):
     fault: str = ""
     text: str = ""
     facts: Mapping[str, Any]
+    forwarded: tuple[str, ...] = ()
+    occurrence: str = ""
+    involved: tuple[str, ...] = ()
+    sender_follows: bool = False
 
 
 def of_frame(frame: Payload) -> PostReading:
@@ -55,26 +64,57 @@ def of_frame(frame: Payload) -> PostReading:
         fields.at(frame, "broadcast", "channel_id"),
     )
     kind = fields.short(data, "channel_type")
+    event, answered = fields.text(frame, "event"), fields.obj(frame, CONTEXT, "post")
     about_post = bool(post or reaction)
     place = ChatPlace(
         channel=channel if about_post else "",
         message=_first_id(fields.at(post, "id"), fields.at(reaction, "post_id")),
-        thread=identifier(post, "root_id"),
+        thread=identifier(post or answered, "root_id"),
         direct=kind in _DIRECT,
     )
     sender = _first_id(
         fields.at(post, "user_id"), fields.at(reaction, "user_id"), fields.at(data, "user_id")
     )
-    from_human = fields.text(frame, "event") == POSTED and _is_from_human(post)
+    facts = _frame_facts(frame, data, post, reaction, place)
+    if event == REACTED and reaction and answered:
+        return _answer(place, sender or UNKNOWN, identifier(answered, "user_id"), facts)
+    from_human = event == POSTED and is_from_human(post)
+    root_author = identifier(fields.obj(frame, CONTEXT), "root_author")
     return PostReading(
         place=place,
         sender=sender or UNKNOWN,
-        addressed=_addressed(data, post, sender) if from_human else (),
+        addressed=_addressed(frame, post, sender) if from_human else (),
         from_human=from_human,
-        fault=fault if fields.text(frame, "event") == POSTED else "",
+        fault=fault if event == POSTED else "",
         text=fields.text(post, "message"),
-        facts=_frame_facts(frame, data, post, reaction, place),
+        facts=facts,
+        forwarded=tuple(_forwarded(post)),
+        occurrence=place.message if event == POSTED else "",
+        involved=(root_author,) if root_author else (),
+        sender_follows=event == POSTED and _is_message(post),
     )
+
+
+def _answer(place: ChatPlace, sender: str, author: str, facts: Payload) -> PostReading:
+    """Read a reaction to an agent's post like a reply to it."""
+    emoji = facts.get("reaction", "")
+    return PostReading(
+        place=place,
+        sender=sender,
+        addressed=distinct(filter(None, [author]), sender),
+        from_human=True,
+        text=f"reacted with :{emoji}: to post {place.message}",
+        facts=facts,
+        occurrence=f"{place.message}:{sender}:{emoji}:{facts.get('timestamp', '')}",
+    )
+
+
+def _forwarded(post: Payload) -> Iterator[str]:
+    """Yield the posts that this one forwards or links to. The server embeds them."""
+    for embed in fields.items(post, "metadata", "embeds"):
+        text = fields.text(embed, "data", "post", "message")
+        if text and fields.text(embed, "type") == "permalink":
+            yield quoted(text, identifier(fields.obj(embed, "data", "post"), "user_id"))
 
 
 def of_hook(payload: Payload) -> PostReading:
@@ -86,6 +126,8 @@ def of_hook(payload: Payload) -> PostReading:
     channel = identifier(payload, "channel_id")
     text = fields.text(payload, "text")
     command = fields.short(payload, "command")
+    root = identifier(payload, "root_id")
+    direct = bool(root and _pair(fields.text(payload, "channel_name")))
     facts = {
         "event": name,
         "channel": channel,
@@ -93,6 +135,7 @@ def of_hook(payload: Payload) -> PostReading:
         "team": fields.short(payload, "team_domain"),
         "sender_name": fields.name(payload, "user_name"),
         "post_id": post,
+        "root_id": root,
         "message_id": post,
         "trigger_word": fields.short(payload, "trigger_word"),
         "command": command,
@@ -100,11 +143,13 @@ def of_hook(payload: Payload) -> PostReading:
         "file_ids": names[:_LISTED_FILES],
     }
     return PostReading(
-        place=ChatPlace(channel=channel, message=post),
+        place=ChatPlace(channel=channel, message=post, thread=root, direct=direct),
         sender=sender,
         from_human=True,
         text=f"{command} {text}".strip() if command else text,
         facts=fields.stated(facts),
+        occurrence=post,
+        sender_follows=bool(post),
     )
 
 
@@ -135,24 +180,34 @@ def _first_id(*values: object) -> str:
     return next((value for value in values if isinstance(value, str) and _ID.fullmatch(value)), "")
 
 
-def _is_from_human(post: Payload) -> bool:
+def is_from_human(post: Payload) -> bool:
     """Return whether a person wrote the post: not a system message, deleted or from a bot.
 
     Bots include our own agents, which would otherwise answer each other forever.
     """
-    is_message = fields.text(post, "type") in _USER_POST_TYPES and not fields.at(post, "delete_at")
-    return is_message and not _by_bot(post) and bool(post)
+    return _is_message(post) and not _by_bot(post)
+
+
+def _is_message(post: Payload) -> bool:
+    is_text = fields.text(post, "type") in _USER_POST_TYPES
+    return bool(post) and is_text and not fields.at(post, "delete_at")
 
 
 def _by_bot(post: Payload) -> bool:
     return any(fields.at(post, "props", key) in (True, "true") for key in _BOTS)
 
 
-def _addressed(data: Payload, post: Payload, sender: str) -> tuple[str, ...]:
-    """Return the server's list of mentions, else those in the text, plus a direct recipient."""
-    names = _server_mentions(data)
-    if names is None:
-        names = [f"@{name}" for name in _mentioned(fields.text(post, "message"))]
+def _addressed(frame: Payload, post: Payload, sender: str) -> tuple[str, ...]:
+    """Return the mentioned users, by id where known and else as `@name`, and a direct recipient.
+
+    Current servers list at most the connection's own user in `mentions`. A longer list comes from
+    an older server and is complete.
+    """
+    data, ids = fields.obj(frame, "data"), fields.obj(frame, CONTEXT, "user_ids")
+    names = _server_mentions(data) or []
+    if len(names) < 2:
+        written = mentioned(fields.text(post, "message"))
+        names += [identifier(ids, name.lower()) or f"@{name}" for name in written]
     if fields.text(data, "channel_type") in _PAIR:
         names += _pair(fields.text(data, "channel_name"))
     own = fields.name(data, "sender_name")
@@ -172,10 +227,10 @@ def _server_mentions(data: Payload) -> list[str] | None:
     return [entry for entry in every if isinstance(entry, str) and _ID.fullmatch(entry)]
 
 
-def _mentioned(text: str) -> Iterable[str]:
-    for match in _NAME.finditer(prose(text)):
-        if (name := match[1].rstrip("._-")) and name.casefold() not in _EVERYBODY:
-            yield name
+def mentioned(text: str) -> tuple[str, ...]:
+    """Return the user and group names after `@` outside code."""
+    names = (match[1].rstrip("._-") for match in _NAME.finditer(prose(text)))
+    return distinct(names, *_EVERYBODY)
 
 
 def _pair(channel_name: str) -> list[str]:
@@ -202,7 +257,7 @@ def _frame_facts(
             "root_id": place.thread,
             "message_id": place.message,
             "post_type": fields.short(post, "type"),
-            "timestamp": _time(fields.at(post, "create_at")),
+            "timestamp": _time(fields.at(post or reaction, "create_at")),
             "bot": True if _by_bot(post) else None,
             "everybody": True if everybody else None,
             "file_ids": [name for name in fields.items(post, "file_ids") if isinstance(name, str)][

@@ -13,20 +13,31 @@ from crewlet.sources.notification import Notification, Parsed, Reply, Skip, Verd
 from crewlet.sources.signatures import signed, without_tokens
 from crewlet.sources.skip_reasons import PARSER_REFUSED
 from crewlet.sources.slack_events import SlackReading
-from crewlet.sources.source import Source
+from crewlet.sources.source import Source, Unverified
 
 WINDOW_S: Final = 300
 """Maximum age of a delivery, as Slack recommends against replays."""
 
-SKEW_S: Final = 5
-"""How far a timestamp may lie in the future, to allow for skew between NTP clocks."""
+SKEW_S: Final = WINDOW_S
+"""How far a timestamp may lie in the future. Slack's own rule is the same in both directions."""
 
 _SENT: Final = re.compile(r"[0-9]{1,12}", re.ASCII)
 _SECONDS: Final = re.compile(r"[0-9]{1,12}(\.[0-9]{1,9})?", re.ASCII)
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
+_TIME: Final = "X-Slack-Request-Timestamp"
 _CALLBACK: Final = "event_callback"
 _CHALLENGE: Final = "url_verification"
 _LIMITED: Final = "app_rate_limited"
+
+
+class Untimely(Unverified):
+    """The signature is valid, but its time is too far from the node's clock."""
+
+    def __str__(self) -> str:
+        return (
+            f"the signed time is more than {WINDOW_S} s from the node's clock: "
+            "the clock is wrong, or the delivery is a replay"
+        )
 
 
 class Slack(Source):
@@ -34,17 +45,23 @@ class Slack(Source):
 
     name = "slack"
     contact = "slack_user_id"
-    kept = ("x-slack-retry-num", "x-slack-retry-reason")
+    kept = ("x-slack-retry-num", "x-slack-retry-reason", *slack_events.CONTEXT)
 
     def verify(self, headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
-        """Check the signature of `v0:TIME:BODY`, and that TIME is at most five minutes old.
+        """Check the signature of `v0:TIME:BODY`, and that TIME is within five minutes.
 
-        The age is measured from `:received`. Without that pseudo-header, verification fails.
+        The age is measured from `:received`. Without that pseudo-header, verification fails. Each
+        app has its own signing secret, so `secret` may list several, separated by commas.
         """
-        sent = header(headers, "X-Slack-Request-Timestamp")
-        content = b"v0:" + sent.encode("utf-8", "replace") + b":" + body
-        stated = header(headers, "X-Slack-Signature")
-        return signed(stated, content, secret, prefix="v0=") and _fresh(headers, sent)
+        return _signed(headers, body, secret) and _fresh(headers)
+
+    def authenticate(self, headers: Mapping[str, str], body: bytes, secret: bytes) -> Any:
+        """Like `verify`, but tell a wrong clock from a wrong secret. Return the decoded body."""
+        if not _signed(headers, body, secret):
+            raise Unverified
+        if not _fresh(headers):
+            raise Untimely
+        return self.decode(headers, body)
 
     def payload_key(self, headers: Mapping[str, str], payload: object) -> str:
         """Return the event id, which is the same across retries, or a form's trigger id."""
@@ -86,11 +103,11 @@ class Slack(Source):
             return [_refused("", "the payload does not name its type")]
         event_type = ".".join(part for part in named if _NAME.fullmatch(part))
         if kind == _CALLBACK:
-            return _event(event_type, slack_events.read(event, payload), payload)
+            return _event(event_type, slack_events.read(event, payload, headers))
         return [_form(kind, payload)]
 
 
-def _event(event_type: str, reading: SlackReading, payload: Payload) -> list[Parsed]:
+def _event(event_type: str, reading: SlackReading) -> list[Parsed]:
     subject, body = slack_events.said_in(reading)
     read = _notification(event_type, reading, subject, body)
     if reading.from_human and not reading.place.partition:
@@ -121,8 +138,6 @@ def _form(kind: str, payload: Payload) -> Notification:
 def _notification(event_type: str, reading: SlackReading, subject: str, body: str) -> Notification:
     place = reading.place
     partition = f"slack:{place.partition}" if place.partition else ""
-    message = reading.facts.get("message_id", "")
-    once = reading.from_human and message and "edited" not in reading.facts
     return Notification(
         source=Slack.name,
         event_type=event_type,
@@ -133,8 +148,10 @@ def _notification(event_type: str, reading: SlackReading, subject: str, body: st
         addressed=reading.addressed,
         subject=subject,
         body=body,
-        occurrence=f"slack:{message}" if once else "",
+        occurrence=f"slack:{reading.occurrence}" if reading.occurrence else "",
         metadata=reading.facts,
+        involved=reading.involved,
+        sender_follows=reading.sender_follows,
     )
 
 
@@ -146,8 +163,16 @@ def _verdict(reading: SlackReading, event_type: str, partition: str) -> Verdict:
     return "wake" if reading.addressed else "follow"
 
 
-def _fresh(headers: Mapping[str, str], sent: str) -> bool:
-    received = header(headers, RECEIVED)
+def _signed(headers: Mapping[str, str], body: bytes, secrets: bytes) -> bool:
+    content = b"v0:" + header(headers, _TIME).encode("utf-8", "replace") + b":" + body
+    stated = header(headers, "X-Slack-Signature")
+    each = dict.fromkeys((secrets, *(secret.strip() for secret in secrets.split(b","))))
+    matches = [signed(stated, content, secret, prefix="v0=") for secret in each]  # no early exit
+    return any(matches)
+
+
+def _fresh(headers: Mapping[str, str]) -> bool:
+    sent, received = header(headers, _TIME), header(headers, RECEIVED)
     if not _SENT.fullmatch(sent) or not _SECONDS.fullmatch(received):
         return False
     return -SKEW_S <= float(received) - int(sent) <= WINDOW_S

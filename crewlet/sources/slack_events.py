@@ -10,18 +10,26 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from crewlet.sources import fields
+from crewlet.sources.body import header
 from crewlet.sources.chat import ChatPlace, distinct, moment
 from crewlet.sources.fields import Payload
-from crewlet.sources.slack_text import body, called, calls_everybody, files
+from crewlet.sources.slack_text import body, called, calls_everybody, files, groups
 
 SAID: Final = frozenset({"", "file_share", "thread_broadcast", "me_message"})
 """Message subtypes that contain a user's text. All other subtypes are notices."""
 
 MESSAGES: Final = frozenset({"message", "app_mention"})
 UNKNOWN: Final = "unknown"
+
+CHANNEL_KIND: Final = ":channel-kind"
+THREAD: Final = ":thread"
+ANSWER: Final = ":answer"
+CONTEXT: Final = (CHANNEL_KIND, THREAD, ANSWER)
+"""Pseudo-headers that the node adds: the `channel_type` of an event without one, the thread of a
+reaction's message, and whether a reaction is a person's answer to an agent."""
 
 _BOT: Final = "bot_message"
 _DIRECT: Final = frozenset({"im", "app_home"})
@@ -31,7 +39,10 @@ _STAMP: Final = re.compile(r"[0-9]{1,20}(\.[0-9]{1,12})?")
 
 
 class SlackReading(Struct, frozen=True, kw_only=True):
-    """One event. `from_human` is true for a person's message or edit; `content` is the message."""
+    """One event. `from_human` is true for a person's message or edit; `content` is the message.
+
+    `occurrence` is equal for all apps that receive the event, and for `message` and `app_mention`.
+    """
 
     place: ChatPlace
     sender: str
@@ -39,18 +50,32 @@ class SlackReading(Struct, frozen=True, kw_only=True):
     from_human: bool = False
     content: Payload
     facts: Mapping[str, Any]
+    occurrence: str = ""
+    involved: tuple[str, ...] = ()
+    sender_follows: bool = False
 
 
-def read(event: Payload, envelope: Payload) -> SlackReading:
-    """Read the event inside an `event_callback`."""
+def read(
+    event: Payload, envelope: Payload, headers: Mapping[str, str] | None = None
+) -> SlackReading:
+    """Read the event inside an `event_callback`. `headers` may have the node's CONTEXT."""
+    headers = headers or {}
+    if channel_kind := header(headers, CHANNEL_KIND):
+        event = {"channel_type": channel_kind, **event}
     kind, subtype = fields.text(event, "type"), fields.text(event, "subtype")
     if kind in MESSAGES and subtype == "message_changed":
-        return _edited(event)
-    if kind in MESSAGES and subtype == "message_deleted":
-        return _deleted(event)
-    if kind in MESSAGES:
+        reading = _edited(event)
+    elif kind in MESSAGES and subtype == "message_deleted":
+        reading = _deleted(event)
+    elif kind in MESSAGES:
         return _message(event, envelope, subtype)
-    return _other(event)
+    elif kind == "reaction_added" and header(headers, ANSWER):
+        reading = _answer(event, header(headers, THREAD))
+    else:
+        reading = _other(event)
+    at, place = stamp(event, "event_ts"), reading.place
+    parts = (place.channel, place.message, kind, subtype, reading.sender, at)
+    return structs.replace(reading, occurrence=":".join(parts) if at else "")
 
 
 def identifier(payload: object, *path: str) -> str:
@@ -86,14 +111,18 @@ def _message(event: Payload, envelope: Payload, subtype: str) -> SlackReading:
     channel = identifier(event, "channel")
     names = list(called(text)) if subtype in SAID or subtype == _BOT else []
     if subtype in SAID and _is_private(fields.text(event, "channel_type"), channel):
-        names += _receiver(envelope)
+        names += _receiver(envelope, sender)
+    facts = _facts(event, event)
     return SlackReading(
         place=_place(event, event),
         sender=sender,
         addressed=distinct(names, sender),
         from_human=subtype in SAID and not by_bot(event),
         content=event,
-        facts=_facts(event, event),
+        facts=facts,
+        occurrence=facts.get("message_id", ""),
+        involved=_thread_author(event),
+        sender_follows=subtype in SAID or subtype == _BOT,
     )
 
 
@@ -113,6 +142,27 @@ def _edited(event: Payload) -> SlackReading:
         from_human=from_human,
         content=after,
         facts={**_facts(event, after), "edited": True},
+        involved=_thread_author(after),
+    )
+
+
+def _thread_author(message: Payload) -> tuple[str, ...]:
+    """Return who wrote the thread's first message. A reply sent to the channel has it in `root`."""
+    author = identifier(message, "parent_user_id") or identifier(message, "root", "user")
+    return (author,) if author else ()
+
+
+def _answer(event: Payload, thread: str) -> SlackReading:
+    """Read a reaction to an agent's message like a reply to it."""
+    reading, author = _other(event), identifier(event, "item_user")
+    emoji, message = fields.name(event, "reaction"), reading.place.message
+    return structs.replace(
+        reading,
+        place=structs.replace(reading.place, thread=thread),
+        addressed=distinct(filter(None, [author]), reading.sender),
+        from_human=True,
+        content={"text": f"reacted with :{emoji}: to message {message} of <@{author}>"},
+        facts=fields.stated({**reading.facts, "thread_ts": thread}),
     )
 
 
@@ -166,15 +216,17 @@ def _sender(message: Payload) -> str:
     )
 
 
-def _receiver(envelope: Payload) -> list[str]:
-    """Return the recipient of a direct message: the account that Slack delivered the event for."""
+def _receiver(envelope: Payload, sender: str) -> list[str]:
+    """Return the recipient of a direct message among the accounts that the event is for.
+
+    With user tokens, the sender can be one of them. A bot comes before a person.
+    """
     every = fields.items(envelope, "authorizations")
     bots = [entry for entry in every if fields.flag(entry, "is_bot")]
     named = [identifier(entry, "user_id") for entry in (*bots, *every)]
-    users = fields.at(envelope, "authed_users")
-    if isinstance(users, list) and users and isinstance(users[0], str):
-        named.append(users[0] if _ID.fullmatch(users[0]) else "")
-    return [found for found in named if found][:1]
+    users = fields.items(envelope, "authed_users")
+    named += [user for user in users if isinstance(user, str) and _ID.fullmatch(user)]
+    return [found for found in named if found and found != sender][:1]
 
 
 def _facts(event: Payload, message: Payload) -> dict[str, Any]:
@@ -193,6 +245,7 @@ def _facts(event: Payload, message: Payload) -> dict[str, Any]:
             "team": identifier(event, "team"),
             "bot": True if by_bot(message) else None,
             "everybody": True if calls_everybody(fields.text(message, "text")) else None,
+            "groups": groups(fields.text(message, "text")),
             "files": files(message),
             "reaction": fields.name(event, "reaction"),
             "item_user": identifier(event, "item_user"),

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from crewlet.sources import fields
-from crewlet.sources.chat import prose
+from crewlet.sources.chat import distinct, prose, quoted
 from crewlet.sources.fields import Payload
 
 _ANGLE: Final = re.compile(r"<([^<>|]{1,2000})(?:\|([^<>]{0,2000}))?>")
@@ -26,6 +26,17 @@ def called(text: str) -> Iterator[str]:
             yield user[1]
         elif team := _TEAM.fullmatch(match[1]):
             yield f"subteam:{team[1]}"
+
+
+def groups(text: str) -> list[str]:
+    """Return the id and, if Slack sent it, the handle of each user group that is mentioned."""
+    if "<!subteam^" not in text:
+        return []
+    names: list[str] = []
+    for match in _ANGLE.finditer(prose(text)):
+        if team := _TEAM.fullmatch(match[1]):
+            names += (team[1], (match[2] or "").removeprefix("@"))
+    return list(distinct(filter(None, names)))
 
 
 def calls_everybody(text: str) -> bool:
@@ -56,23 +67,34 @@ def _labelled(match: re.Match[str]) -> str:
 
 
 def body(message: Payload, otherwise: str) -> str:
-    """Return the message's text and each file's name, type and link, else `otherwise`."""
+    """Return the text, each file's name, type and link, and forwarded messages, or `otherwise`."""
+    attachments = fields.items(message, "attachments")
     text = plain(fields.text(message, "text"))
     if not text.strip():
-        text = "\n".join(_attached(message))
-    parts = [part for part in (text, *_file_lines(message)) if part.strip()]
+        attached = (_attached(entry) for entry in attachments if not _is_forwarded(entry))
+        text = "\n".join(filter(None, attached))
+    forwarded = (_forwarded(entry) for entry in attachments if _is_forwarded(entry))
+    parts = [part for part in (text, *_file_lines(message), *forwarded) if part.strip()]
     return "\n".join(parts) or otherwise
 
 
-def _attached(message: Payload) -> Iterator[str]:
-    for entry in fields.items(message, "attachments"):
-        text = fields.text(entry, "text") or fields.text(entry, "fallback")
-        if text:
-            yield plain(text)
+def _attached(entry: Payload) -> str:
+    return plain(fields.text(entry, "text") or fields.text(entry, "fallback"))
+
+
+def _is_forwarded(entry: object) -> bool:
+    """Detect a forwarded or linked Slack message. Previews of web pages have neither flag."""
+    return bool(fields.flag(entry, "is_share") or fields.flag(entry, "is_msg_unfurl"))
+
+
+def _forwarded(entry: Payload) -> str:
+    author = fields.name(entry, "author_name") or fields.name(entry, "author_id")
+    text = "\n".join(filter(None, (_attached(entry), *_file_lines(entry))))
+    return quoted(text, author, fields.short(entry, "from_url"))
 
 
 def _file_lines(message: Payload) -> Iterator[str]:
-    every = files(message)
+    every = _own_files(message)
     for file in every:
         link = f" {file['url']}" if "url" in file else ""
         yield f"[file] {file.get('name', 'unnamed')} ({file.get('type', 'unknown type')}){link}"
@@ -82,6 +104,12 @@ def _file_lines(message: Payload) -> Iterator[str]:
 
 
 def files(message: Payload) -> list[dict[str, Any]]:
+    """Return the files of the message and of the messages that it forwards."""
+    forwarded = filter(_is_forwarded, fields.items(message, "attachments"))
+    return [file for each in (message, *forwarded) for file in _own_files(each)][:MAX_FILES]
+
+
+def _own_files(message: Payload) -> list[dict[str, Any]]:
     """Return the name, type and link of each file, omitting what Slack did not send."""
     return [
         fields.stated(

@@ -1,6 +1,7 @@
 """The node's HTTP server (webhooks and health checks) and the Mattermost websocket client."""
 
-from crewlet.web.mattermost_socket import PostReceiver, listening
+from crewlet.web.mattermost_feed import PostReceiver
+from crewlet.web.mattermost_socket import listening
 from crewlet.web.server import WebServer, make_app
 from crewlet.web.webhooks import Edge, Limits
 

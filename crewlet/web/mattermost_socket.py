@@ -1,8 +1,7 @@
 """The Mattermost websocket client: connects as one account and publishes every post.
 
-Several nodes may receive the same post. Each publishes it under the post's id, so the broker keeps
-one copy. After a short disconnect, the client asks the server for the frames it missed, by sequence
-number.
+After a short disconnect, the client asks the server for the frames it missed, by sequence number.
+If the server no longer has them, `MattermostFeed` fetches the posts by the API.
 """
 
 from __future__ import annotations
@@ -10,33 +9,35 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final, Protocol
+from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
 import msgspec
 import structlog
 from websockets.asyncio.client import ClientConnection, connect
-from websockets.exceptions import InvalidHandshake, InvalidURI, WebSocketException
+from websockets.exceptions import (
+    ConnectionClosedOK,
+    InvalidHandshake,
+    InvalidURI,
+    WebSocketException,
+)
 
-from actors.ports import BrokerError, TooLarge
 from crewlet.company import MattermostIntegration
 from crewlet.company.secret import Secret
-from crewlet.errors import CrewletError
-from crewlet.events import Trace
-from crewlet.sources import fields, key_of
-from crewlet.sources.body import DELIVERY
+from crewlet.sources import fields
+from crewlet.sources.mattermost_posts import POSTED, REACTED
+from crewlet.web.mattermost_feed import LONGEST_WAIT_S, FeedStatus, MattermostFeed, NodeServices
+from crewlet.web.mattermost_feed import PostReceiver as PostReceiver
 
 PATH: Final = "/api/v4/websocket"
 FRAME_BYTES: Final = 6 * 1024 * 1024
 """Maximum frame size, equal to the limit for a webhook body."""
 
 FIRST_WAIT_S: Final = 0.5
-LONGEST_WAIT_S: Final = 30.0
 CLOSE_S: Final = 2.0
 
-_JSON: Final[Mapping[str, str]] = {"content-type": "application/json"}
 # The library's debug log would include the access token in handshakes and frames.
 _SILENT: Final = logging.getLogger("crewlet.web.mattermost_socket.wire")
 _SILENT.setLevel(logging.CRITICAL + 1)
@@ -44,24 +45,24 @@ _SILENT.setLevel(logging.CRITICAL + 1)
 log = structlog.get_logger()
 
 
-class PostReceiver(Protocol):
-    """The part of the node that the websocket client uses."""
-
-    async def hear(
-        self, vendor: str, headers: Mapping[str, str], body: bytes, trace: Trace
-    ) -> bool:
-        """Publish a post and wait until it is durable. Return False for a duplicate."""
-
-
 class MattermostSocket:
     """Stays connected until stopped. The reconnect backoff doubles from `first_wait_s` to 30 s."""
 
     def __init__(
-        self, url: str, token: Secret, ear: PostReceiver, *, first_wait_s: float = FIRST_WAIT_S
+        self,
+        url: str,
+        token: Secret,
+        ear: PostReceiver,
+        *,
+        first_wait_s: float = FIRST_WAIT_S,
+        services: NodeServices | None = None,
     ) -> None:
         self._url = url
         self._token = token
-        self._receiver = ear
+        self._feed = MattermostFeed(
+            url, token, ear, services or NodeServices(), first_wait_s=first_wait_s
+        )
+        self.status = self._feed.status
         self._first_wait_s = first_wait_s
         self._wait_s = first_wait_s
         self._connection_id = ""
@@ -73,14 +74,12 @@ class MattermostSocket:
         self._task = asyncio.create_task(self._run(), name="mattermost-socket")
 
     async def stop(self) -> None:
-        """Disconnect. Idempotent.
-
-        Posts that were received but not yet published are lost unless the server sends them again.
-        """
+        """Disconnect. Idempotent. Unpublished posts are fetched by the next start."""
         task, self._task = self._task, None
         if task is not None:
             task.cancel()
             await asyncio.wait([task], timeout=CLOSE_S * 2)
+        await self._feed.close()
 
     async def _run(self) -> None:
         while True:
@@ -91,6 +90,12 @@ class MattermostSocket:
                 reason = f"{type(error).__name__}: {error}"[:200]
                 if isinstance(error, InvalidHandshake | InvalidURI):
                     self._reset_resume()
+            except Exception as error:  # the listener must outlive any single frame
+                reason = type(error).__name__
+                log.exception("mattermost_socket_failed", url=self._url)
+                self._reset_resume()
+            reason = reason.replace(self._token.reveal(), "***")
+            self.status.state, self.status.note = "disconnected", reason
             wait_s = self._next_backoff()
             log.warning("mattermost_socket_lost", url=self._url, reason=reason, wait_s=wait_s)
             await asyncio.sleep(wait_s)
@@ -107,27 +112,50 @@ class MattermostSocket:
             await self._read_frames(connection)
 
     async def _read_frames(self, connection: ClientConnection) -> None:
-        async for message in connection:
-            body = message.encode() if isinstance(message, str) else message
+        """Read until the server closes. A fetch waits for the first frame of a new connection,
+        because only that proves that the server sends all later posts."""
+        subscribed = bool(self._connection_id)
+        self.status.state = "connected" if self._feed.fetch_in_s() is None else "behind"
+        self.status.note = ""
+        while True:
+            if subscribed and self._feed.fetch_in_s() == 0:
+                await self._feed.catch_up()
             try:
-                frame = msgspec.json.decode(body)
-            except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-                log.warning("mattermost_frame_unreadable", error=type(error).__name__)
+                async with asyncio.timeout(self._feed.fetch_in_s() if subscribed else None):
+                    message = await connection.recv()
+            except TimeoutError:
                 continue
-            event = fields.text(frame, "event")
-            if event == "hello":
-                self._on_hello(frame)
-            elif event == "posted":
-                await self._publish(body, frame)
-            else:
-                log.debug("mattermost_frame_ignored", frame=event[:80])
-            self._advance(frame)
+            except ConnectionClosedOK:
+                return
+            subscribed = True
+            await self._on_frame(message)
+
+    async def _on_frame(self, message: str | bytes) -> None:
+        try:
+            frame = msgspec.json.decode(message)
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+            log.warning("mattermost_frame_unreadable", error=type(error).__name__)
+            return
+        event = fields.text(frame, "event")
+        if (fields.number(frame, "seq") or 0) > self._next:
+            self._feed.fell_behind()
+        if event == "hello":
+            self._on_hello(frame)
+        elif event == POSTED:
+            await self._feed.posted(frame)
+        elif event == REACTED:
+            await self._feed.reacted(frame)
+        else:
+            log.debug("mattermost_frame_ignored", frame=event[:80])
+        self._advance(frame)
 
     def _on_hello(self, frame: Any) -> None:
         """Store the connection id. A new id means that the server kept no missed frames."""
         name = fields.name(frame, "data", "connection_id")
         resumed = bool(name) and name == self._connection_id
         self._connection_id = name
+        if not resumed:
+            self._feed.fell_behind()
         log.info("mattermost_socket_open", url=self._url, resumed=resumed)
 
     def _advance(self, frame: Any) -> None:
@@ -141,27 +169,6 @@ class MattermostSocket:
         """Do not resume after a refused handshake: the server may have dropped the connection
         id."""
         self._connection_id, self._next = "", 0
-
-    async def _publish(self, body: bytes, frame: Any) -> None:
-        """Publish one post, retrying without limit. Later posts wait in the socket."""
-        headers = {**_JSON, DELIVERY: key_of("mattermost", _JSON, frame)}
-        wait_s = self._first_wait_s
-        while True:
-            try:
-                new = await self._receiver.hear("mattermost", headers, body, Trace.joined(None))
-            except TooLarge:
-                log.warning("mattermost_post_too_large", size=len(body))
-                return
-            except (BrokerError, CrewletError, ConnectionError, TimeoutError) as error:
-                if isinstance(error, CrewletError) and error.blame == "caller":
-                    log.warning("mattermost_post_refused", error=error.code)
-                    return
-                log.warning("mattermost_publish_retry", error=str(error)[:200], wait_s=wait_s)
-                await asyncio.sleep(wait_s)
-                wait_s = min(LONGEST_WAIT_S, wait_s * 2)
-            else:
-                log.debug("mattermost_post_published", duplicate=not new)
-                return
 
     def _next_backoff(self) -> float:
         """Return the next backoff, with jitter so that nodes do not all reconnect at once."""
@@ -180,16 +187,21 @@ def address(url: str, connection_id: str = "", following: int = 0) -> str:
 
 @asynccontextmanager
 async def listening(
-    integration: MattermostIntegration | None, ear: PostReceiver
-) -> AsyncIterator[None]:
-    """Run the websocket client during the block, if the integration has a URL and a token."""
-    token = None if integration is None else integration.access_token
-    if integration is None or not integration.url or token is None:
-        yield
+    integration: MattermostIntegration | None,
+    ear: PostReceiver,
+    services: NodeServices | None = None,
+) -> AsyncIterator[Sequence[FeedStatus]]:
+    """Run one websocket client per access token during the block, and yield their states."""
+    if integration is None or not integration.url:
+        yield ()
         return
-    socket = MattermostSocket(integration.url, token, ear)
-    socket.start()
+    sockets = [
+        MattermostSocket(integration.url, token, ear, services=services)
+        for token in integration.access_tokens()
+    ]
+    for socket in sockets:
+        socket.start()
     try:
-        yield
+        yield [socket.status for socket in sockets]
     finally:
-        await socket.stop()
+        await asyncio.gather(*(socket.stop() for socket in sockets))

@@ -60,7 +60,7 @@ def busy(status: int, code: str, message: str) -> HttpRefusal:
 
 
 def refused_by(error: Exception) -> HttpRefusal:
-    """Map an error to a refusal. The details of unexpected errors are logged, not sent."""
+    """Map an error to a refusal. The details of the node's own errors are not sent."""
     if isinstance(error, HttpRefusal):
         return error
     if isinstance(error, Unverified):
@@ -68,10 +68,8 @@ def refused_by(error: Exception) -> HttpRefusal:
     if isinstance(error, TooLarge):
         return HttpRefusal(413, "too_large", "the event built from this delivery is too large")
     if isinstance(error, BrokerError | TimeoutError | ConnectionError):
-        log.warning("webhook_not_published", error=type(error).__name__, detail=str(error))
         return busy(503, "unavailable", "the broker is unavailable; it is safe to retry")
     if isinstance(error, CrewletError) and error.blame != "caller":
-        log.warning("webhook_not_published", error=error.code, detail=str(error))
         return busy(503, error.code, "the delivery may not be stored; it is safe to retry")
     if isinstance(error, CrewletError):
         return HttpRefusal(400, error.code, str(error))
@@ -79,12 +77,19 @@ def refused_by(error: Exception) -> HttpRefusal:
     return HttpRefusal(500, "internal", "the node failed on this request; its log says why")
 
 
-async def on_http_exception(request: Request, error: Exception) -> Response:
-    """Answer Starlette's routing errors (unknown path or method) as JSON."""
+def routing_refusal(request: Request, error: Exception) -> HttpRefusal:
+    """Map one of Starlette's routing errors (unknown path or method) to a refusal."""
     assert isinstance(error, HTTPException)
     code = _CODES.get(error.status_code, "http")
     message = f"{request.method} {request.url.path[:200]}: {error.detail}"
-    return refusal(HttpRefusal(error.status_code, code, message, error.headers))
+    if request.method == "POST":
+        message += "; webhooks go to /webhooks/VENDOR"
+    return HttpRefusal(error.status_code, code, message, error.headers)
+
+
+async def on_http_exception(request: Request, error: Exception) -> Response:
+    """Answer Starlette's routing errors as JSON."""
+    return refusal(routing_refusal(request, error))
 
 
 async def on_error(request: Request, error: Exception) -> Response:

@@ -21,17 +21,18 @@ import structlog
 import uvicorn
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
+from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
-from starlette.types import ASGIApp
+from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.config import Config
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
 from crewlet.broker.health import Trouble
 from crewlet.errors import NodeRefused
-from crewlet.web.responses import HttpRefusal, json_response, on_error, on_http_exception, refusal
+from crewlet.web.responses import HttpRefusal, json_response, on_error, refusal, routing_refusal
 from crewlet.web.webhooks import Edge, Limits, Webhooks
 
 DEFAULT_LIMITS = Limits()
@@ -75,17 +76,36 @@ def make_app(
             return refusal(HttpRefusal(503, found.code, found.summary))
         return json_response(200, {"status": "ready"})
 
+    async def unrouted(request: Request, error: Exception) -> Response:
+        refused = routing_refusal(request, error)
+        if request.method == "POST":  # probably a webhook with a wrong URL
+            webhooks.count_refusal("", refused)
+        return refusal(refused)
+
     app = Starlette(
+        middleware=[Middleware(_ignoring_extra_slashes)],
         routes=[
             Route("/webhooks/{vendor}", webhook, methods=["POST"]),
             Route("/webhooks/{vendor}/{event}", webhook, methods=["POST"]),
             Route("/health", health, methods=["GET"]),
             Route("/ready", ready, methods=["GET"]),
         ],
-        exception_handlers={HTTPException: on_http_exception, Exception: on_error},
+        exception_handlers={HTTPException: unrouted, Exception: on_error},
     )
     app.router.redirect_slashes = False
     return app
+
+
+def _ignoring_extra_slashes(app: ASGIApp) -> ASGIApp:
+    """Route `//Webhooks/github/` as `/webhooks/github`. A redirect would lose a POST's body."""
+
+    async def normalised(scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "http":
+            first, *rest = [part for part in scope["path"].split("/") if part] or [""]
+            scope = {**scope, "path": "/".join(("", first.lower(), *rest))}
+        await app(scope, receive, send)
+
+    return normalised
 
 
 class BoundedProtocol(H11Protocol):

@@ -6,9 +6,10 @@ A source can replace the response or skip publishing: see `crewlet.sources.Reply
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import Final, Protocol
+from datetime import UTC, datetime
+from typing import Any, Final, Protocol, runtime_checkable
 
 import structlog
 from msgspec import Struct
@@ -22,7 +23,8 @@ from crewlet.events import Trace
 from crewlet.sources import registry
 from crewlet.sources.body import DELIVERY, PATH_EVENT, URL_PROOF
 from crewlet.sources.generic_rule import PREFIX
-from crewlet.sources.source import Unverified
+from crewlet.sources.source import Source, Unverified
+from crewlet.web.refusals import UNKNOWN_SOURCE, Refusals
 from crewlet.web.responses import HttpRefusal, busy, empty, json_response, refusal, refused_by
 
 log = structlog.get_logger()
@@ -58,6 +60,19 @@ class Edge(Protocol):
         `actors.ports.BrokerError` or `PublishUnknown` (503, safe to retry), or
         `actors.ports.TooLarge` (413).
         """
+
+
+@runtime_checkable
+class EdgeExtensions(Protocol):
+    """What a node offers beside `Edge`. An embedder's own edge may leave it out."""
+
+    refusals: Refusals
+
+    def extra_secrets(self, vendor: str) -> Sequence[bytes]:
+        """Return the secrets that are accepted beside `Edge.secret`."""
+
+    async def context(self, vendor: str, payload: object) -> Mapping[str, str]:
+        """Return pseudo-headers with facts that a verified payload leaves out."""
 
 
 class Limits(Struct, frozen=True, kw_only=True):
@@ -149,38 +164,60 @@ def too_large(limits: Limits) -> HttpRefusal:
 
 
 class Webhooks:
-    """The endpoint. Its only state between requests is the current load."""
+    """The endpoint. Its state between requests is the current load and the count of refusals."""
 
     def __init__(self, edge: Edge, limits: Limits) -> None:
         self._edge = edge
+        self._extended = edge if isinstance(edge, EdgeExtensions) else None
+        self._refusals = (
+            self._extended.refusals if self._extended else Refusals(lambda: datetime.now(UTC))
+        )
         self._load = RequestLoad(limits)
 
     async def __call__(self, request: Request) -> Response:
-        vendor = request.path_params["vendor"]
-        context = _propagator.extract(dict(request.headers))
-        with _tracer.start_as_current_span("webhook", context=context) as span:
-            span.set_attribute("crewlet.vendor", vendor)
-            response = await self._respond(request, vendor, _trace(request, span))
+        vendor, event = _source_and_event(request)
+        with _tracer.start_as_current_span(
+            "webhook",
+            context=_propagator.extract(dict(request.headers)),
+            kind=otel.SpanKind.SERVER,
+            attributes=_span_attributes(request),
+        ) as span:
+            response = await self._respond(request, vendor, event, _trace(request, span))
             span.set_attribute("http.response.status_code", response.status_code)
+            if response.status_code >= 500:
+                span.set_attribute("error.type", str(response.status_code))
+                span.set_status(otel.StatusCode.ERROR)
             return response
 
-    async def _respond(self, request: Request, vendor: str, trace: Trace) -> Response:
+    def count_refusal(
+        self, vendor: str, refused: HttpRefusal, cause: Exception | None = None
+    ) -> None:
+        """Record a refusal, with details for the operator that the sender does not get."""
+        reason = str(refused)
+        if type(cause) is Unverified:
+            reason += f"; compare the secret of {vendor} in the company file with the sender's"
+        elif cause is not None and refused.status == 503:
+            reason = f"{type(cause).__name__}: {cause}"
+        known = vendor in registry.vendors() or (vendor and self._edge.secret(vendor) is not None)
+        self._refusals.add(
+            vendor if known else UNKNOWN_SOURCE, refused.status, refused.code, reason
+        )
+
+    async def _respond(self, request: Request, vendor: str, event: str, trace: Trace) -> Response:
         try:
-            return await self._receive(request, vendor, trace)
+            return await self._receive(request, vendor, event, trace)
         except ClientDisconnect:
-            return refusal(HttpRefusal(400, "disconnected", "the body ended too early"))
+            refused = HttpRefusal(400, "disconnected", "the body ended too early")
+            self.count_refusal(vendor, refused)
         except asyncio.CancelledError:  # the server is stopping, and this task ends here
             log.warning("webhook_interrupted", vendor=vendor)
-            return refusal(busy(503, "stopping", "the node is stopping; it is safe to retry"))
+            refused = busy(503, "stopping", "the node is stopping; it is safe to retry")
         except Exception as error:
             refused = refused_by(error)
-            log.info("webhook_refused", vendor=vendor, status=refused.status, code=refused.code)
-            return refusal(refused)
+            self.count_refusal(vendor, refused, error)
+        return refusal(refused)
 
-    async def _receive(self, request: Request, vendor: str, trace: Trace) -> Response:
-        event = request.path_params.get("event", "")
-        if vendor == "generic" and event:
-            vendor, event = PREFIX + event, ""
+    async def _receive(self, request: Request, vendor: str, event: str, trace: Trace) -> Response:
         source, secret = registry.find(vendor), self._edge.secret(vendor)
         if secret is None or (event and PATH_EVENT not in sources.kept_headers(vendor)):
             raise HttpRefusal(404, "not_found", f"this company has no webhook for {vendor[:80]!r}")
@@ -189,18 +226,53 @@ class Webhooks:
         async with self._load.body(request) as body:
             if source is None:
                 raise Unverified
-            payload = source.authenticate(headers, body, secret)  # Unreadable is 400
+            extra = self._extended.extra_secrets(vendor) if self._extended else ()
+            payload = _authenticate(source, headers, body, (secret, *extra))  # Unreadable is 400
             reply = source.reply(payload)
             if reply is not None and not reply.publish:
                 return _vendor_response(reply)
             headers[DELIVERY] = source.payload_key(headers, payload)
             async with self._load.publish():
+                if self._extended:
+                    headers |= await self._extended.context(vendor, payload)
                 new = await self._edge.accept(vendor, headers, body, trace)
         key = headers[DELIVERY][:MAX_DELIVERY_KEY]
         log.debug("webhook_accepted", vendor=vendor, delivery=key, duplicate=not new)
         if reply is not None:
             return _vendor_response(reply)
         return json_response(202, {"status": "accepted", "delivery": key})
+
+
+def _source_and_event(request: Request) -> tuple[str, str]:
+    """Return the source and the event that the path names. Source names ignore case."""
+    vendor, event = request.path_params["vendor"].lower(), request.path_params.get("event", "")
+    return (PREFIX + event.lower(), "") if vendor == "generic" and event else (vendor, event)
+
+
+def _span_attributes(request: Request) -> dict[str, str]:
+    """Follow OpenTelemetry's conventions for HTTP servers. The query may hold a token."""
+    with_event = "event" in request.path_params
+    return {
+        "crewlet.vendor": request.path_params["vendor"],
+        "http.request.method": request.method,
+        "http.route": "/webhooks/{vendor}/{event}" if with_event else "/webhooks/{vendor}",
+        "url.path": request.scope["path"],
+        "url.scheme": request.scope.get("scheme", "http"),
+    }
+
+
+def _authenticate(
+    source: Source, headers: Mapping[str, str], body: bytes, secrets: Sequence[bytes]
+) -> Any:
+    """Return the payload if any secret verifies it. Raises Unverified or Unreadable."""
+    failures: list[Unverified] = []
+    for secret in secrets:
+        try:
+            return source.authenticate(headers, body, secret)
+        except Unverified as error:
+            failures.append(error)
+    # A subclass says more than "no match", for example that the clock is wrong.
+    raise next((error for error in failures if type(error) is not Unverified), failures[0])
 
 
 def _vendor_response(reply: sources.Reply) -> Response:
@@ -223,13 +295,9 @@ def _token(request: Request) -> str:
 
 
 def _trace(request: Request, span: otel.Span) -> Trace:
-    """Return the span's context if it is recorded, else a child of the sender's `traceparent`."""
+    """Return the context of an SDK's span, else a child of the sender's `traceparent`."""
     joined = Trace.joined(request.headers.get("traceparent"))
     context = span.get_span_context()
-    if not span.is_recording() or not context.is_valid:
+    if not context.is_valid or context.is_remote:
         return joined
-    return Trace(
-        trace_id=otel.format_trace_id(context.trace_id),
-        span_id=otel.format_span_id(context.span_id),
-        parent_span_id=joined.parent_span_id,
-    )
+    return Trace.of(context, joined.parent_span_id)

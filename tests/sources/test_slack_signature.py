@@ -196,9 +196,10 @@ def test_t18_an_invalid_form_is_unreadable_or_skipped(vendor: str, body: bytes) 
 
 
 @pytest.mark.field("C19")
-def test_a_message_and_its_mention_share_an_occurrence_and_an_edit_has_none() -> None:
+def test_a_message_and_its_mention_share_an_occurrence_and_an_edit_has_its_own() -> None:
     message = chats.read_own("slack", "message__channel")
     mention = chats.read_own("slack", "app_mention")
     assert message.occurrence == mention.occurrence == "slack:C1:1772359200.000100"
-    assert chats.read_own("slack", "message__edited").occurrence == ""
+    edit = chats.read_own("slack", "message__edited")
+    assert edit.occurrence not in ("", f"slack:{edit.metadata['message_id']}")
     assert chats.read_own("slack", "message__preview").verdict == "nothing"

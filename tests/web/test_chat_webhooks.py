@@ -64,7 +64,7 @@ def test_only_a_signed_challenge_is_answered_and_it_is_not_published() -> None:
 
 @pytest.mark.certifies(131)
 @pytest.mark.parametrize(
-    ("age_s", "status"), [(0, 202), (290, 202), (310, 401), (-30, 401), (-400, 401)]
+    ("age_s", "status"), [(0, 202), (290, 202), (310, 401), (-30, 202), (-400, 401)]
 )
 def test_t15_only_deliveries_of_the_last_five_minutes_are_published(
     age_s: float, status: int

@@ -313,7 +313,7 @@ class TestRouting:
                 for method, path, status in (
                     ("GET", "/", 404),
                     ("POST", "/webhooks/gitlab", 404),
-                    ("POST", "/webhooks/github/", 404),
+                    ("POST", "/webhook/github", 404),
                     ("GET", "/webhooks/github", 405),
                     ("DELETE", "/health", 405),
                     ("POST", "/%ff%00", 404),

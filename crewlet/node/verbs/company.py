@@ -94,6 +94,8 @@ class CompanyVerbs:
             "state": await self._state(),
             "note": str(node.trouble() or node.fleet.protocol_conflict()),
             "running": [msgspec.to_builtins(turn) for turn in node.turns.all_running()],
+            "refused_webhooks": msgspec.to_builtins(node.edge.refusals.rows()),
+            "mattermost": msgspec.to_builtins(list(node.edge.mattermost.accounts)),
         }
 
     async def _state(self) -> str:

@@ -1,0 +1,96 @@
+"""Add to a Slack event what its payload leaves out, from earlier events and the company.
+
+`app_mention` and reactions do not say whether their channel is a group message, and a reaction
+does not name the thread of its message. Both decide the conversation key. The `message` events
+have these facts, so they are kept in the coordination store, where every node finds them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Callable
+from typing import Final
+
+import structlog
+
+from crewlet.coordination.store import FOLLOWERS, Conflict, Store
+from crewlet.errors import StoreUnavailable
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+from crewlet.sources.slack_events import ANSWER, CHANNEL_KIND, THREAD, identifier, stamp
+
+TWIN_WAIT_S: Final = 1.0
+"""How long the first mention in a channel waits for the `message` event of the same text."""
+
+POLL_S: Final = 0.1
+WITHIN_S: Final = 2.0
+"""Slack repeats a delivery that is not answered within 3 s."""
+
+_NO_KIND: Final = "none"
+"""Stored if no `message` event came, so that an app without them waits once per channel."""
+
+log = structlog.get_logger()
+
+
+class SlackContext:
+    """`is_agent` tells whether a member id belongs to an agent seat."""
+
+    def __init__(self, store: Store, is_agent: Callable[[str], bool]) -> None:
+        self._store = store
+        self._is_agent = is_agent
+
+    async def of(self, payload: object) -> dict[str, str]:
+        """Return pseudo-headers for the delivery. A store failure never refuses it."""
+        event, found = fields.obj(payload, "event"), dict[str, str]()
+        try:
+            async with asyncio.timeout(WITHIN_S):
+                match fields.text(event, "type"):
+                    case "message":
+                        await self._learn(event)
+                    case "app_mention" if not fields.text(event, "channel_type"):
+                        found[CHANNEL_KIND] = await self._await_kind(identifier(event, "channel"))
+                    case "reaction_added" if self._is_answer(event):
+                        found[ANSWER] = "true"
+                        await self._locate(fields.obj(event, "item"), found)
+        except (StoreUnavailable, TimeoutError) as error:
+            log.debug("slack_context_unavailable", error=type(error).__name__)
+        return {name: value for name, value in found.items() if value not in ("", _NO_KIND)}
+
+    def _is_answer(self, event: Payload) -> bool:
+        """Reactions of agents do not count, or two agents could wake each other forever."""
+        author, sender = identifier(event, "item_user"), identifier(event, "user")
+        return self._is_agent(author) and not self._is_agent(sender)
+
+    async def _learn(self, event: Payload) -> None:
+        channel, kind = identifier(event, "channel"), fields.name(event, "channel_type")
+        if kind and await self._get(channel) != kind:
+            await self._store.put(FOLLOWERS, _key(channel), kind.encode())
+        thread = stamp(event, "thread_ts")
+        if thread and self._is_agent(identifier(event, "user")):
+            await self._store.put(FOLLOWERS, _key(channel, stamp(event, "ts")), thread.encode())
+
+    async def _await_kind(self, channel: str) -> str:
+        for _ in range(round(TWIN_WAIT_S / POLL_S)):
+            if kind := await self._get(channel):
+                return kind
+            await asyncio.sleep(POLL_S)
+        try:
+            await self._store.create(FOLLOWERS, _key(channel), _NO_KIND.encode())
+        except Conflict:
+            return await self._get(channel)
+        return _NO_KIND
+
+    async def _locate(self, item: Payload, found: dict[str, str]) -> None:
+        channel = identifier(item, "channel")
+        found[CHANNEL_KIND] = await self._get(channel)
+        found[THREAD] = await self._get(channel, stamp(item, "ts"))
+
+    async def _get(self, *names: str) -> str:
+        entry = await self._store.get(FOLLOWERS, _key(*names))
+        return "" if entry is None else entry.value.decode(errors="replace")
+
+
+def _key(*names: str) -> str:
+    """Return a key beside the followers, because these facts may expire with them."""
+    return "slack." + hashlib.sha256(":".join(names).encode()).hexdigest()[:32]
