@@ -104,7 +104,10 @@ def _print(out: Output, row: Mapping[str, Any]) -> None:
     if out.format != "table":
         out.one(encode(row))
         return
-    filled = {key: value for key, value in row.items() if value not in ([], "") and key != "nodes"}
+    for warning in row.get("file_warnings", ()):
+        click.echo(visible(warning), err=True)
+    apart = ("nodes", "file_warnings")
+    filled = {key: row[key] for key in row if row[key] not in ([], "") and key not in apart}
     sink.write_text(pairs(filled))
     sink.write_text("".join(_lines(row.get("nodes", ()))))
 

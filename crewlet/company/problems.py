@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
+import unicodedata
 from collections.abc import Iterable, Sequence
 from typing import Final, Literal, TypeAlias
 
@@ -138,5 +139,6 @@ def nearest(word: str, known: Iterable[str]) -> str:
     folded: dict[str, str] = {}
     for each in known:
         folded.setdefault(each.casefold(), each)
-    close = difflib.get_close_matches(word[:SHOWN_CHARACTERS].casefold(), folded, n=1, cutoff=0.6)
+    word = unicodedata.normalize("NFKC", word[:SHOWN_CHARACTERS]).casefold()
+    close = difflib.get_close_matches(word, folded, n=1, cutoff=0.6)
     return f"; did you mean {folded[close[0]]!r}?" if close else ""

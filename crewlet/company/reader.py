@@ -282,6 +282,12 @@ class SectionReader:
 
     def _scalar(self, node: Text, key: Key, path: str) -> object | None:
         self._warn_of_typing(node, path, free=key.shape in ("line", "text") and not key.choices)
+        if (
+            key.shape == "line"
+            and not node.text.isascii()
+            and (doubt := typos.name_doubt(node.text))
+        ):
+            self._report.warn(node.mark, path, doubt)
         fault = _unset(node)
         if not fault:
             try:

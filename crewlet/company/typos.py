@@ -207,6 +207,18 @@ def text_doubt(text: str) -> str:
     return ""
 
 
+def name_doubt(text: str) -> str:
+    """Return a warning if a name differs invisibly from the same name typed by hand, or ''."""
+    if odd := re.search(f"(?!\u3000)[{_ODD}]", text):  # U+3000 is the usual space in Japanese
+        return _odd_space(odd[0])
+    if not unicodedata.is_normalized("NFC", text):
+        return (
+            "the text has decomposed letters (Unicode NFD), so it does not equal the same text "
+            "when typed; type it again, unless it names a company that already has data"
+        )
+    return ""
+
+
 def secret_doubt(secret: str) -> str:
     """Return a warning if a file or a shell seems to have added characters to a secret, or ''."""
     if secret != secret.strip() or re.search(rf"^[{_ODD}]|[{_ODD}]$", secret):

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import Final
+
+from msgspec import structs
 
 from crewlet.company.load import CompanyFile
 from crewlet.company.references import Reference
@@ -18,16 +21,24 @@ _KEY: Final = "key"
 _GIVEN: Final = {"python": "the turn", "lookup": "the metadata"}
 
 
-def warn_of_missing_handlers(file: CompanyFile) -> None:
-    """Warn of each agent that has no handler."""
+def warn_of_missing_handlers(
+    file: CompanyFile, provided: Callable[[str], bool] = lambda handle: False
+) -> None:
+    """Warn of each agent without a handler, unless an embedding program has `provided` one."""
     for each in file.references:
-        if each.kind == "nothing":
+        if each.kind == "nothing" and not provided(each.seats[0]):
             file.report.warn(
                 each.mark,
                 each.path,
                 f"{each.users}no handler, so its messages wait; add `handler:` to the role or to "
                 "the company, or `kind: human`",
             )
+
+
+def warn_of_commands(file: CompanyFile, folder: Path) -> None:
+    """Add the warnings about commands, for a file whose handlers a node has built."""
+    commands = tuple(each for each in file.references if each.kind == "command")
+    check_references(structs.replace(file, references=commands), folder, imports=False)
 
 
 def check_references(file: CompanyFile, folder: Path | None, *, imports: bool) -> None:

@@ -22,10 +22,12 @@ from actors.runtime import SeatRuntime
 from crewlet import topics
 from crewlet.broker.port import CompanyBroker, Subscription
 from crewlet.company import Company, parse_company
-from crewlet.company.problems import FileRefused, Problem
+from crewlet.company.load import CompanyFile, read_company
+from crewlet.company.problems import FileRefused, Problem, Report
 from crewlet.coordination.store import Conflict
 from crewlet.errors import ConfigError, NodeRefused, StoreUnavailable
 from crewlet.events import Event, types
+from crewlet.handlers.check_file import warn_of_commands, warn_of_missing_handlers
 from crewlet.node.current_company import CurrentCompany
 from crewlet.node.fleet import FleetService
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes
@@ -308,20 +310,23 @@ class RevisionReconciler:
         self._current.build_handlers(company)
         return company
 
-    async def check_file(self, text: str, name: str) -> Company:
-        """`checked`, without blocking the event loop for a large file."""
+    async def check_file(self, text: str, name: str) -> tuple[Company, list[Problem]]:
+        """`checked`, without blocking the event loop for a large file. Also return the warnings."""
+        file = await _read(text, name)
         try:
-            company = await _parse(text, name)
+            company = file.accepted()
         except FileRefused as refused:
             raise FileRefused([self._located(one) for one in refused.problems]) from None
         try:
-            self._current.build_handlers(company)
+            handlers = self._current.build_handlers(company)
         except ConfigError as error:
             raise ConfigError(
                 f"{error}\nnode {self._node_id} resolves relative paths and modules from "
                 f"{self._current.folder.absolute()}, where its own company file is"
             ) from None
-        return company
+        warn_of_missing_handlers(file, lambda handle: _has_handler(handlers, handle))
+        warn_of_commands(file, self._current.folder)
+        return company, file.report.warnings
 
     def _located(self, problem: Problem) -> Problem:
         """Say whose environment was read: the user's shell may well have the variable."""
@@ -381,10 +386,14 @@ def parsed(revision: Revision) -> Company:
 
 
 async def _parse(text: str, name: str) -> Company:
+    return (await _read(text, name)).accepted()
+
+
+async def _read(text: str, name: str) -> CompanyFile:
     """Parse a large file in a thread: it takes seconds, and leases must be renewed meanwhile."""
     if len(text) > THREAD_ABOVE:
-        return await asyncio.to_thread(parse_company, text, name=name, env=os.environ)
-    return parse_company(text, name=name, env=os.environ)
+        return await asyncio.to_thread(read_company, text, Report(name))
+    return read_company(text, Report(name))
 
 
 def _has_handler(handlers: SeatHandlers, handle: str) -> bool:

@@ -185,9 +185,8 @@ def test_file_only_ignores_the_variables_of_another_machine_but_no_mistake(crewl
     with Path("acme.yaml").open("a") as file:
         file.write('integrations: {generic: {ci: {secret: "${NO_SUCH_KEY}", header: X-Key}}}\n')
         file.write("routes: [{on: generic/ci/*, to: dev}]\n")
-    Path("node.yaml").write_text(
-        "stream:\n  replicas: 3\n  cluster: {peers: ['a:1', 'b:1', 'c:1']}\n"
-    )
+    peers = ", ".join(f"'127.0.0.1:{port}'" for port in (6222, 6223, 6224))
+    Path("node.yaml").write_text(f"stream:\n  replicas: 3\n  cluster: {{peers: [{peers}]}}\n")
     check = ("check", "acme.yaml", "--node", "node.yaml", "--strict")
     assert crewlet(*check)[0] == 1
     assert crewlet(*check, "--file-only")[0] == 0
@@ -199,6 +198,23 @@ def test_an_embedded_node_names_the_seat_and_line_of_a_refused_handler(crewlet):
     write("command: ./gone.sh")
     with pytest.raises(ConfigError, match=r"^seat dev \(line 3\): .*gone.sh"):
         asyncio.run(Node("acme.yaml").start())
+
+
+@pytest.mark.field("A9")
+def test_apply_prints_the_warnings_of_the_node(crewlet, operated, tmp_path):
+    name = operated.node.company.name
+    text = (
+        f"name: {name}\nroles:\n  - name: Dev\n  - {{name: Ops, handler: {{command: no-such}}}}\n"
+    )
+    Path("acme.yaml").write_text(text + "routes: [{on: jira/*, to: dev}]\n")
+    apply = ("apply", "acme.yaml", "--data", str(tmp_path / "data"))
+    code, out, _ = crewlet(*apply, "--dry-run", "-o", "json")
+    program, route = json.loads(out)["file_warnings"]  # the node's `turn=` is the handler of dev
+    assert program.startswith("acme.yaml:4:36: warning: roles[1].handler.command: seat ops: ")
+    assert "integrations.jira" in route
+    code, _, err = crewlet(*apply)
+    assert code == 0
+    assert f"{program}\n{route}\n" in err
 
 
 @pytest.mark.field("UD")

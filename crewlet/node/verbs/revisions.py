@@ -62,7 +62,7 @@ class RevisionVerbs:
     async def apply(self, args: File, caller: Caller) -> Rows:
         """Activate the file and switch this node to it. Waits for no turn: one may be the
         caller."""
-        company, active = await self._checked(args)
+        company, active, warnings = await self._checked(args)
         change = await self._change(active, company)
         before = None if active is None else active.revision
         try:
@@ -74,11 +74,12 @@ class RevisionVerbs:
                 "`crewlet revision diff`, then apply the file again if you still want it",
             ) from None
         answer = self._answer(revision, change, changed=revision is not before)
-        yield {**answer, "warning": await self._node.reconcile.orphan_warning(company)}
+        orphans = await self._node.reconcile.orphan_warning(company)
+        yield {**answer, "warning": orphans, "file_warnings": warnings}
 
     async def tried(self, args: File, caller: Caller) -> Rows:
         """Dry run: check the file like `apply` and report what it would change."""
-        company, active = await self._checked(args)
+        company, active, warnings = await self._checked(args)
         number = 1 if active is None else active.revision.number + 1
         change = await self._change(active, company)
         same = active is not None and active.revision.digest == digest_of(company.source_text)
@@ -90,12 +91,13 @@ class RevisionVerbs:
             "note": note,
             **listed(change),
             "warning": await self._node.reconcile.orphan_warning(company),
+            "file_warnings": warnings,
         }
 
-    async def _checked(self, args: File) -> tuple[Company, Active | None]:
+    async def _checked(self, args: File) -> tuple[Company, Active | None, list[str]]:
         """Check the file as `crewlet check` would on this node. FileRefused lists all problems."""
         reconcile, own = self._node.reconcile, self._node.company.name
-        company = await reconcile.check_file(args.text, args.name)
+        company, warnings = await reconcile.check_file(args.text, args.name)
         if company.name != own:
             raise Refused(
                 "other_company",
@@ -103,7 +105,7 @@ class RevisionVerbs:
                 "change, because agent ids derive from it; give another company its own data "
                 "folder or broker",
             )
-        return company, await reconcile.revisions.active()
+        return company, await reconcile.revisions.active(), [str(each) for each in warnings]
 
     async def _change(self, active: Active | None, company: Company) -> Difference:
         """Compare with the active revision or, if that is unreadable, with this node's company."""
