@@ -14,10 +14,10 @@ import msgspec
 from crewlet.cli import stdout as sink
 from crewlet.cli import table
 from crewlet.cli.exits import OK, REFUSED, Failed, of_acts
+from crewlet.cli.groups import OrderedGroup
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import node_option, output_option
 from crewlet.cli.output import Output
-from crewlet.cli.remote_command import OrderedGroup
 from crewlet.cli.table import Column
 from crewlet.cli.terminal import visible_json
 

@@ -22,6 +22,7 @@ from crewlet.cli.exits import OK
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import ON, node_option, output_option
 from crewlet.cli.output import Output
+from crewlet.wording import counted
 
 if TYPE_CHECKING:
     from prompt_toolkit.history import History
@@ -129,7 +130,7 @@ def _greeting(data: Path) -> str:
     (row,) = ask(data, "status")
     status = json.loads(row)
     return (
-        f"node {status['node']} of {status['company']}, {status['seats']} seats, "
+        f"node {status['node']} of {status['company']}, {counted(status['seats'], 'seat')}, "
         f"{status['state']}; `help` lists the commands, Ctrl-D exits"
     )
 

@@ -233,6 +233,7 @@ LINES = {
     "seat resume": "seat resume dev",
     "seat move": "seat move dev n1",
     "seat delete": "seat delete dev --yes dev",
+    "seat keep": "seat keep dev",
     "run show": "run show dev r1",
     "run complete": "run complete dev r1 done",
     "run fail": "run fail dev r1",
@@ -256,7 +257,7 @@ LINES = {
 
 ENDLESS = {"trace on": "trace on dev"}
 OF_A_RUN = {"run show", "run complete", "run fail", "run ask", "run take"}
-REFUSED = {"dlq show", "dlq replay", "dlq drop", "channel show", "ask", *OF_A_RUN}
+REFUSED = {"seat keep", "dlq show", "dlq replay", "dlq drop", "channel show", "ask", *OF_A_RUN}
 
 
 @pytest.mark.parametrize("verb", [verb for verb in verbs() if verb not in ENDLESS])
