@@ -115,11 +115,11 @@ def recipients(
     Mentions of outsiders are normal. Addressed names without a seat therefore produce a skip only
     if no seat is woken, and then one skip for all of them.
     """
-    sender = _seat_of(notification, company, notification.sender)
+    sender = seat_of(notification, company, notification.sender)
     wake: dict[str, Recipient] = {}
     skips: dict[str, Dropped] = {}
     outsiders: list[str] = []
-    named = _agents(_seat_of(notification, company, name) for name in notification.involved)
+    named = _agents(seat_of(notification, company, name) for name in notification.involved)
     for candidate in _candidates(notification, company, (*followers, *named)):
         if candidate.seat is None:
             if candidate.why == "addressed":
@@ -158,7 +158,7 @@ def _candidates(
     """Yield all candidates, strongest reason first. Routes apply to every verdict."""
     if notification.verdict == "wake":
         for name in notification.addressed:
-            yield _Candidate(name, "addressed", _seat_of(notification, company, name))
+            yield _Candidate(name, "addressed", seat_of(notification, company, name))
     if notification.verdict in ("wake", "follow"):
         for handle in followers:
             yield _Candidate(handle, "follower", company.seat(handle))
@@ -167,7 +167,7 @@ def _candidates(
             yield _Candidate(route.to, "route", company.seat(route.to))
 
 
-def _seat_of(notification: Notification, company: CompanyLike, name: str) -> SeatLike | None:
+def seat_of(notification: Notification, company: CompanyLike, name: str) -> SeatLike | None:
     """Return the seat with any spelling of this user name. Teams and `unknown` never match."""
     if not name or name == UNKNOWN_SENDER or name.startswith(_TEAM):
         return None

@@ -37,19 +37,21 @@ def is_token(stated: str, secret: bytes) -> bool:
     return matches and bool(secret)
 
 
-def signed_standard(stated: str, content: bytes, token: bytes) -> bool:
-    """Return whether any space-separated signature in `stated` is valid by Standard Webhooks.
-
-    `token` is `whsec_` followed by the key in Base64. Any other token never matches.
-    """
+def standard_signature(content: bytes, token: bytes) -> str:
+    """Return the Standard Webhooks signature, or '' unless `token` is `whsec_` and a Base64 key."""
     try:
         key = base64.b64decode(token.removeprefix(_SIGNING_TOKEN), validate=True)
     except ValueError:
-        return False
+        return ""
     if not key or not token.startswith(_SIGNING_TOKEN):
-        return False
-    wanted = "v1," + base64.b64encode(hmac.digest(key, content, "sha256")).decode()
-    return any(_equal(each, wanted) for each in stated.split())
+        return ""
+    return "v1," + base64.b64encode(hmac.digest(key, content, "sha256")).decode()
+
+
+def signed_standard(stated: str, content: bytes, token: bytes) -> bool:
+    """Return whether any of the space-separated signatures in `stated` is the token's."""
+    wanted = standard_signature(content, token)
+    return bool(wanted) and any(_equal(each, wanted) for each in stated.split())
 
 
 def _equal(stated: str, wanted: str) -> bool:

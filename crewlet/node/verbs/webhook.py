@@ -1,0 +1,223 @@
+"""`webhook test`: post a signed delivery to this node's own listener and report its routing."""
+
+from __future__ import annotations
+
+import asyncio
+import difflib
+import http.client
+import secrets
+import uuid
+from collections.abc import Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import TYPE_CHECKING, Annotated, Final
+from urllib.parse import urlsplit
+
+import msgspec
+from msgspec import Meta, Struct
+
+from actors.admin import Caller, Refused
+from crewlet import sources, topics
+from crewlet.company import Company
+from crewlet.company.integrations import GenericIntegration
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import InboundDelivery, NotificationSkipped
+from crewlet.inbound.explain import why_not_woken
+from crewlet.inbound.recipients import recipients
+from crewlet.node.verbs.operation import SHOWN, AnyOperation, Operation, Rows
+from crewlet.sources import Notification, sample_headers, samples
+from crewlet.sources.generic_rule import ANYBODY, PREFIX
+from crewlet.sources.skip_reasons import ALREADY_ACCEPTED
+
+if TYPE_CHECKING:
+    from crewlet.node.node import Node
+
+POST_S: Final = 6.0
+ROUTED_S: Final = 7.0
+"""Time limits for the response and for the router. Their sum is below `dispatcher.ANSWER_S`."""
+
+_LOOPBACK: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - replaced, not bound
+
+
+class Test(Struct, frozen=True, forbid_unknown_fields=True):
+    """Users are handles or the vendor's names. `payload` replaces the built-in sample."""
+
+    source: str
+    event: Annotated[str, Meta(pattern=r"^[A-Za-z0-9_./:-]{0,200}\Z")] = ""
+    assignee: str = ""
+    author: str = ""
+    sender: str = ""
+    text: str = "This is a test delivery from `crewlet webhook test`."
+    labels: tuple[str, ...] = ()
+    repo: str = ""
+    number: Annotated[int, Meta(ge=0, le=10**12)] = 0
+    payload: str = ""
+
+
+class Woken(Struct, frozen=True):
+    handle: str
+    why: str
+
+
+class Result(Struct, frozen=True, kw_only=True):
+    """The routing of a test delivery. `notes` has each skip, and the reasons if no seat woke."""
+
+    url: str
+    status: int
+    event: str
+    conversation: str
+    woken: Sequence[Woken]
+    notes: Sequence[str]
+
+
+class WebhookVerbs:
+    """Implements `webhook test`. The node signs, so the secret never leaves it."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+
+    def table(self) -> Mapping[str, AnyOperation]:
+        return {"webhook.test": Operation(Test, self.test, target=lambda args: args.source)}
+
+    async def test(self, args: Test, caller: Caller) -> Rows:
+        node, company = self._node, self._node.company
+        vendor = _vendor(company, args.source)
+        sample = _sample(node, vendor, args)
+        if not node.url:
+            hint = "choose a node with the role ingress: --on NODE_ID"
+            raise Refused("no_listener", f"{node.node_id} does not listen for webhooks; {hint}")
+        integration = company.integrations.of(vendor)
+        rule = integration.rule if isinstance(integration, GenericIntegration) else None
+        body = args.payload.encode() or msgspec.json.encode(samples.payload(vendor, sample, rule))
+        headers = sample_headers.headers(vendor, sample, body, node.edge.secret(vendor) or b"", rule)
+        url = f"{node.url}/webhooks/{vendor}"
+        status, records = await self._deliver(url, headers, body)
+        parsed = sources.parse(vendor, {**headers, **node.edge.facts(vendor)}, body)
+        found = [one for one in parsed if isinstance(one, Notification)]
+        woken = _woken(records, found, company)
+        notes = [_skip_text(one) for one in records if one.type == types.NOTIFICATION_SKIPPED]
+        if found and not woken:
+            notes += why_not_woken(found[0], company)
+        yield Result(
+            url=url,
+            status=status,
+            event=f"{vendor}/{parsed[0].event_type}",
+            conversation=found[0].conversation_identity if found else "",
+            woken=woken,
+            notes=[*notes, *_spelling_hint(vendor, parsed[0].event_type)],
+        )
+
+    async def _deliver(
+        self, url: str, headers: Mapping[str, str], body: bytes
+    ) -> tuple[int, list[Event]]:
+        """Post the delivery. Return the status and the router's records, found by their trace."""
+        trace, records, routed = Trace.root(), list[Event](), asyncio.Event()
+
+        def on_event(topic: str, event: Event) -> None:
+            if event.trace.trace_id == trace.trace_id:
+                records.append(event)
+                if _is_last(event):
+                    routed.set()
+
+        subscription = await self._node.queue.subscribe_stream(topics.EVENTS, on_event)
+        try:
+            sent = {**headers, "traceparent": trace.traceparent}
+            status = await asyncio.to_thread(_post, url, sent, body)
+            await asyncio.wait_for(routed.wait(), ROUTED_S)
+        except TimeoutError:
+            hint = "`crewlet consumer ls` shows the router, and `crewlet events` the result"
+            text = f"the delivery is stored, but was not routed within {ROUTED_S:.0f} s; {hint}"
+            raise Refused("not_routed", text, exit=1) from None
+        finally:
+            await subscription.close()
+        return status, records
+
+
+def _vendor(company: Company, source: str) -> str:
+    """Return the name of a source that has a secret. A generic one may lack its prefix."""
+    names = (*sources.vendors(), *(PREFIX + name for name in company.integrations.generic))
+    enabled = [name for name in names if (found := company.integrations.of(name)) and found.secret]
+    for name in (source, PREFIX + source):
+        if name in enabled:
+            return name
+    hint = f"this company has: {', '.join(enabled)}" if enabled else "this company has none"
+    text = f"no webhook secret for {source[:SHOWN]!r} under `integrations` of the company file"
+    raise Refused("unknown_source", f"{text}; {hint}")
+
+
+def _sample(node: Node, vendor: str, args: Test) -> samples.Sample:
+    """Fill in the defaults. Without a number, the conversation is new and has no followers."""
+    company = node.company
+    return samples.Sample(
+        event=args.event.removeprefix(f"{vendor}/") or samples.DEFAULT_EVENTS.get(vendor, "test"),
+        id=str(uuid.uuid4()),
+        at=node.clock.now(),
+        number=args.number or 10**8 + secrets.randbelow(10**8),
+        sender=_account(company, vendor, args.sender) or samples.default_sender(vendor),
+        text=args.text,
+        assignee=_account(company, vendor, args.assignee),
+        author=_account(company, vendor, args.author),
+        labels=args.labels,
+        repo=args.repo,
+    )
+
+
+def _account(company: Company, vendor: str, who: str) -> str:
+    """Return the vendor's name of the seat with this handle. Any other name is used as it is."""
+    seat, kind = company.seat(who), sources.contact_kind(vendor)
+    if seat is None or kind == ANYBODY:
+        return who
+    if not seat.account(kind):
+        hint = f"add `contact: {{{kind}: ...}}` to its role"
+        raise Refused("no_contact", f"{who} has no account at {vendor}; {hint}")
+    return seat.account(kind)
+
+
+def _post(url: str, headers: Mapping[str, str], body: bytes) -> int:
+    """Post without a proxy or redirects. Raises Refused unless the listener accepts it."""
+    target = urlsplit(url)
+    host = _LOOPBACK.get(target.hostname or "", target.hostname or "")
+    connection = http.client.HTTPConnection(host, target.port, timeout=POST_S)
+    try:
+        connection.request("POST", target.path, body, dict(headers))
+        response = connection.getresponse()
+        answer = response.read(500).decode("utf-8", "replace")
+    except ValueError:  # its text would quote the header, and with it the secret
+        text = "the secret cannot be sent in a header; does it contain a line break?"
+        raise Refused("bad_secret", text, exit=1) from None
+    except (OSError, http.client.HTTPException) as error:
+        raise Refused("no_response", f"{url} did not answer: {error}", exit=1) from None
+    finally:
+        connection.close()
+    if response.status >= http.client.MULTIPLE_CHOICES:
+        raise Refused("refused", f"{url} answered {response.status}: {answer}", exit=1)
+    return response.status
+
+
+def _is_last(event: Event) -> bool:
+    """Return whether routing has ended. A repeated delivery gets a skip and no other record."""
+    if event.type != types.NOTIFICATION_SKIPPED:
+        return event.type == types.INBOUND_DELIVERY
+    skip = event.read(NotificationSkipped)
+    return skip.reason == ALREADY_ACCEPTED and not skip.recipients
+
+
+def _woken(
+    records: Sequence[Event], found: Sequence[Notification], company: Company
+) -> list[Woken]:
+    """Return the seats on record. A seat that the payload does not explain is a follower."""
+    why = {to.handle: to.why for one in found for to in recipients(one, company).wake}
+    done = (one.read(InboundDelivery) for one in records if one.type == types.INBOUND_DELIVERY)
+    return [Woken(handle, why.get(handle, "follower")) for one in done for handle in one.woken]
+
+
+def _skip_text(event: Event) -> str:
+    skip = event.read(NotificationSkipped)
+    return ": ".join(filter(None, (", ".join(skip.recipients), skip.reason, skip.detail)))
+
+
+def _spelling_hint(vendor: str, event: str) -> list[str]:
+    known = sources.event_names(vendor)
+    if not event or not known or any(fnmatchcase(event, name) for name in known):
+        return []
+    near = "".join(f"; did you mean {name}?" for name in difflib.get_close_matches(event, known, 1))
+    return [f"{vendor} is not known to send {event}{near}"]
