@@ -24,6 +24,7 @@ from crewlet.cli.schedule import schedule
 from crewlet.cli.seat import seat, seats
 from crewlet.cli.send import send
 from crewlet.cli.top import top
+from crewlet.cli.webhook import webhook
 
 OPERATING: Final = (
     send,
@@ -36,6 +37,7 @@ OPERATING: Final = (
     inbox,
     consumer,
     events,
+    webhook,
     dlq,
     channel,
     ask,

@@ -10,10 +10,10 @@ import click
 
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import Failed
+from crewlet.cli.groups import OrderedGroup
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import node_option, output_option
 from crewlet.cli.output import Output
-from crewlet.cli.remote_command import OrderedGroup
 from crewlet.cli.table import pairs
 
 EPILOG = """\b

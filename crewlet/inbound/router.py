@@ -131,10 +131,14 @@ class Router:
         if await self._rate_limited(event, index, recipient, wake):
             return None
         try:
-            return await self._wake(event, wake, found, recipient, delivery)
+            result = await self._wake(event, wake, found, recipient, delivery)
         except NoMailbox as error:  # a retry would not find a mailbox either
             await self._skip(event, index, NO_SEAT, str(error), (recipient.handle,))
             return None
+        if result is None:
+            detail = f"{recipient.handle} was already notified of this act ({found.occurrence})"
+            await self._skip(event, index, ALREADY_ACCEPTED, detail, (recipient.handle,))
+        return result
 
     async def _rate_limited(
         self, event: Event, index: int, recipient: Recipient, wake: str
@@ -148,7 +152,7 @@ class Router:
         return True
 
     async def _routing(self, notification: Notification) -> Routing:
-        """Compute the recipients, and record the addressed seats as followers."""
+        """Compute the recipients, and record the addressed and involved seats as followers."""
         at, identity = self._clock.now(), notification.conversation_identity
         await self._followers.moved(notification.previous_identity, identity, at=at)
         seen = await self._followers.look(identity, at=at)
@@ -163,8 +167,11 @@ class Router:
         notification: Notification,
         recipient: Recipient,
         delivery: str,
-    ) -> str:
-        """Publish the notification to one inbox. Return an error text or ''. Raises NoMailbox."""
+    ) -> str | None:
+        """Publish the notification to one inbox. Return an error text or ''. Raises NoMailbox.
+
+        Return None if the inbox already has a notification with the same `occurrence`.
+        """
         body = ExternalNotification(
             notification=msgspec.to_builtins(notification),
             delivery=delivery,
@@ -185,13 +192,13 @@ class Router:
             body=body,
         )
         try:
-            await self._queue.publish(topics.inbox(recipient.handle), event)
+            stored = await self._queue.publish(topics.inbox(recipient.handle), event)
         except NoMailbox:
             raise
         except (BrokerError, CrewletError) as error:
             log.warning("wake_not_published", seat=recipient.handle, error=str(error))
             return f"{recipient.handle}: {error}"
-        return ""
+        return None if stored.receipt.duplicate and notification.occurrence else ""
 
     # -- records -------- -------------------------------------------------------------
 

@@ -29,7 +29,7 @@ def _nodes(document: object) -> Iterator[object]:
 
     It uses a stack, because a document can be nested deeper than Python's recursion limit allows.
     """
-    stack = [document] if isinstance(document, dict) else list[object]()
+    stack: list[object] = [document] if isinstance(document, dict) else []
     while stack:
         node = stack.pop()
         yield node

@@ -23,7 +23,10 @@ def _built_in(vendor: str, sample: Sample, body: bytes, secret: bytes) -> dict[s
     match vendor:
         case "github":
             named = {"X-GitHub-Event": sample.event.partition(".")[0]}
-            return named | {"X-GitHub-Delivery": sample.id, "X-Hub-Signature-256": f"sha256={digest}"}
+            return named | {
+                "X-GitHub-Delivery": sample.id,
+                "X-Hub-Signature-256": f"sha256={digest}",
+            }
         case "gitlab":
             if signature := standard_signature(f"{sample.id}.{now}.".encode() + body, secret):
                 signed = {"webhook-timestamp": now, "webhook-signature": signature}

@@ -90,7 +90,9 @@ def _github(sample: Sample) -> Body:
         "labels": labels,
     }
     if event in ("sub_issues", "issue_dependencies"):
-        body |= dict.fromkeys(("parent_issue", "sub_issue", "blocked_issue", "blocking_issue"), item)
+        body |= dict.fromkeys(
+            ("parent_issue", "sub_issue", "blocked_issue", "blocking_issue"), item
+        )
     elif event in github_rules.THREADS:
         body[github_rules.THREADS[event]] = item
     elif event in github_rules.RUNS:

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import tempfile
 import uuid
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from crewlet import sources
-from crewlet.company import parse_company
+from crewlet.broker.memory import MemoryBroker
+from crewlet.cli.commands import run_line
+from crewlet.company import NodeSettings, parse_company
+from crewlet.company.node_file import ApiSettings
 from crewlet.inbound.explain import why_not_woken
+from crewlet.node import Node
 from crewlet.sources import Notification, sample_headers, samples
 from crewlet.sources.generic_rule import Rule, written
 
@@ -71,3 +78,53 @@ def test_the_explanation_names_the_sender_and_the_filter_that_failed() -> None:
         "the route to dev on line 3 needs `label: bug`"
     ]
     assert "github/push" in list(why_not_woken(sent("github", "push"), company))[-1]
+
+
+COMPANY = """
+name: Octo
+integrations:
+  github: {secret: "${SECRET}"}
+  generic: {deploys: {secret: "${SECRET}", header: X-S, addressed: owner}}
+roles:
+  - {name: Dev, contact: {github_login: octo-dev}}
+  - {name: Ops}
+"""
+
+
+@pytest.mark.field("G10")
+def test_the_command_prints_whom_a_delivery_woke_or_why_none(capfd: Any, tmp_path: Path) -> None:
+    (tmp_path / "broken.json").write_text("{")
+    cases = [
+        ("github --event issues.opened --assignee dev --number 7", 0, "dev (addressed)"),
+        ("github --event issue_comment.created --number 7 -o json", 0, '"why": "follower"'),
+        ("deploys --assignee ops", 0, "ops (addressed)"),
+        ("github --assignee dev --sender dev", 1, "dev is the sender"),
+        ("github --assignee stranger", 1, "stranger: no seat matches"),
+        ("github --event issues.opend", 1, "did you mean issues.opened?"),
+        (f"github --payload {tmp_path}/broken.json", 1, "answered 400"),
+        ("github --assignee ops", 3, "add `contact: {github_login: ...}`"),
+        ("jira", 3, "this company has: github, generic/deploys"),
+    ]
+
+    async def turn(_: Any) -> None:
+        return None
+
+    async def main(data: str) -> None:
+        node = Node(
+            parse_company(COMPANY, env={"SECRET": "s3cret-of-the-test"}),
+            turn=turn,
+            settings=NodeSettings(api=ApiSettings(port=0)),
+            broker=MemoryBroker().client("n1"),
+            data=Path(data),
+        )
+        await node.start()
+        try:
+            for line, code, text in cases:
+                ended = await asyncio.to_thread(run_line, f"webhook test {line} --data {data}")
+                printed = "".join(capfd.readouterr())
+                assert (ended, text in printed, "s3cret" in printed) == (code, True, False), printed
+        finally:
+            await node.stop()
+
+    with tempfile.TemporaryDirectory() as data:  # short enough for a socket's path
+        asyncio.run(main(data))

@@ -29,16 +29,20 @@ T0, T1, LATER = "2026-03-01T10:00:00Z", "2026-03-01T10:00:01Z", "2026-03-01T11:0
 Sent = tuple[str, dict[str, str], dict[str, Any]]
 
 
+def raw(sent: Sent) -> Event:
+    vendor, headers, payload = sent
+    body = RawWebhook.of(vendor, new_id(), headers, json.dumps(payload).encode())
+    return Event.new(types.RAW_WEBHOOK, at=START, trace=Trace.root(), body=body)
+
+
 def inboxes(*deliveries: Sent, routes: tuple[Route, ...] = ()) -> dict[str, list[Any]]:
     """Route the deliveries in order, and return the notifications of each seat that has any."""
     found: dict[str, list[Any]] = {}
 
     async def play(rig: RouterRig) -> None:
         rig.company = Company(name="Acme", seats=SEATS, routes=routes)
-        for vendor, headers, payload in deliveries:
-            body = RawWebhook.of(vendor, new_id(), headers, json.dumps(payload).encode())
-            event = Event.new(types.RAW_WEBHOOK, at=START, trace=Trace.root(), body=body)
-            assert await rig.route(event) == Ack()
+        for sent in deliveries:
+            assert await rig.route(raw(sent)) == Ack()
         for seat in SEATS:
             for one in await rig.bench.mail(topics.inbox_of(seat.handle)):
                 read = one.read(ExternalNotification)
@@ -279,3 +283,20 @@ def test_forges_two_events_of_a_comment_wake_the_mentioned_seat_once() -> None:
     names = ("avi:jira:commented:issue", "avi:jira:mentioned:comment")
     (one,) = inboxes(*(("jira", {}, {"eventType": name, **shared}) for name in names))["dev"]
     assert (one["event_type"], one["sender"], one["why"]) == ("comment_created", "ann", "addressed")
+
+
+@pytest.mark.field("D11")
+def test_the_second_event_of_one_message_is_recorded_as_a_skip() -> None:
+    message = {"user": "UANN", "channel": "C1", "ts": "1.1", "text": "<@UDEV> look"}
+
+    async def play(rig: RouterRig) -> None:
+        dev = Seat(handle="dev", name="Developer", contact=Contact(slack_user_id="UDEV"))
+        rig.company = Company(name="Acme", seats=(dev,))
+        for kind in ("message", "app_mention"):
+            payload = {"type": "event_callback", "event": {"type": kind, **message}}
+            await rig.route(raw(("slack", {}, payload)))
+        (skip,) = await rig.skips()
+        assert (skip.reason, skip.recipients) == ("delivery already accepted", ("dev",))
+        assert [one.woken for one in await rig.deliveries()] == [("dev",), ()]
+
+    with_router(play)

@@ -64,6 +64,7 @@ GOOD: dict[str, dict[str, object]] = {
     "trace.off": {"handle": "dev"},
     "why": {"handle": "dev"},
     "top": {},
+    "webhook.test": {"source": "dev", "text": "a secret thing"},
     "answer": {"event_id": "e1", "timeout_s": 1},
     "seats.local": {"handles": ["dev"]},
     "seat.keep": {"handle": "dev"},
@@ -112,7 +113,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 assert event.value("outcome", str, "") in ("done", "refused")
                 assert "secret" not in str(event), verb
                 wanted = {"send": "dev", "dlq.drop": "17", "dlq.replay": ""}.get(verb)
-                if verb.startswith(("seat.", "run.", "trace.")) or verb == "tell":
+                if verb.startswith(("seat.", "run.", "trace.", "webhook.")) or verb == "tell":
                     wanted = "dev"
                 assert event.value("target", str, "?") == (wanted if wanted is not None else "n1")
 

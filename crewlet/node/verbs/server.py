@@ -22,6 +22,7 @@ from crewlet.node.verbs.schedule import ScheduleVerbs
 from crewlet.node.verbs.seat import SeatVerbs
 from crewlet.node.verbs.top import TopVerbs
 from crewlet.node.verbs.tracing import TraceVerbs
+from crewlet.node.verbs.webhook import WebhookVerbs
 from crewlet.node.verbs.why import WhyVerbs
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **TraceVerbs(node).table(),
         **WhyVerbs(node).table(),
         **ScheduleVerbs(node).table(),
+        **WebhookVerbs(node).table(),
         **TopVerbs(node).table(),
     }
 

@@ -88,7 +88,9 @@ class WebhookVerbs:
         integration = company.integrations.of(vendor)
         rule = integration.rule if isinstance(integration, GenericIntegration) else None
         body = args.payload.encode() or msgspec.json.encode(samples.payload(vendor, sample, rule))
-        headers = sample_headers.headers(vendor, sample, body, node.edge.secret(vendor) or b"", rule)
+        headers = sample_headers.headers(
+            vendor, sample, body, node.edge.secret(vendor) or b"", rule
+        )
         url = f"{node.url}/webhooks/{vendor}"
         status, records = await self._deliver(url, headers, body)
         parsed = sources.parse(vendor, {**headers, **node.edge.facts(vendor)}, body)
