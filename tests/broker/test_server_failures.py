@@ -42,9 +42,9 @@ async def ready(node: Node) -> tuple[int, str]:
     return response.status_code, response.json().get("error", "")
 
 
-def test_the_reserve_is_256_mib_or_a_quarter_of_a_small_disk() -> None:
+def test_the_reserve_is_256_mib_or_half_of_a_small_disk() -> None:
     assert [Space(10**12, free * MIB).low for free in (255, 256)] == [True, False]
-    assert [Space(40 * MIB, free * MIB).low for free in (9, 10)] == [True, False]
+    assert [Space(40 * MIB, free * MIB).low for free in (19, 20)] == [True, False]
     unknown = Space(0, 0)
     assert not (unknown.low or unknown.scarce or unknown.full)
 

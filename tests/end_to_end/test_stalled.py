@@ -47,3 +47,19 @@ def test_a_handler_that_blocks_the_loop_ends_its_node_and_its_mail_is_worked(
         assert [row["outcome"] for row in rows] == ["ack"]
     finally:
         node.end()
+
+
+@pytest.mark.long
+@pytest.mark.field("D7")
+def test_mail_that_waits_at_the_start_and_blocks_the_loop_ends_the_node(tmp_path: Path) -> None:
+    (tmp_path / "stalling.py").write_text(WORK)
+    company = Company(tmp_path, COMPANY)
+    lease = node_file(company, LEASE)
+    with company.running(*lease) as node:
+        node.call("seat.hold", handle="dev", reason="until the restart")
+        node.send("dev", "hello")
+    node = company.start(*lease, wait=False)
+    try:
+        assert node.process.wait(30) == STALLED
+    finally:
+        node.end()

@@ -126,6 +126,7 @@ class EmbeddedServer:
     def trouble(self) -> Trouble | None:
         """Return why the server cannot take new messages now."""
         space = self.space
+        self._report_space(space)  # a refusal between two checks of the monitor is logged too
         if self._full or space.low:
             return out_of_space(self._folder, space, stopped=self._full or space.full)
         if not self._up:
@@ -300,7 +301,7 @@ class EmbeddedServer:
                 if ended.done():
                     return ended.result()
                 self._error = self._error or self._write_error(disk)
-                self._report_space()
+                self._report_space(self.space)
                 if self._error:
                     with contextlib.suppress(ProcessLookupError):
                         # A server that ignored the first signal is killed.
@@ -324,10 +325,9 @@ class EmbeddedServer:
             return disk.write_error or "its folder is missing or not writable"
         return disk.write_error
 
-    def _report_space(self) -> None:
-        space = self.space
+    def _report_space(self, space: Space) -> None:
         if space.low and not self._was_low:
-            trouble = out_of_space(self._folder, space, stopped=False)
+            trouble = out_of_space(self._folder, space, stopped=space.full)
             log.error("broker_disk_low", folder=str(self._folder), note=str(trouble))
         elif self._was_low and not space.low:
             log.warning("broker_accepts_again", folder=str(self._folder))

@@ -17,7 +17,8 @@ from crewlet.broker.health import STORAGE_FULL, Trouble
 MIB: Final = 2**20
 
 RESERVE_BYTES: Final = 256 * MIB
-"""Four times the webhook bodies that can be in flight. At most a quarter of a small disk."""
+"""Four times the webhook bodies that can be in flight; at most half of a small disk. Deleting needs
+space too: the server copies a block of 8 MiB to compact it, and 10 MiB were too few (measured)."""
 
 FULL_BYTES: Final = MIB
 """With less free space, any write may fail, also that of the error to the server's log."""
@@ -31,7 +32,7 @@ class Space(Struct, frozen=True):
 
     @property
     def reserve(self) -> int:
-        return min(RESERVE_BYTES, self.total // 4)
+        return min(RESERVE_BYTES, self.total // 2)
 
     @property
     def low(self) -> bool:
