@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import os
 import shutil
 import signal
@@ -111,6 +112,29 @@ def test_a_server_that_logs_a_write_error_is_restarted(tmp_path, monkeypatch) ->
                 log.write("[ERR] Filestore [X] Critical write error: input/output error\n")
             await until(lambda: real.server.ready and real.server.pid != first)
             assert real.server.trouble() is None
+
+    asyncio.run(play())
+
+
+@pytest.mark.field("D1")
+def test_a_server_is_restarted_when_a_full_disk_has_a_little_space(tmp_path, monkeypatch) -> None:
+    free = [10**9]
+
+    def usage(_):
+        return 10**10, 0, free[0]
+
+    monkeypatch.setattr(space, "disk_usage", usage)
+    monkeypatch.setattr(embedded, "DiskWatch", functools.partial(embedded.DiskWatch, usage=usage))
+    monkeypatch.setattr(embedded, "LOOK_S", 0.02)
+    monkeypatch.setattr(embedded, "HEALTHY_S", 0.1)
+
+    async def play() -> None:
+        async with serving(tmp_path) as real:
+            first, free[0] = real.server.pid, 0
+            await until(lambda: real.server._full)
+            free[0] = 10 * MIB
+            await until(lambda: real.server.ready and real.server.pid != first)
+            assert "almost full" in real.server.trouble().summary
 
     asyncio.run(play())
 

@@ -38,6 +38,7 @@ def fill(company: Company) -> Path:
     return ballast
 
 
+@pytest.mark.timeout(500)
 @pytest.mark.field("D1")
 def test_a_backlog_that_fills_the_disk_is_handled_and_frees_it(company: Company) -> None:
     with company.running() as node:
@@ -52,7 +53,7 @@ def test_a_backlog_that_fills_the_disk_is_handled_and_frees_it(company: Company)
         node.call("seat.resume", handle="dev")
         until(company.lines, 60)
         node.idle(120)
-        until(lambda: ready(node) == 200)
+        until(lambda: ready(node) == 200, 300)  # the server compacts its files every two minutes
         assert node.post("issue_comment", comment(9, "@octo-dev again")) == 202
         assert "broker_disk_full" not in company.log.read_text()
 

@@ -89,6 +89,7 @@ class EmbeddedServer:
         self._failures = 0
         self._error = ""
         self._full = self._was_low = False
+        self._full_since = 0.0
         self.on_moved = on_moved
         self.on_restarted: Callable[[], None] = lambda: None
         self.on_failure: Callable[[str], None] = lambda reason: None
@@ -316,8 +317,11 @@ class EmbeddedServer:
         self._full = disk.full
         if found == "full":
             self._log_full()
+            self._full_since = time.monotonic()
         if disk.full:
-            return ""
+            # With a little space, a new server may handle queued messages and so free the rest.
+            due = time.monotonic() - self._full_since > HEALTHY_S
+            return "its disk was full" if due and not self.space.full else ""
         if found == "room again":
             log.warning("broker_disk_has_room", pid=self.pid)
             return disk.write_error or "its disk was full"
