@@ -33,8 +33,8 @@ ACK_WAIT_S: Final = 1800
 """The ack window of a shared mailbox: a linger of up to 60 s and one turn must fit."""
 
 ROUTER_ACK_WAIT_S: Final = 20
-"""The ack window of webhook deliveries. Several nodes read them, so none may reclaim, and a dead
-node's deliveries return only this way. Routing takes milliseconds and is idempotent
+"""The ack window of webhook deliveries. It returns those of a dead node that were not requeued when
+its session ended. Routing takes milliseconds and is idempotent
 (docs/contract.md 278)."""
 
 MAX_DELIVER: Final = 30
