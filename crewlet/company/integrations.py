@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from msgspec import Struct, field
 
@@ -21,6 +21,20 @@ class Integration(Struct, frozen=True, kw_only=True):
     secret: Secret
     lookup: str = ""
     extra_secrets: Secret | None = None
+
+
+SLACK_API: Final = "https://slack.com/api"
+
+
+class SlackSocketIntegration(Integration, frozen=True, kw_only=True):
+    """Slack with Socket Mode. `secret` is empty if the company takes no webhooks from Slack."""
+
+    app_token: Secret
+    url: str = SLACK_API
+
+    def app_tokens(self) -> list[Secret]:
+        """Return the token of each app."""
+        return [Secret(token) for token in _listed(self.app_token)]
 
 
 class MattermostIntegration(Struct, frozen=True, kw_only=True):
@@ -97,6 +111,8 @@ class Integrations(Struct, frozen=True, kw_only=True):
             found += self.extra_secrets(vendor)
         if self.slack is not None:
             found += _listed(self.slack.secret)
+        if isinstance(self.slack, SlackSocketIntegration):
+            found += (self.slack.app_token.reveal(), *_listed(self.slack.app_token))
         if self.mattermost is not None:
             found += _listed(self.mattermost.secret) + _listed(self.mattermost.access_token)
         return list(dict.fromkeys(filter(None, found)))

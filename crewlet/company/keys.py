@@ -8,8 +8,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from msgspec import structs
+
 from actors.delivery import MAX_BATCH, MAX_LINGER_S
 from crewlet.company.endpoint import OPENAI
+from crewlet.company.integrations import SLACK_API
 from crewlet.company.key import Key, Section
 from crewlet.company.model import TURN_TIMEOUT_S, Contact
 from crewlet.company.retry import RETRY
@@ -323,6 +326,22 @@ _SECRETS: Final[Mapping[str, Section]] = {
     for vendor, (_, secret) in VENDORS.items()
 }
 
+_SLACK: Final = {
+    **_SECRETS["slack"],
+    "secret": structs.replace(_SECRETS["slack"]["secret"], required=False),
+    "app_token": Key(
+        shape="secret",
+        example="${SLACK_APP_TOKEN}",
+        about="App-level token of each app that uses Socket Mode, separated by commas.",
+    ),
+    "url": Key(
+        shape="line",
+        default=SLACK_API,
+        example="https://slack-gov.com/api",
+        about="URL of the API that opens Socket Mode connections.",
+    ),
+}
+
 _MATTERMOST: Final = {
     "secret": Key(
         shape="secret",
@@ -403,6 +422,7 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "route": _ROUTE,
     "integrations": _INTEGRATIONS,
     **_SECRETS,
+    "slack": _SLACK,
     "mattermost": _MATTERMOST,
     "generic": _GENERIC,
 }

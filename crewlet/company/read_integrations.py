@@ -7,14 +7,17 @@ from typing import Any, Final, cast
 from urllib.parse import urlsplit
 
 from crewlet.company.integrations import (
+    SLACK_API,
     GenericIntegration,
     Integration,
     Integrations,
     MattermostIntegration,
+    SlackSocketIntegration,
 )
 from crewlet.company.keys import VENDORS
 from crewlet.company.problems import Report
 from crewlet.company.reader import SectionValues
+from crewlet.company.secret import Secret
 from crewlet.sources.generic_rule import PATHS, Algorithm, Rule, Verify
 from crewlet.sources.json_path import BadPath, takes_many
 
@@ -35,6 +38,8 @@ def read_integrations(record: SectionValues, report: Report) -> Integrations:
         for vendor, each in found.items()
         if each and (secret := each.secret("secret"))
     }
+    if (slack := found["slack"]) and (by_socket := _slack_socket(slack, report)):
+        connected["slack"] = by_socket
     return Integrations(
         **connected,
         mattermost=_mattermost(integrations.record("mattermost"), report),
@@ -43,6 +48,26 @@ def read_integrations(record: SectionValues, report: Report) -> Integrations:
             for name, rule in integrations.named("generic").items()
             if (each := _generic(rule, report))
         },
+    )
+
+
+def _slack_socket(record: SectionValues, report: Report) -> SlackSocketIntegration | None:
+    """Check Slack's keys. Return the integration if it uses Socket Mode."""
+    url, token = record.line("url"), record.secret("app_token")
+    if url and (fault := url_fault(url, SLACK_API)):
+        report.add(*record.at("url"), f"{record.written('url')} {fault}")
+    if record.has("url") and not record.has("app_token"):
+        report.add(*record.at("url"), "`url` also needs `app_token` for Socket Mode")
+    if not record.has("secret") and not record.has("app_token"):
+        needed = "one of `secret` (webhooks) and `app_token` (Socket Mode) is needed"
+        report.add(record.mark, record.path, needed)
+    if token is None:
+        return None
+    return SlackSocketIntegration(
+        secret=record.secret("secret") or Secret(""),
+        extra_secrets=record.secret("extra_secrets"),
+        app_token=token,
+        url=url or SLACK_API,
     )
 
 

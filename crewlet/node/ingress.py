@@ -1,10 +1,10 @@
-"""The node's side of ingress: publish verified webhooks and Mattermost posts for the router."""
+"""The node's side of ingress: publish verified webhooks and chat messages for the router."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AsyncExitStack
-from typing import Final
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from typing import Final, Generic, TypeVar
 
 import structlog
 
@@ -25,6 +25,7 @@ from crewlet.web import PostReceiver, listening
 from crewlet.web.mattermost_feed import FeedStatus, NodeServices
 from crewlet.web.refusals import Refusals
 from crewlet.web.slack_context import SlackContext
+from crewlet.web.slack_socket import socket_mode
 
 ACCEPT_WITHIN_S: Final = 8.0
 """Time limit for publishing a webhook. GitHub gives up after 10 s."""
@@ -32,33 +33,50 @@ ACCEPT_WITHIN_S: Final = 8.0
 log = structlog.get_logger(__name__)
 
 
-class MattermostListener:
-    """Keeps the Mattermost websockets of an `ingress` node in line with the company file.
+IntegrationT = TypeVar("IntegrationT")
+StatusT = TypeVar("StatusT")
 
-    On a change it disconnects first and then reconnects, and fetches the posts in between.
+
+class ChatListener(Generic[IntegrationT, StatusT]):
+    """Keeps one vendor's websockets on an `ingress` node in line with the company file.
+
+    On a change it disconnects first and then reconnects. `accounts` has the state of each.
     """
 
-    def __init__(self, receiver: PostReceiver, services: NodeServices | None = None) -> None:
-        self.accounts: Sequence[FeedStatus] = ()
-        self._services = services
-        self._receiver = receiver
-        self._integration: MattermostIntegration | None = None
+    def __init__(
+        self,
+        configured: Callable[[Company], IntegrationT | None],
+        connect: Callable[[IntegrationT | None], AbstractAsyncContextManager[Sequence[StatusT]]],
+    ) -> None:
+        self.accounts: Sequence[StatusT] = ()
+        self._configured = configured
+        self._connect = connect
+        self._integration: IntegrationT | None = None
         self._closers = AsyncExitStack()
 
     async def follow(self, company: Company) -> None:
-        """Connect with this company's account, or disconnect if it has none."""
-        chat = company.integrations.mattermost
+        """Connect with this company's accounts, or disconnect if it has none."""
+        chat = self._configured(company)
         if chat == self._integration:
             return
         await self.stop()
         self._integration = chat
-        sockets = listening(chat, self._receiver, self._services)
-        self.accounts = await self._closers.enter_async_context(sockets)
+        self.accounts = await self._closers.enter_async_context(self._connect(chat))
 
     async def stop(self) -> None:
         """Disconnect. Idempotent."""
         self._integration, self.accounts = None, ()
         await self._closers.aclose()
+
+
+class MattermostListener(ChatListener[MattermostIntegration, FeedStatus]):
+    """Mattermost's websockets. Posts written during a change are fetched afterwards."""
+
+    def __init__(self, receiver: PostReceiver, services: NodeServices | None = None) -> None:
+        super().__init__(
+            lambda company: company.integrations.mattermost,
+            lambda chat: listening(chat, receiver, services),
+        )
 
 
 class WebhookEdge:
@@ -80,17 +98,20 @@ class WebhookEdge:
         self.draining = False
         self.refusals = Refusals(clock.now)
         is_slack_agent = self._is_agent("slack_user_id")
-        self._slack = None if store is None else SlackContext(store, is_slack_agent)
+        self._slack_context = None if store is None else SlackContext(store, is_slack_agent)
         services = NodeServices(
             store=store, is_agent=self._is_agent("mattermost_user_id"), record_gap=self._record_gap
         )
         self.mattermost = MattermostListener(self, services)
+        self.slack = ChatListener(
+            lambda company: company.integrations.slack, lambda chat: socket_mode(chat, self)
+        )
 
     def secret(self, vendor: str) -> bytes | None:
         """Return the vendor's webhook secret, or None if the company has none."""
         integration = self._company().integrations.of(vendor)
         secret = None if integration is None else integration.secret
-        return None if secret is None else secret.reveal().encode()
+        return secret.reveal().encode() if secret else None
 
     def extra_secrets(self, vendor: str) -> Sequence[bytes]:
         """Return the secrets that are accepted beside `secret`."""
@@ -98,7 +119,11 @@ class WebhookEdge:
 
     async def context(self, vendor: str, payload: object) -> Mapping[str, str]:
         """Return pseudo-headers with facts that a verified payload leaves out."""
-        return await self._slack.of(payload) if self._slack and vendor == "slack" else {}
+        return (
+            await self._slack_context.of(payload)
+            if self._slack_context and vendor == "slack"
+            else {}
+        )
 
     def facts(self, vendor: str) -> Mapping[str, str]:
         """Return the pseudo-headers: the arrival time, and the rule of a generic source."""

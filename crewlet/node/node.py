@@ -215,10 +215,10 @@ class Node:
             await self._web.start(make_app(self.edge, trouble=self.trouble), api.host, api.port)
             self._closers.push_async_callback(self._web.stop)
         if self._has_role("ingress"):
-            listener = self.edge.mattermost
-            self._closers.push_async_callback(listener.stop)
-            await listener.follow(self.company)
-            self.reconcile.add_listener(listener.follow)
+            for listener in (self.edge.mattermost, self.edge.slack):
+                self._closers.push_async_callback(listener.stop)
+                await listener.follow(self.company)
+                self.reconcile.add_listener(listener.follow)
         self._closers.push_async_callback(self.reconcile.stop)
         await self.reconcile.start()
         if self._admin and self._folder is not None:

@@ -95,6 +95,7 @@ class CompanyVerbs:
             "note": str(node.trouble() or node.fleet.protocol_conflict()),
             "running": [msgspec.to_builtins(turn) for turn in node.turns.all_running()],
             "refused_webhooks": msgspec.to_builtins(node.edge.refusals.rows()),
+            "slack": msgspec.to_builtins(list(node.edge.slack.accounts)),
             "mattermost": msgspec.to_builtins(list(node.edge.mattermost.accounts)),
         }
 
