@@ -104,6 +104,25 @@ def test_a_shared_dead_letter_stored_while_no_node_ran_is_announced_once():
     run_virtual(main)
 
 
+@pytest.mark.field("A2")
+def test_a_dead_message_that_a_notice_caused_wakes_no_seat():
+    async def asks(turn: Turn):
+        if turn.seat.handle == "dev":
+            return Nak("no disk")
+        if turn.events[0].type == types.TASK_ASSIGNED:
+            await turn.ask("dev", "what went wrong?")
+        return "noted"
+
+    async def test(one: Operated) -> None:
+        await one.one("send", handle="dev", text="hi")
+        await asyncio.sleep(4 * UNTIL_DEAD_S)
+        events = await one.recorded(types.DEAD_LETTER_STORED)
+        told = [(e.value("event_type", str, ""), e.value("notified", str, "")) for e in events]
+        assert told == [(types.TASK_ASSIGNED, "ops"), (types.A2A_REQUEST, "")]
+
+    on_nodes(test, turn=asks, company=TO_OPS)
+
+
 async def bury_next(client) -> None:
     attachment = await client.attach(topics.inbound(), 0)
     (delivery,) = await client.fetch(attachment, 1, 1.0)
