@@ -20,7 +20,7 @@ EPILOG = """\b
 Examples:
   crewlet webhook test github --event issues.opened --assignee dev
   crewlet webhook test github --event issue_comment.created --author dev
-  crewlet webhook test github --event push --payload saved.json
+  crewlet webhook test github --event push --payload -
   crewlet webhook test generic/deploys --event failed
 \b
 WHO is a handle, or a user name at the vendor. Woken seats run a real turn.
@@ -46,7 +46,7 @@ def webhook() -> None:
     "--number", type=click.IntRange(1, 10**12), metavar="N", help="The item; default: a new one."
 )
 @click.option(
-    "--payload", type=click.File("rb"), metavar="FILE", help="Send this JSON instead of a sample."
+    "--payload", type=click.File("rb"), metavar="FILE", help="Send this JSON; - is standard input."
 )
 @node_option
 @output_option

@@ -222,6 +222,7 @@ def test_the_examples_of_the_help_are_command_lines(example: str):
 
 LINES = {
     "send": "send dev hello",
+    "webhook test": "webhook test jira",
     "seat show": "seat show dev",
     "seat hold": "seat hold dev",
     "seat release": "seat release dev",
@@ -257,7 +258,16 @@ LINES = {
 
 ENDLESS = {"trace on": "trace on dev"}
 OF_A_RUN = {"run show", "run complete", "run fail", "run ask", "run take"}
-REFUSED = {"seat keep", "dlq show", "dlq replay", "dlq drop", "channel show", "ask", *OF_A_RUN}
+REFUSED = {
+    "webhook test",
+    "seat keep",
+    "dlq show",
+    "dlq replay",
+    "dlq drop",
+    "channel show",
+    "ask",
+    *OF_A_RUN,
+}
 
 
 @pytest.mark.parametrize("verb", [verb for verb in verbs() if verb not in ENDLESS])

@@ -22,6 +22,15 @@ SHARED = Path(
     )
 )
 
+REPEATS = {
+    "issues__opened.json",
+    "issues__opened_by_transfer.json",
+    "issues__opened_null_body.json",
+    "pull_request__review_requested_user.json",
+    "pull_request_review__submitted_null_body.json",
+}
+"""Shared payloads that wake no seat: further events of one opening, and a review without text."""
+
 
 @pytest.mark.certifies(16, 19, 113, 122, 124, 126, 131)
 def test_only_addressed_seats_get_a_turn_and_each_gets_one(tmp_path: Path) -> None:
@@ -174,7 +183,7 @@ def test_every_public_payload_wakes_whom_it_says(tmp_path: Path) -> None:
     people = {"codertocat": "dev", "octocat": "ops", "hacktocat": "qa"}
     text = COMPANY.replace("octo-dev", "Codertocat").replace("OPS-Bot", "octocat")
     company = Company(tmp_path, text.replace("octo-qa", "hacktocat"))
-    expected = _expected({k: rows[f"github/{k}"] for k in sorted(headers)}, people)
+    expected = _expected({k: rows[f"github/{k}"] for k in sorted(set(headers) - REPEATS)}, people)
     with company.running() as node:
         for number, name in enumerate(sorted(headers), start=1):
             body = (folder / name).read_bytes()
