@@ -12,7 +12,7 @@ from actors.ports import Unavailable
 from crewlet.broker import factory as opening
 from crewlet.broker.server.log_monitor import AGAIN_S, LogTail, PeerRefusals, refusals
 from crewlet.broker.settings import KEY, ClusterSettings, LeafSettings, leaf_link, membership
-from crewlet.errors import ConfigError
+from crewlet.errors import ConfigError, NodeRefused
 from tests.broker.authority import Authority, needs_openssl
 from tests.broker.cluster import SECRET, Cluster, answered, client_of
 from tests.broker.leaves import LEAF_SECRET, Hub
@@ -63,6 +63,22 @@ def test_only_members_of_one_authority_form_a_cluster(tmp_path: Path) -> None:
                 await cluster.stop()
 
     asyncio.run(asyncio.wait_for(play(), 90))
+
+
+@needs_openssl
+def test_a_duplicate_name_is_found_over_tls(tmp_path: Path) -> None:
+    async def play() -> None:
+        cluster = Cluster(tmp_path, Authority(tmp_path, "ours").signed)
+        cluster.folder = tmp_path / "copy"
+        cluster.servers[1] = cluster.server("node-1", 1)
+        try:
+            await cluster.servers[0].start()
+            with pytest.raises(NodeRefused, match="already called 'node-1'"):
+                await cluster.servers[1].start()
+        finally:
+            await cluster.stop()
+
+    asyncio.run(play())
 
 
 @needs_openssl
