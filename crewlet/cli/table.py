@@ -81,9 +81,19 @@ def stream_line(row: Row, columns: Sequence[Column]) -> str:
 
 
 def pairs(row: Row) -> str:
-    """Format one object with one line per key."""
+    """Format one object with one line per key. A list of objects gets one line for each."""
     widest = max((width(key) for key in row), default=0)
-    return "".join(_line([key, visible(cell(value))], [widest, 0]) for key, value in row.items())
+    return "".join(
+        _line(["" if at else key, visible(cell(entry))], [widest, 0])
+        for key, value in row.items()
+        for at, entry in enumerate(_entries(value))
+    )
+
+
+def _entries(value: object) -> Sequence[object]:
+    if isinstance(value, list) and value and isinstance(value[0], Mapping):
+        return value
+    return [value]
 
 
 def fitted(rows: Sequence[Row], columns: Sequence[Column], room: int) -> dict[Column, int]:

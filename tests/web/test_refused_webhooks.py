@@ -14,6 +14,7 @@ from opentelemetry import trace as otel
 from packaging.requirements import Requirement
 from structlog.testing import capture_logs
 
+from crewlet.cli import table
 from crewlet.node.verbs.company import CompanyVerbs
 from crewlet.node.verbs.operation import Nothing
 from tests.web.scene import SECRET, Scene, play
@@ -69,6 +70,8 @@ def test_refusals_are_counted_in_the_status_and_logged_once_a_minute() -> None:
         assert [(line["log_level"], line["count"]) for line in logged] == [
             ("warning", count) for count in (1, 61, 1)
         ]
+        printed = [line for line in table.pairs(status).splitlines() if "source=" in line]
+        assert len(printed) == 2
         assert SECRET not in repr((status, lines))
 
     play(COMPANY, test)
