@@ -10,7 +10,8 @@ from crewlet.company.key import Key
 from crewlet.company.secret import Secret
 
 BASE_URL: Final = "https://api.openai.com/v1"
-REQUEST_TIMEOUT_S: Final = 600.0
+REQUEST_TIMEOUT_S: Final = 120.0
+REASONING_TIMEOUT_S: Final = 600.0
 ROUNDS: Final = 8
 
 OWN_FIELDS: Final = ("model", "messages", "input", "tools", "stream")
@@ -98,7 +99,7 @@ OPENAI: Final = {
     ),
     "request_timeout_s": Key(
         shape="number",
-        default=f"{REQUEST_TIMEOUT_S:g}",
+        default=f"{REQUEST_TIMEOUT_S:g}; {REASONING_TIMEOUT_S:g} with `reasoning_effort`",
         minimum=0.01,
         maximum=1800,
         example="60",

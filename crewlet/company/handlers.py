@@ -7,7 +7,14 @@ from typing import Final
 
 import msgspec
 
-from crewlet.company.endpoint import BASE_URL, OWN_FIELDS, REQUEST_TIMEOUT_S, ROUNDS, ModelEndpoint
+from crewlet.company.endpoint import (
+    BASE_URL,
+    OWN_FIELDS,
+    REASONING_TIMEOUT_S,
+    REQUEST_TIMEOUT_S,
+    ROUNDS,
+    ModelEndpoint,
+)
 from crewlet.company.model import HandlerSpec
 from crewlet.company.problems import Report
 from crewlet.company.read_integrations import url_fault
@@ -57,13 +64,14 @@ def _endpoint(record: SectionValues, report: Report) -> ModelEndpoint:
     if key is not None and _KEY.fullmatch(key.reveal()) is None:
         report.add(*record.at("key"), "the API key must be printable ASCII without spaces")
     temperature = float(record.number("temperature", 0)) if record.has("temperature") else None
+    timeout_s = REASONING_TIMEOUT_S if record.has("reasoning_effort") else REQUEST_TIMEOUT_S
     return ModelEndpoint(
         model=record.line("model"),
         base_url=url or BASE_URL,
         key=key,
         system=record.line("system").strip(),
         temperature=temperature,
-        request_timeout_s=float(record.number("request_timeout_s", REQUEST_TIMEOUT_S)),
+        request_timeout_s=float(record.number("request_timeout_s", timeout_s)),
         rounds=int(record.number("rounds", ROUNDS)),
         api="responses" if record.line("api") == "responses" else "chat",
         tools=record.flag("tools", True),

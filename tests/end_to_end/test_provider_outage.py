@@ -92,3 +92,30 @@ def worked(completed: list[dict[str, object]]) -> list[str]:
             assert isinstance(triggers, list)
             found += triggers
     return found
+
+
+@pytest.mark.long
+@pytest.mark.field("A1", "R05")
+def test_messages_wait_through_a_restart_with_a_new_key(tmp_path: Path) -> None:
+    def answer(_: object) -> object:
+        valid = models.keys[-1] == f"Bearer {KEY}"
+        return calls(("reply", {"text": "seen to"})) if valid else status(401, "expired")
+
+    models = Models(answer)
+    with served(models):
+        company = Company(tmp_path, COMPANY % models.url + "retry: {attempts: 1}\n")
+        node = company.start(env={"T_KEY": "sk-expired-key", "NO_PROXY": "127.0.0.1"})
+        try:
+            sent = [node.send("dev", f"task {n}") for n in range(5)]
+            until(lambda: len(models.seen) >= 2, 30)
+            until(lambda: node.call("why", handle="dev")[0]["code"] == "setup", 30)
+        finally:
+            node.end()
+        node = company.start(env={"T_KEY": KEY, "NO_PROXY": "127.0.0.1"})
+        try:
+            until(lambda: len(worked(node.events("agent_turn_completed"))) == len(sent), 60)
+            assert worked(node.events("agent_turn_completed")) == sent
+            assert {event["attempt"] for event in node.events("agent_turn_started")} == {1}
+            assert node.call("dlq.list") == []
+        finally:
+            node.end()

@@ -245,6 +245,12 @@ def test_the_settings_of_the_company_file_reach_the_request() -> None:
     }
 
 
+@pytest.mark.field("VB2")
+def test_a_reasoning_model_gets_more_time() -> None:
+    for block, limit_s in (("rounds: 8", 120), ("reasoning_effort: high", 600)):
+        assert parse_company(company(block)).handler.openai.request_timeout_s == limit_s
+
+
 @pytest.mark.parametrize(
     ("body", "problem"), [("[1]", "a JSON object"), ('{"stream": true}', "sets `stream` itself")]
 )

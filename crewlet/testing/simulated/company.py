@@ -37,7 +37,7 @@ from crewlet.runs.runs import Runs
 from crewlet.testing.simulated.environment import HURRIED, MemoryEnvironment, ack, obeying, plain
 from crewlet.testing.simulated.failures import Failures, missing
 from crewlet.testing.simulated.store import LinkedStore
-from crewlet.turn import Nak, Suspend, Turn, Unavailable
+from crewlet.turn import Misconfigured, Nak, Suspend, Turn, Unavailable
 from crewlet.turn import Outcome as Answered
 from crewlet.turns.dispatch import Dispatch
 from crewlet.turns.ledger import Ledger
@@ -51,8 +51,8 @@ Answer = Callable[[Turn], Any]
 
 TURN_TIMEOUT_S: Final = 60.0
 
-ELSEWHERE: Final = (Suspend, Unavailable)
-"""Outcomes that need an external run or a provider to end. The simulation has neither."""
+ELSEWHERE: Final = (Suspend, Unavailable, Misconfigured)
+"""Outcomes that need a run, a provider or an operator to end. The simulation has none of them."""
 
 HANDLER: Final = "handler"
 """Name of the violation when a handler uses something that cannot be simulated."""

@@ -45,8 +45,8 @@ def rest_handed_back_in_reverse(patch: Patches) -> None:
     """The unhandled rest of a batch is requeued in reverse, so the newest conversation is first."""
     undispatched = Consumer._undispatched
 
-    def backwards(machine: Consumer, reason: str = "let go") -> Any:
-        return undispatched(machine, reason)[::-1]
+    def backwards(machine: Consumer, reason: str = "let go", free: bool = False) -> Any:
+        return undispatched(machine, reason, free)[::-1]
 
     patch.set(Consumer, "_undispatched", backwards)
 

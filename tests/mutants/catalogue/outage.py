@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from actors.delivery import Nak
+from actors.machines.mailbox_order import MailboxOrder
 from crewlet.turns import outage as machine
 from crewlet.turns.provider_health import ProviderHealth
 from crewlet.turns.runner import TurnResult, TurnRunner
@@ -36,12 +37,38 @@ def deliveries_are_spaced_like_probes(patch: Patches) -> None:
     """Deliveries are at most 10 minutes apart, like probes, so a 4-hour outage uses up all 25."""
     failed = machine.failed
 
-    def capped(known: Any, *, at: Any, **more: Any) -> Any:
-        outage = failed(known, at=at, **more)
+    def capped(
+        known: Any,
+        *,
+        at: Any,
+        reason: str,
+        retry_after_s: float,
+        draw: float,
+        hold: str = machine.PROVIDER,
+        free: bool = False,
+    ) -> Any:
+        outage = failed(
+            known,
+            at=at,
+            reason=reason,
+            retry_after_s=retry_after_s,
+            draw=draw,
+            hold=hold,
+            free=free,
+        )
         patience = min(machine.LONGEST_FREE_S, outage.wait_s)
         return machine.structs.replace(outage, wait_s=patience)
 
     patch.set(machine, "failed", capped)
+
+
+@TIER.fault(
+    node("wrong_setup.py::test_a_wrong_setup_holds_the_seat_and_keeps_order_and_count"),
+    lines=(145,),
+)
+def held_seat_uses_attempts(patch: Patches) -> None:
+    """Each try of a held seat counts, so an expired key makes dead letters within half an hour."""
+    patch.set(MailboxOrder, "refund", lambda order, position: None)
 
 
 @TIER.fault(
@@ -63,10 +90,17 @@ def outage_is_told_with_each_try(patch: Patches) -> None:
     found = ProviderHealth.provider_failed
 
     async def forgetful(
-        outages: ProviderHealth, seat: Any, handler: Any, said: Any, **more: Any
+        outages: ProviderHealth,
+        seat: Any,
+        handler: Any,
+        said: Any,
+        *,
+        turn_id: str,
+        trace: Any,
+        free: bool = False,
     ) -> Any:
         outages.forget(seat.handle)
-        return await found(outages, seat, handler, said, **more)
+        return await found(outages, seat, handler, said, turn_id=turn_id, trace=trace, free=free)
 
     patch.set(ProviderHealth, "provider_failed", forgetful)
 

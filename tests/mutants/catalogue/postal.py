@@ -84,8 +84,8 @@ def m13_defer_in_reverse(patch: Patches) -> None:
     """Messages are requeued in reverse order."""
     undispatched, verdicts_of = Consumer._undispatched, Consumer._verdicts_of
 
-    def rest(machine: Consumer, reason: str = "let go") -> Any:
-        return undispatched(machine, reason)[::-1]
+    def rest(machine: Consumer, reason: str = "let go", free: bool = False) -> Any:
+        return undispatched(machine, reason, free)[::-1]
 
     def backwards(machine: Consumer, deliveries: Any, outcome: Any) -> Any:
         verdicts = verdicts_of(machine, deliveries, outcome)
@@ -114,7 +114,7 @@ def m14_backoff_is_flat(patch: Patches) -> None:
 
     def flat(failures: FailureCounts, position: int) -> float:
         failed(failures, position)
-        return failures._policy.first_s
+        return failures.policy.first_s
 
     patch.set(FailureCounts, "failed", flat)
 
