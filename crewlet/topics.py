@@ -22,7 +22,9 @@ AGENT: Final = "crewlet.agent.>"
 NOTIFICATIONS: Final = "crewlet.notifications.>"
 EVENTS: Final = "crewlet.events.>"
 CONFIG: Final = "crewlet.config.>"
-DEAD_LETTERS: Final = "dlq.>"
+DEAD_LETTERS: Final = "dlq.crewlet.>"
+ALL_DEAD_LETTERS: Final = "dlq.>"
+"""Also covers what earlier versions stored for topics outside `crewlet.`."""
 INBOXES: Final = "crewlet.agent.*.inbox"
 INBOUND: Final = "crewlet.notifications.inbound"
 
@@ -112,11 +114,11 @@ def dead_letter(mailbox: Mailbox) -> str:
     """
     head = ".".join(
         _REWRITTEN.sub("_", segment) or "_"
-        for segment in f"{mailbox.topic}.{mailbox.group}".split(".")
+        for segment in f"{mailbox.topic}.{mailbox.group}".removeprefix("crewlet.").split(".")
     )
-    room = MAX_SUBJECT_BYTES - len("dlq..") - DIGEST_LENGTH
+    room = MAX_SUBJECT_BYTES - len("dlq.crewlet..") - DIGEST_LENGTH
     head = head.encode()[:room].decode(errors="ignore").rstrip(".")
-    return _checked(f"dlq.{head}.{digest(mailbox)}")
+    return _checked(f"dlq.crewlet.{head}.{digest(mailbox)}")
 
 
 def exists_marker(mailbox: Mailbox) -> str:
@@ -157,6 +159,11 @@ def patterns_of(namespace: str) -> tuple[str, ...]:
     """
     own = "crewlet.*" if namespace == "crewlet" else f"{namespace}.>"
     return (f"crewlet.{namespace}.>", namespace, own)
+
+
+def is_own(subject: str) -> bool:
+    """Whether the subject lies below `crewlet.<namespace>.` or among crewlet's dead letters."""
+    return subject.startswith(("crewlet.", "dlq.crewlet.")) and subject.count(".") >= 2
 
 
 def namespace_of_pattern(pattern: str) -> str:

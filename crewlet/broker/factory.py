@@ -16,12 +16,12 @@ from crewlet import topics
 from crewlet.broker.health import Trouble
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.credentials import address_of
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.server.leaf_monitor import LinkWatch
 from crewlet.broker.server.log_monitor import LogTail
-from crewlet.broker.settings import StreamSettings, checked, leaf_link, membership, servers
+from crewlet.broker.settings import StreamSettings, checked, leaf_link, membership
 from crewlet.coordination.protocol import DEFAULT_TTL_S
 from crewlet.errors import BrokerRefused
 
@@ -197,7 +197,7 @@ async def open_broker(
         case "nats":
             return await _started(
                 JetStreamBroker(
-                    Address(tuple(servers(settings.url)), name=node_id),
+                    address_of(settings, node_id),
                     replicas=settings.replicas,
                     event_retention_hours=settings.event_retention_hours,
                     patience_s=CLUSTER_S if settings.replicas > 1 else 0.0,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import itertools
 import re
 from pathlib import Path
 from typing import Final, Literal
@@ -49,6 +50,14 @@ Kind = Literal["embedded", "nats", "memory"]
 
 Sync = Literal["always", "interval"]
 
+_EXTERNAL: Final = (
+    *("domain", "user", "password_file", "nkey_file", "creds_file"),
+    *("tls_ca", "tls_cert", "tls_key", "tls_handshake_first"),
+)
+"""The fields that only `type: nats` uses, beside `url`."""
+
+_DOMAIN: Final = re.compile(r"[^\s.*>]*")
+
 EVENT_RETENTION_HOURS: Final = 720
 """30 days (docs/contract.md 29)."""
 
@@ -59,7 +68,7 @@ STORE: Final = "stream"
 def read_secret(value: str, file: str, *, key: str, variable: str) -> str:
     """Return `value`, or else the content of `file`. Raises ConfigError, which never contains the
     secret, if it is unreadable or malformed."""
-    secret = value or _read_private(Path(file), key)
+    secret = value or read_private(Path(file), key)
     if _SECRET.fullmatch(secret) is None:
         raise ConfigError(
             f"the secret of {file or variable} must be 16 to 256 letters, digits, '-' and '_': "
@@ -74,7 +83,8 @@ def check_private(path: Path, key: str) -> None:
         raise ConfigError(f"others may read {key} {path}: chmod 600 it")
 
 
-def _read_private(path: Path, key: str) -> str:
+def read_private(path: Path, key: str) -> str:
+    """The stripped text of a file that only its owner may read. Raises ConfigError."""
     try:
         check_private(path, key)
         return path.read_text().strip()
@@ -330,7 +340,9 @@ class StreamSettings(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
       Empty keeps messages in memory.
     - `sync`: `always` (an acknowledged write is on disk) or `interval` (every two minutes,
       nats-server's default: faster, but a power loss loses the writes since the last sync).
-    - `url`: for `type: nats`, the servers, separated by commas.
+    - `url`: for `type: nats`, the servers, separated by commas. Credentials are percent-encoded.
+    - `domain`, `user`, the `*_file` and the `tls_*` fields: for `type: nats`, see
+      docs/guide/broker.md.
     - `replicas`: how many servers store each message.
     - `cluster`: joins the embedded brokers of several nodes (docs/guide/fleet.md).
     - `leaf`: this node's broker stores nothing and forwards to such a cluster.
@@ -344,6 +356,15 @@ class StreamSettings(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     event_retention_hours: int = EVENT_RETENTION_HOURS
     cluster: ClusterSettings | None = None
     leaf: LeafSettings | None = None
+    domain: str = ""
+    user: str = ""
+    password_file: str = ""
+    nkey_file: str = ""
+    creds_file: str = ""
+    tls_ca: str = ""
+    tls_cert: str = ""
+    tls_key: str = ""
+    tls_handshake_first: bool = False
 
     @property
     def folder(self) -> str:
@@ -362,6 +383,7 @@ def checked(settings: StreamSettings) -> StreamSettings:
     """Return the settings, or raise ConfigError naming an invalid or conflicting field."""
     _check_topology(settings)
     _check_url(settings.url)
+    _check_external(settings)
     if not 1 <= settings.event_retention_hours <= 24 * 3650:
         raise ConfigError(
             f"stream.event_retention_hours is {settings.event_retention_hours}: "
@@ -435,12 +457,50 @@ def _check_cluster(settings: StreamSettings, cluster: ClusterSettings) -> None:
     checked_cluster(cluster, settings.replicas)
 
 
+def _check_external(settings: StreamSettings) -> None:
+    given = [name for name in _EXTERNAL if getattr(settings, name)]
+    if given and settings.type != "nats":
+        raise ConfigError(
+            f"stream.{given[0]} is set, but stream.type is {settings.type}: only type nats uses it"
+        )
+    for one, other in (("user", "password_file"), ("tls_cert", "tls_key")):
+        if (one in given) != (other in given):
+            raise ConfigError(f"stream.{one} and stream.{other} belong together: set both")
+    logins: list[str] = [name for name in ("user", "nkey_file", "creds_file") if name in given]
+    if "@" in settings.url:
+        logins.insert(0, "url")
+    if len(logins) > 1:
+        raise ConfigError(
+            f"stream.{logins[0]} and stream.{logins[1]} both give credentials: keep one of them"
+        )
+    if _DOMAIN.fullmatch(settings.domain) is None:
+        raise ConfigError("stream.domain must be one word without '.', '*' and '>'")
+
+
 def _check_url(url: str) -> None:
-    for one in servers(url):
-        parts = urlsplit(one if "://" in one else f"nats://{one}")
-        if parts.scheme not in ("nats", "tls") or not parts.hostname:
-            # The URL may contain a password, so the error does not quote it.
-            raise ConfigError("stream.url must look like nats://host:4222 or tls://host:4222")
+    """The URL may contain a password, so no error quotes it."""
+    urls = servers(url)
+    # A comma in a password leaves a URL without its host, followed by a host without a scheme.
+    cut = any(
+        "://" in one and "@" not in one and "://" not in other and "@" in other
+        for one, other in itertools.pairwise(urls)
+    )
+    if cut or not all(map(_is_url, urls)):
+        hint = "; percent-encode the user and the password (/ is %2F, a comma %2C, # %23, ? %3F)"
+        raise ConfigError(
+            "stream.url must look like nats://host:4222 or tls://host:4222"
+            + (hint if "@" in url else "")
+        )
+
+
+def _is_url(text: str) -> bool:
+    try:
+        parts = urlsplit(text if "://" in text else f"nats://{text}")
+        has_address = bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        return False
+    beyond = parts.path + parts.query + parts.fragment
+    return parts.scheme in ("nats", "tls") and has_address and "@" not in beyond
 
 
 def servers(url: str) -> list[str]:

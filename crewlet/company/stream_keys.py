@@ -35,6 +35,52 @@ _STREAM: Final = {
         example="nats://${NATS_HOST}:4222",
         about="The servers of `type: nats`, separated by commas.",
     ),
+    "domain": Key(
+        shape="line",
+        example="hub",
+        about="The JetStream domain, if the servers are leaf nodes without JetStream.",
+    ),
+    "user": Key(
+        shape="line",
+        example="crewlet",
+        about="The user at the servers, unless `url` names one.",
+    ),
+    "password_file": Key(
+        shape="line",
+        example="/etc/crewlet/nats.password",
+        about="File with the password of `user`, mode 0600.",
+    ),
+    "nkey_file": Key(
+        shape="line",
+        example="/etc/crewlet/user.nk",
+        about="File with the seed of the user's nkey, mode 0600.",
+    ),
+    "creds_file": Key(
+        shape="line",
+        example="/etc/crewlet/user.creds",
+        about="File with the user's JWT and seed, mode 0600.",
+    ),
+    "tls_ca": Key(
+        shape="line",
+        example="/etc/crewlet/ca.pem",
+        about="The authority that signed the servers' certificates; enables TLS.",
+    ),
+    "tls_cert": Key(
+        shape="line",
+        example="/etc/crewlet/client.pem",
+        about="The client certificate, for servers that verify one; enables TLS.",
+    ),
+    "tls_key": Key(
+        shape="line",
+        example="/etc/crewlet/client.key",
+        about="The client certificate's private key, mode 0600.",
+    ),
+    "tls_handshake_first": Key(
+        shape="flag",
+        default="false",
+        example="true",
+        about="Start TLS before the greeting, for servers with `handshake_first`.",
+    ),
     "replicas": Key(
         shape="integer",
         default="1",

@@ -24,6 +24,7 @@ class Authority:
         self.ca = folder / f"{name}.pem"
         _openssl(
             *("req", "-x509", *_NEW, "-days", "2", "-subj", f"/CN={name}"),
+            *("-addext", "keyUsage=critical,keyCertSign"),  # Python 3.13 requires it
             *("-keyout", folder / f"{name}.key", "-out", self.ca),
         )
 

@@ -191,7 +191,7 @@ def test_one_announcer_delivers_more_than_one_pull_holds(
 def test_an_expired_pull_is_sent_again(
     runner: asyncio.Runner, real: Real, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(announcements, "_PULL", b'{"batch": 1024, "expires": 50000000}')
+    monkeypatch.setattr(announcements, "_PULL", {"expires": 50_000_000})
 
     async def play() -> None:
         async with scene_on(real) as scene:

@@ -17,7 +17,7 @@ from tests.broker.real import box, emptied, send, shared, started, work
 from tests.broker.servers import JETSTREAM, plain_server
 
 GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "broker.md"
-SUBJECTS = ["crewlet.>", "dlq.>", "_ASK.>", "_INBOX.>", "$KV.>", "$JS.>"]
+SUBJECTS = ["crewlet.>", "dlq.crewlet.>", "_ASK.>", "_INBOX.>", "$KV.>", "$JS.>"]
 
 ACCOUNT = f"""{JETSTREAM}
 logfile: "server.log"

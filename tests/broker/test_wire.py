@@ -34,6 +34,9 @@ class Scripted:
         writer.write(INFO)
         await reader.readuntil(b"PING\r\n")
         writer.write(b"PONG\r\n")
+        if not self.connections:  # at its first connect, the client waits for the account's limits
+            await reader.readuntil(b"PING\r\n")
+            writer.write(b"PONG\r\n")
         self.connections.append(writer)
         while True:
             await self.reading.wait()
@@ -134,7 +137,9 @@ def test_immediate_and_delayed_sends_keep_their_order() -> None:
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
-def test_the_buffer_behind_a_stalled_socket_is_bounded() -> None:
+@pytest.mark.field("L18")
+@pytest.mark.parametrize("barriers", [False, True])
+def test_the_buffer_behind_a_stalled_socket_is_bounded(barriers: bool) -> None:
     mebibyte = b"x" * (1 << 20)
 
     async def play() -> None:
@@ -145,12 +150,13 @@ def test_the_buffer_behind_a_stalled_socket_is_bounded() -> None:
                 while sent < 2 * PENDING_BYTES // len(mebibyte):
                     wire.send("a.b", b"%04d" % sent + mebibyte)
                     sent += 1
+                    if barriers:  # each moves the buffer into the transport
+                        await wire.barrier(0)
                     await asyncio.sleep(0)
             client = wire._client
             assert client is not None and client._transport is not None
             buffered = client._transport._io_writer.transport.get_write_buffer_size()
-            assert client._pending_data_size <= PENDING_BYTES
-            assert buffered < 4 * len(mebibyte), "data bypassed the counted buffer"
+            assert client._pending_data_size + buffered <= PENDING_BYTES
             script.reading.set()
             # By length first: searching all that arrived at every poll starves the reader.
             await until(lambda: len(script.received) > sent * len(mebibyte))
@@ -171,6 +177,27 @@ def test_a_message_withdrawn_while_disconnected_is_never_sent() -> None:
             wire.send("a.b", b"last")
             await until(lambda: b"last" in script.received)
             assert b"first" in script.received and b"regretted" not in script.received
+
+    asyncio.run(asyncio.wait_for(play(), 30))
+
+
+@pytest.mark.field("LB4")
+@pytest.mark.parametrize("prefix", ["$JS.ACK", "$JS.ACK._.ACCOUNT"])
+def test_only_the_verdicts_of_an_abandoned_consumer_are_withdrawn(prefix: str) -> None:
+    def ack(consumer: str, sequence: int) -> tuple[str, bytes]:
+        return f"{prefix}.S.{consumer}.1.{sequence}.1.0.0", b"+ACK"
+
+    async def play() -> None:
+        async with scripted() as (script, wire):
+            await script.break_off()
+            await until(lambda: not wire.connected)
+            wire.send_soon([ack("gone", 1), ack("kept", 2)])
+            wire.send_soon([ack("kept", 3), ack("gone", 4)])
+            wire.send(*ack("gone", 5), reply="a.reply")
+            wire.send("a.b", b"last")
+            wire.forget_verdicts("S", "gone")
+            await until(lambda: b"last" in script.received)
+            assert b"gone" not in script.received and script.received.count(b"+ACK") == 2
 
     asyncio.run(asyncio.wait_for(play(), 30))
 

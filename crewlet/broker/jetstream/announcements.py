@@ -47,9 +47,7 @@ BACKOFF_S: Final = (0.05, 0.3)
 
 _HEARTBEAT: Final = "100"
 _EXPIRED: Final = "408"
-_PULL: Final = msgspec.json.encode(
-    {"batch": BATCH, "expires": EXPIRY_S * SECOND, "idle_heartbeat": int(HEARTBEAT_S * SECOND)}
-)
+_PULL: Final = {"expires": EXPIRY_S * SECOND, "idle_heartbeat": int(HEARTBEAT_S * SECOND)}
 
 log = structlog.get_logger(__name__)
 
@@ -61,6 +59,7 @@ class _Consumer:
         self.name = f"{names.ANNOUNCER_PREFIX}{secrets.token_hex(8)}"
         self.route: Route | None = None
         self.delivered = 0
+        self.batch = BATCH
         self.left = 0
         self.silent = 0
 
@@ -158,7 +157,9 @@ class Announcements:
             "num_replicas": 1,
         }
         request = {"stream_name": names.AGENT, "action": "create", "config": config}
-        await self._api.call(f"CONSUMER.CREATE.{names.AGENT}.{consumer.name}", request, wait_s)
+        verb = f"CONSUMER.CREATE.{names.AGENT}.{consumer.name}"
+        made = (await self._api.call(verb, request, wait_s))["config"]
+        consumer.batch = min(BATCH, made.get("max_batch") or BATCH)  # the server's limit
         consumer.route = self._wire.route(
             self._wire.new_inbox(), lambda message: self._deliver(consumer, message)
         )
@@ -167,10 +168,11 @@ class Announcements:
 
     def _pull(self, consumer: _Consumer) -> None:
         assert consumer.route is not None
-        consumer.left = BATCH
+        consumer.left = consumer.batch
+        request = msgspec.json.encode(_PULL | {"batch": consumer.batch})
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{names.AGENT}.{consumer.name}"
         with contextlib.suppress(NotLive, Unavailable):  # `_check` notices the silence
-            self._wire.send(subject, _PULL, consumer.route.subject)
+            self._wire.send(subject, request, consumer.route.subject)
 
     def _check(self) -> None:
         self._timer = asyncio.get_running_loop().call_later(HEARTBEAT_S, self._check)

@@ -8,12 +8,13 @@ import contextlib
 import random
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any, Final
 
 import msgspec
 
 from actors.ports import Unavailable
+from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
 from crewlet.broker.jetstream.subscription import read_headers
 
@@ -30,18 +31,29 @@ MAILBOX_EXISTS: Final = 10148
 STREAM_MISSING: Final = 10059
 STREAM_EXISTS: Final = 10058
 MESSAGE_MISSING: Final = 10037
+NOT_FOR_ACCOUNT: Final = 10039
+SUBJECTS_TAKEN: Final = 10065
 NOT_YET: Final = (10005, 10008, 10009, 10023, 10074)
 """The cluster has too few members for the request; more may be starting."""
 
 _NO_LEADER: Final = (10008, 10023, 10076)
 """There is no leader or resource yet, as on a server that has just restarted."""
 
+_WAY_OUT: Final = {
+    10026: "; raise max_consumers of the account or of the stream",
+    10027: "; raise max_streams of the account",
+    10113: "; turn max_bytes_required off for the account",
+    SUBJECTS_TAKEN: "; another application's stream has them, so give crewlet its own account",
+}
+
+PAGE_TRIES: Final = 2
+
 
 class ApiError(Exception):
     """The broker refused a request. `code` is JetStream's err_code."""
 
     def __init__(self, code: int, text: str) -> None:
-        super().__init__(f"{text} ({code})")
+        super().__init__(f"{text} ({code}){_WAY_OUT.get(code, '')}")
         self.code = code
 
 
@@ -116,13 +128,27 @@ class Api:
         """Every item of a paged answer; the server decides how many are on a page."""
         offset = 0
         while True:
-            page = await self.call(verb, {**(body or {}), "offset": offset})
+            page = await self._page(verb, {**(body or {}), "offset": offset})
             items = page.get(field) or []
             for item in items:
                 yield item
-            offset += len(items)
-            if not items or offset >= page.get("total", 0):
+            step = page.get("limit") or len(items)  # a page may lack some of its items
+            offset += step
+            if not step or offset >= page.get("total", 0):
                 return
+
+    async def _page(self, verb: str, body: Mapping[str, Any]) -> dict[str, Any]:
+        """A cluster leaves out the consumers whose leader did not answer. Raises Unavailable if a
+        mailbox stays among them; the unreplicated consumers of a stopped server do not matter."""
+        for _ in range(PAGE_TRIES):
+            page = await self.call(verb, body)
+            missing = [name for name in page.get("missing") or () if names.is_durable(name)]
+            if not missing:
+                return page
+        raise Unavailable(
+            f"the cluster did not report {len(missing)} of the mailboxes, such as {missing[0]}: "
+            "their servers are down or elect a leader; try again"
+        )
 
     async def message(
         self, stream: str, question: Mapping[str, Any], wait_s: float = WAIT_S
@@ -158,6 +184,4 @@ def _stored(message: Mapping[str, Any]) -> Stored:
 
 def timestamp(text: str) -> datetime:
     """RFC 3339 with up to nanoseconds, as Go writes it."""
-    head, _, fraction = text.removesuffix("Z").partition(".")
-    micros = int((fraction + "000000")[:6])
-    return datetime.fromisoformat(head).replace(microsecond=micros, tzinfo=UTC)
+    return datetime.fromisoformat(text)

@@ -10,7 +10,7 @@ import contextlib
 import time
 from collections.abc import Awaitable, Callable, Collection, Container, Sequence
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import structlog
 from msgspec.structs import replace
@@ -28,13 +28,14 @@ from actors.ports import (
     Unavailable,
 )
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.api import Api, as_port_errors
+from crewlet.broker.jetstream.api import NOT_FOR_ACCOUNT, Api, ApiError, as_port_errors
 from crewlet.broker.jetstream.broadcast import Broadcast
 from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
 from crewlet.broker.jetstream.copies import Copies
 from crewlet.broker.jetstream.dead_letters import DeadLetters
 from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.jetstream.migration import Migration
+from crewlet.broker.jetstream.nats_client import LEAST_SUBSCRIPTIONS
 from crewlet.broker.jetstream.publish import DurablePublisher
 from crewlet.broker.jetstream.pull import EXPIRY_S, SHARED_EXPIRY_S, Pull, Pulls
 from crewlet.broker.jetstream.reconnect import LeaderChanges, ReconnectRecovery
@@ -189,26 +190,37 @@ class JetStreamBroker:
     async def _begin(self) -> None:
         await self._wire.open(CONNECT_S)
         try:
+            if not self._exclusive:
+                await self._wire.check_subscriptions(LEAST_SUBSCRIPTIONS, PROBE_S)
             self._elections.listen()  # another node may have made replicated streams
             await wait_for_cluster(self._provision, self._patience_s)
         except BaseException as error:
             self._seats.close()
             await self._wire.close()
             if isinstance(error, NoResponders):
-                raise BrokerRefused(
-                    "the server runs without JetStream: enable it in the server's configuration"
-                ) from error
+                raise _no_jetstream(self._wire.domain) from error
             raise
 
     async def _provision(self) -> None:
         with as_port_errors():
-            info = await self._api.call("INFO", wait_s=PROBE_S)
+            info, buckets = await self._account_info(), (*BUCKETS, names.ATTEMPTS_BUCKET)
+            await self._topology.fit(info, buckets)
             self._leaves = bool(info.get("domain"))  # leaves can only reach a JetStream domain
             await self._migration.run()
             await self._topology.provision()
-            for bucket in (*BUCKETS, names.ATTEMPTS_BUCKET):
+            for bucket in buckets:
                 await self._topology.ensure_bucket(bucket)
             await self._seats.start()
+
+    async def _account_info(self) -> dict[str, Any]:
+        try:
+            return await self._api.call("INFO", wait_s=PROBE_S)
+        except ApiError as error:
+            if error.code != NOT_FOR_ACCOUNT:
+                raise
+            raise BrokerRefused(
+                "JetStream is not enabled for this user's account: add `jetstream: enabled` to it"
+            ) from error
 
     async def _leave(self) -> None:
         for pull in self._pulls:  # no fetch may bring what cannot be settled any more
@@ -254,6 +266,7 @@ class JetStreamBroker:
             expiry_s=EXPIRY_S if self._exclusive else SHARED_EXPIRY_S,
             replicated=self._topology.replicated,
             leaves=self._leaves,
+            budget=self._pulls.budget,
         )
         self._pulls.add(pull)
         self._repairs.attached(pull)
@@ -366,7 +379,7 @@ class JetStreamBroker:
         if pull.cleanup is not None:
             pull.cleanup.cancel()
         # Verdicts that wait for a reconnect must not reach the next owner's deliveries.
-        self._wire.forget_all(receipts.to(pull.stream, pull.consumer))
+        self._wire.forget_verdicts(pull.stream, pull.consumer)
         with contextlib.suppress(NotLive):
             await pull.abandon()
 
@@ -449,7 +462,11 @@ class JetStreamBroker:
 
     async def subscribe(self, pattern: str, handler: Listen) -> Subscription:
         subscription = Broadcast(self._wire, pattern, handler)
-        await self._wire.barrier(PUBLISH_S)  # active before the caller's next publish
+        try:
+            await self._wire.confirm(PUBLISH_S)  # active before the caller's next publish
+        except BaseException:
+            await subscription.close()
+            raise
         return subscription
 
     async def serve(self, subject: str, answer: Answer) -> Subscription:
@@ -521,6 +538,15 @@ class JetStreamBroker:
         """Positions that have arrived for a fetch that has not returned yet."""
         found = [pull.positions for pull in self._pulls.of(mailbox)]
         return frozenset[int]().union(*found)
+
+
+def _no_jetstream(domain: str) -> BrokerRefused:
+    if domain:
+        return BrokerRefused(f"no JetStream answers in the domain {domain}: check stream.domain")
+    return BrokerRefused(
+        "the server runs without JetStream: enable it in the server's configuration, or, if the "
+        "server is a leaf node, name the JetStream domain of its hub in stream.domain"
+    )
 
 
 def _own(attachment: Attachment) -> Pull:

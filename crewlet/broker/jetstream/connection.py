@@ -35,12 +35,14 @@ from crewlet.broker.jetstream.dial import (
     dial,
     hang_up,
 )
+from crewlet.broker.jetstream.nats_client import TOO_MANY_SUBSCRIPTIONS, NatsClient
 from crewlet.broker.jetstream.parser import FastParser
 from crewlet.broker.jetstream.subscription import Deliver, NatsMessage, Route, header_block, status
 from crewlet.broker.jetstream.write_buffer import (
     queue,
     take_back,
     take_back_all,
+    take_back_verdicts,
     write,
     write_or_wait,
 )
@@ -135,7 +137,7 @@ class NatsConnection:
 
     def __init__(self, address: Address) -> None:
         self._address = address
-        self._client: Client | None = None
+        self._client: NatsClient | None = None
         self._live = False
         self._routes: dict[int, Route] = {}
         self._numbers = itertools.count(1)
@@ -154,6 +156,10 @@ class NatsConnection:
     def connected(self) -> bool:
         client = self._client
         return self._live and self._linked and client is not None and client.is_connected
+
+    @property
+    def domain(self) -> str:
+        return self._address.domain
 
     @property
     def large_reads(self) -> int:
@@ -248,6 +254,12 @@ class NatsConnection:
         if client is not None and not client.is_connected:
             take_back_all(client, f"PUB {subjects}".encode())
 
+    def forget_verdicts(self, stream: str, consumer: str) -> None:
+        """Withdraw all waiting verdicts on the deliveries of a consumer."""
+        client = self._client
+        if client is not None and not client.is_connected:
+            take_back_verdicts(client, stream, consumer)
+
     async def request(
         self,
         subject: str,
@@ -335,6 +347,25 @@ class NatsConnection:
         self._attach(self._current(), route)
         return route
 
+    async def confirm(self, wait_s: float) -> bool:
+        """`barrier` for a new route. Raises BrokerRefused if the server refuses a subscription."""
+        client = self._current()
+        before = client.refused_subscriptions
+        confirmed = await self.barrier(wait_s)
+        if client.refused_subscriptions != before:
+            raise BrokerRefused(TOO_MANY_SUBSCRIPTIONS)
+        return confirmed
+
+    async def check_subscriptions(self, number: int, wait_s: float) -> None:
+        """Raise BrokerRefused unless the connection may have `number` subscriptions in all."""
+        spare = range(number - len(self._routes))
+        routes = [self.route(self.new_inbox(), lambda _: None) for _ in spare]
+        try:
+            await self.confirm(wait_s)
+        finally:
+            for route in routes:
+                self.drop(route)
+
     async def unroute(self, route: Route, wait_s: float) -> bool:
         """Unsubscribe. True if everything that the server sent until then was delivered."""
         if not route.open:
@@ -360,7 +391,7 @@ class NatsConnection:
 
     # -- inside ----------------------------------------------------------------------------
 
-    def _current(self) -> Client:
+    def _current(self) -> NatsClient:
         self.check_live()
         if self._client is None:
             raise Unavailable("the broker is being dialed")
@@ -401,7 +432,7 @@ class NatsConnection:
         if self._client is not None:
             self._client._subs.pop(route.sid, None)
 
-    def _adopt(self, client: Client) -> None:
+    def _adopt(self, client: NatsClient) -> None:
         self._client = client
         routes, self._routes = list(self._routes.values()), {}
         for route in routes:

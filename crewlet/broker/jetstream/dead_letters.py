@@ -45,7 +45,7 @@ class DeadLetters:
 
     async def newest(self, limit: int) -> Sequence[DeadLetter]:
         """The newest `limit`, newest first."""
-        stored = await self._history.last(names.DLQ, topics.DEAD_LETTERS, limit)
+        stored = await self._history.last(names.DLQ, topics.ALL_DEAD_LETTERS, limit)
         return [letter for one in reversed(stored) if (letter := _letter(one)) is not None]
 
     async def get(self, id: str) -> DeadLetter | None:

@@ -60,6 +60,11 @@ def consumer(mailbox: Mailbox) -> str:
     return readable_consumer(mailbox)
 
 
+def is_durable(name: str) -> bool:
+    """Whether a consumer's name is that of a mailbox's durable."""
+    return name.startswith("shared_") or "__" in name
+
+
 def readable_consumer(mailbox: Mailbox) -> str:
     """`group__topic__digest`, with characters that JetStream refuses replaced."""
     readable = f"{_safe(mailbox.group)}__{_safe(mailbox.topic)}"
@@ -95,7 +100,7 @@ def copy_inbox(digest: str) -> str:
 def stream_of(topic: str) -> str:
     """The stream that stores a topic: a built-in one, or the one made on demand for its namespace.
     Raises ValueError for an invalid topic or namespace."""
-    for name, pattern in SUBJECTS.items():
+    for name, pattern in (*SUBJECTS.items(), (DLQ, topics.ALL_DEAD_LETTERS)):
         if matches(pattern, topic):
             topics.namespace(topic)
             return name
@@ -109,7 +114,19 @@ def on_demand(namespace: str) -> str:
 
 def subjects_on_demand(namespace: str) -> list[str]:
     """All subjects of a namespace that no built-in stream covers."""
-    return [one for one in topics.patterns_of(namespace) if one not in SUBJECTS.values()]
+    built_in = (*SUBJECTS.values(), topics.ALL_DEAD_LETTERS)
+    return [one for one in topics.patterns_of(namespace) if one not in built_in]
+
+
+def subject_choices(stream: str) -> tuple[list[str], list[str]] | None:
+    """A stream's subjects below crewlet's own names, and all that it may have. None if its
+    subjects are fixed."""
+    if stream == DLQ:
+        return [topics.DEAD_LETTERS], [topics.ALL_DEAD_LETTERS]
+    if not stream.startswith(on_demand("")):
+        return None
+    widest = subjects_on_demand(stream.removeprefix(on_demand("")).lower())
+    return [one for one in widest if topics.is_own(one)], widest
 
 
 def bucket(name: str) -> str:

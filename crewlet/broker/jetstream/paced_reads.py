@@ -17,6 +17,9 @@ from crewlet.broker.jetstream.connection import NatsConnection
 PAGE_BYTES: Final = 1024 * 1024
 """A read ends with the message that reaches this size."""
 
+AT_ONCE: Final = 24
+"""Most reads under way, so that their pages together stay below the server's limit."""
+
 LONGEST_S: Final = 60.0
 """Deadline of a read that waits behind large messages."""
 
@@ -48,12 +51,13 @@ class _StallTimer:
 
 
 class PacedReads:
-    """Reads topics with large messages one at a time, and all others at once."""
+    """Reads topics with large messages one at a time, and `AT_ONCE` of the others at a time."""
 
     def __init__(self, wire: NatsConnection) -> None:
         self._wire = wire
         self._large: set[str] = set()
         self._one_at_a_time = asyncio.Lock()
+        self._some_at_a_time = asyncio.Semaphore(AT_ONCE)
 
     def expect_large(self, topic: str) -> None:
         self._large.add(topic)
@@ -61,7 +65,9 @@ class PacedReads:
     async def read(self, topic: str, read: Read, wait_s: float) -> Sequence[Stored]:
         """Run `read`. Raises Unavailable after `wait_s` in which no large message was arriving."""
         if topic not in self._large:
-            return await self._read(topic, read, wait_s)
+            async with self._some_at_a_time:
+                if topic not in self._large:
+                    return await self._read(topic, read, wait_s)
         async with self._one_at_a_time:
             return await self._read(topic, read, wait_s)
 

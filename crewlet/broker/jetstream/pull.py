@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import re
 import time
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Final
@@ -16,6 +17,7 @@ from actors.delivery import Delivery, Mailbox
 from actors.ports import PULL_LIFETIME_S, NoMailbox, NotLive, Unavailable
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.connection import NatsConnection
+from crewlet.broker.jetstream.pull_budget import BACKLOG_BYTES, PullBudget
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.subscription import NatsMessage, Route, status
 
@@ -40,7 +42,7 @@ a cluster may lose it while the connection stays up."""
 GRACE_S: Final = 6.0
 """A pull that has not ended this long after its expiry counts as lost."""
 
-MOST_BYTES: Final = 64 * 1024 * 1024
+MOST_BYTES: Final = BACKLOG_BYTES
 """Most bytes of one pull: a batch of 100 of the largest messages would be 800 MiB."""
 
 BARRIER_S: Final = 3.0
@@ -64,7 +66,17 @@ _COMPLETED: Final = "409 batch completed"
 
 _EXPIRED: Final = frozenset({"404", "408"})
 
+_TOO_LARGE: Final = "409 message size exceeds maxbytes"
+
 _HARMLESS: Final = _EXPIRED | {"up", "", _COMPLETED}
+
+_BEHIND_OTHERS: Final = "408 requests pending"
+"""Earlier pulls want all that is there. While the durable is paused, every pull gets this."""
+
+_BATCH_LIMIT: Final = re.compile(r"409 exceeded maxrequestbatch of ([1-9]\d*)")
+
+WARN_AFTER: Final = 20
+"""Refusals in a row, about two seconds of them, after which the reason is logged."""
 
 _DELETED: Final = ("consumer deleted", "stream deleted", "consumer not found", "stream not found")
 
@@ -85,6 +97,7 @@ class Pull:
         expiry_s: tuple[float, float] = SHARED_EXPIRY_S,
         replicated: bool = False,
         leaves: bool = False,
+        budget: PullBudget | None = None,
     ) -> None:
         self._wire = wire
         self._mailbox = mailbox
@@ -103,6 +116,11 @@ class Pull:
         self._busy = False
         """The last fetch brought messages, so the next pull is written at once. Pulls of idle
         mailboxes share one write at the end of the loop iteration."""
+        self._budget = budget or PullBudget()
+        self._backlog = True
+        self._max_bytes = MOST_BYTES
+        self._max_batch = 0
+        self._refusals = 0
         self._care = care
         self._expiry_s = expiry_s
         self._broken = False
@@ -132,7 +150,7 @@ class Pull:
         if self.fetching:
             raise RuntimeError(f"a second fetch on {self._mailbox}: one at a time")
         self.fetching, self._recalled, self._wanted = True, False, max(1, most)
-        self._most = self._wanted
+        self._most = min(self._wanted, self._max_batch or self._wanted)
         try:
             await self._fill(time.monotonic() + wait_s)
             if self._recalled:
@@ -140,6 +158,8 @@ class Pull:
             # After a release, the releasing call requeues the messages.
             some = [] if self.released else self._some()
             self._busy = bool(some)
+            if some:
+                self._backlog, self._refusals = True, 0
             return some
         finally:
             self.fetching = False
@@ -212,7 +232,7 @@ class Pull:
                 return
             left_s = max(0.0, deadline - time.monotonic())
             # Without a connection nothing is sent: a pull in the buffer would come twice.
-            reason = await (self._pull if self._wire.connected else self._wait)(left_s)
+            reason = await (self._pull_in_budget if self._wire.connected else self._wait)(left_s)
             if self._arrived or self._recalled:
                 return
             await self._after(reason, left_s)
@@ -223,11 +243,46 @@ class Pull:
         """Handle an empty pull. After an expiry or a reconnect the next pull follows at once, after
         a refusal it follows a pause. Raises NoMailbox if the durable is gone."""
         if reason in _HARMLESS:
+            self._refusals = 0
+            return
+        if limit := _BATCH_LIMIT.fullmatch(reason):
+            self._most = self._max_batch = int(limit[1])
+            return
+        self._refusals += 1
+        if reason in (_BEHIND_OTHERS, _TOO_LARGE) and self._refusals == 1:
             return
         log.debug("broker_pull_ended", mailbox=str(self._mailbox), reason=reason)
+        if self._refusals == WARN_AFTER:
+            log.warning("broker_pull_refused", mailbox=str(self._mailbox), reason=reason)
         if reason == "deleted" or (reason.startswith("503") and await self._care.gone(self)):
             raise NoMailbox(f"the mailbox {self._mailbox} is not there any more")
         await self._wait(min(random.uniform(*PAUSE_S), left_s))  # noqa: S311
+
+    async def _pull_in_budget(self, left_s: float) -> str:
+        """Pull for as many bytes as the connection's other pulls leave room for."""
+        budget = self._budget
+        self._max_bytes = budget.backlog_bytes
+        if not budget.crowded:
+            return await self._pull(left_s)
+        if not self._backlog:
+            self._max_bytes = budget.idle_bytes
+            reason = await self._pull(left_s)
+            self._backlog = reason == _TOO_LARGE
+            if not self._backlog or self._arrived or self._recalled:
+                return reason
+            self._max_bytes = budget.backlog_bytes
+        try:
+            if not budget.enter(self._admit):
+                reason = await self._wait(GRACE_S)
+                if reason != "admitted" or self._recalled or not self._wire.connected:
+                    return ""
+            self._backlog = False
+            return await self._pull(0.0)  # a slot is not held while the mailbox is empty
+        finally:
+            budget.leave(self._admit)
+
+    def _admit(self) -> None:
+        self._ended("admitted")
 
     async def _pull(self, left_s: float) -> str:
         """Send one pull and wait for its end; returns the reason."""
@@ -239,7 +294,7 @@ class Pull:
         self._number += 1
         self._wanted = self._most
         least_s, most_s = self._expiry_s
-        if self._number == 1:  # mailboxes that attach together must not expire together
+        if self._number == 1 + self._budget.crowded:  # or pulls would expire as they attached
             least_s = 0.0
         expiry_s = min(left_s, _with_others(random.uniform(least_s, most_s)))  # noqa: S311
         self._wire.send(self._subject, self._request(expiry_s), f"{self._inbox}.{self._number}")
@@ -255,7 +310,7 @@ class Pull:
         return reason
 
     def _request(self, expiry_s: float) -> bytes:
-        request = {"batch": self._most, "no_wait": True, "max_bytes": MOST_BYTES}
+        request = {"batch": self._most, "no_wait": True, "max_bytes": self._max_bytes}
         nanoseconds = int(expiry_s * SECOND)
         return msgspec.json.encode(
             request | {"expires": nanoseconds} if nanoseconds > 1_000_000 else request
@@ -361,7 +416,8 @@ def _reason(message: NatsMessage) -> str:
     text = message.headers.get("Description", "").lower()
     if code == "409" and any(phrase in text for phrase in _DELETED):
         return "deleted"
-    return code if code in _EXPIRED else f"{code} {text}"
+    reason = f"{code} {text}"
+    return code if code in _EXPIRED and reason != _BEHIND_OTHERS else reason
 
 
 class Pulls:
@@ -370,18 +426,21 @@ class Pulls:
     def __init__(self) -> None:
         self._by_mailbox: dict[Mailbox, set[Pull]] = {}
         self._mailboxes: dict[str, Mailbox] = {}
+        self.budget = PullBudget()
 
     def __iter__(self) -> Iterator[Pull]:
         return iter([pull for pulls in self._by_mailbox.values() for pull in pulls])
 
     def add(self, pull: Pull) -> None:
         self._by_mailbox.setdefault(pull.mailbox, set()).add(pull)
+        self.budget.pulls += 1
         self._mailboxes[names.consumer(pull.mailbox)] = pull.mailbox
 
     def discard(self, pull: Pull) -> None:
         if pull.watcher is not None:
             pull.watcher.cancel()
         pulls = self._by_mailbox.get(pull.mailbox, set())
+        self.budget.pulls -= pull in pulls
         pulls.discard(pull)
         if not pulls:
             self._by_mailbox.pop(pull.mailbox, None)

@@ -31,9 +31,12 @@ class RequestReply:
         """Serve a subject, across reconnects. The server has the subscription when this returns."""
         served = Served(self, RequestServer(subject, answer))
         served.route = self._wire.route(_wire_subject(subject), served.heard)
-        if not await self._wire.barrier(SERVE_S):
+        try:
+            if not await self._wire.confirm(SERVE_S):
+                raise Unavailable("the broker did not take the subscription; try again")
+        except BaseException:
             self._wire.drop(served.route)
-            raise Unavailable("the broker did not take the subscription; try again")
+            raise
         self._served.add(served)
         return served
 

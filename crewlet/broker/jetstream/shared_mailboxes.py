@@ -151,12 +151,8 @@ class Mailboxes:
         if await self.info(mailbox) is not None:
             return False
         start = await self._topology.last_sequence(stream) + 1 if from_now else 0
-        config = self._topology.mailbox(mailbox, start)
         try:
-            await self._api.call(
-                f"CONSUMER.CREATE.{stream}.{config['name']}.{mailbox.topic}",
-                {"stream_name": stream, "config": config, "action": "create"},
-            )
+            await self._topology.create_durable(stream, mailbox, start)
         except ApiError as error:
             if error.code != MAILBOX_EXISTS:
                 raise

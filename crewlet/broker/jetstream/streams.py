@@ -5,15 +5,17 @@ capacity is only logged (docs/contract.md 32)."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 import structlog
+from msgspec.structs import replace
 
 from actors.delivery import Mailbox
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names
+from crewlet.broker.jetstream.account import Account, ack_limit, duplicate_limit_s, read_account
 from crewlet.broker.jetstream.api import NOT_YET, STREAM_EXISTS, STREAM_MISSING, Api, ApiError
 from crewlet.coordination.store import Bucket
 from crewlet.errors import BrokerRefused
@@ -53,6 +55,9 @@ MAX_CONSUMERS: Final = 1_000_000
 DUPLICATES_S: Final = 120
 """How long a message id is remembered: it must outlast the retries of a publish."""
 
+LEAST_DUPLICATES_S: Final = 60
+"""A publish is retried for this long, so a server that allows only less is refused."""
+
 DEAD_DUPLICATES_S: Final = 3600
 """If a message could not be removed after its dead letter was stored, it is stored again when the
 30-minute ack window ends. Its id must still be known then."""
@@ -90,11 +95,22 @@ class Topology:
         self._replicas = replicas
         self._age_s = event_retention_hours * 3600
         self._made: set[str] = set()
+        self._widened: set[str] = set()
+        self._account = Account()
 
     @property
     def replicated(self) -> bool:
         """Several servers hold each message."""
         return self._replicas > 1
+
+    async def fit(self, info: Mapping[str, Any], buckets: Iterable[Bucket]) -> None:
+        """Keep to the limits in the account's `info` from now on. Raises BrokerRefused if they
+        leave no room for the built-in streams and the buckets."""
+        self._account = account = read_account(info, self._replicas)
+        if account.max_streams or account.max_bytes_required:
+            wanted = {one["name"] for one in (*self.streams(), *map(self.bucket, buckets))}
+            present = {name async for name in self._api.pages("STREAM.NAMES", "streams")}
+            account.check_room(len(wanted - present))
 
     async def provision(self) -> None:
         """Create the five built-in streams. Raises BrokerRefused for a stream that would lose
@@ -105,15 +121,31 @@ class Topology:
     def has(self, topic: str) -> bool:
         """Whether the stream of a topic is known to be there."""
         name = names.stream_of(topic)
-        return name in names.SUBJECTS or name in self._made
+        there = name in names.SUBJECTS or name in self._made
+        return there and (topics.is_own(topic) or name in self._widened)
 
     async def ensure_for(self, topic: str) -> str:
-        """The stream of a topic; created on demand for a namespace that is not built in."""
+        """The stream of a topic; created on demand for a namespace that is not built in.
+
+        Other applications may share the account, so a stream takes subjects outside crewlet's own
+        names only once a program has used such a topic."""
         name = names.stream_of(topic)
         if self.has(topic):
             return name
-        namespace = name.removeprefix(names.on_demand("")).lower()
-        await self.ensure(self._mail(name, names.subjects_on_demand(namespace)))
+        choices = names.subject_choices(name)
+        assert choices is not None
+        own, widest = choices
+        if topics.is_own(topic):
+            await self.ensure(self._mail(name, own))
+            return name
+        config = self._dead_letters() if name == names.DLQ else self._mail(name, widest)
+        present = await self.ensure(config | {"subjects": widest})
+        if _field(present, "subjects") != sorted(widest):
+            try:
+                await self._api.call(f"STREAM.UPDATE.{name}", present | {"subjects": widest})
+            except ApiError as error:
+                raise _refused(name, error) from error
+        self._widened.add(name)
         return name
 
     def forget_of(self, topic: str) -> None:
@@ -123,15 +155,17 @@ class Topology:
     def forget(self, stream: str) -> None:
         """The stream was found missing: make it again on the next demand."""
         self._made.discard(stream)
+        self._widened.discard(stream)
 
-    async def ensure(self, config: Config) -> None:
-        """Create or compare one stream."""
+    async def ensure(self, config: Config) -> Config:
+        """Create or compare one stream; returns the configuration that it has."""
         name = config["name"]
         present = await self._present(name)
         if present is None:
             present = await self._create(config)
         compare(config, present)
         self._made.add(name)
+        return present
 
     def streams(self) -> list[Config]:
         return [
@@ -139,7 +173,7 @@ class Topology:
             self._mail(names.NOTIFICATIONS, [names.SUBJECTS[names.NOTIFICATIONS]]),
             self._record(names.EVENTS, self._age_s, DUPLICATES_S),
             self._record(names.CONFIG, CONFIG_AGE_S, DUPLICATES_S),
-            self._record(names.DLQ, self._age_s, DEAD_DUPLICATES_S),
+            self._dead_letters(),
         ]
 
     def seats(self) -> Config:
@@ -196,7 +230,7 @@ class Topology:
             "max_deliver": MAX_DELIVER,
             "filter_subject": mailbox.topic,
             "replay_policy": "instant",
-            "max_ack_pending": MAX_ACK_PENDING,
+            "max_ack_pending": _lesser(MAX_ACK_PENDING, self._account.max_ack_pending),
             "max_waiting": MAX_WAITING,
             "num_replicas": 0,
             # File storage, also with replicas: durables in memory skipped undelivered messages
@@ -204,7 +238,25 @@ class Topology:
             "metadata": {"topic": mailbox.topic, "group": mailbox.group},
         }
 
+    async def create_durable(self, stream: str, mailbox: Mailbox, start: int) -> None:
+        """Create the durable of `mailbox` within the server's limits. Raises ApiError."""
+        config = self.mailbox(mailbox, start)
+        try:
+            await self._api.call(
+                f"CONSUMER.CREATE.{stream}.{config['name']}.{mailbox.topic}",
+                {"stream_name": stream, "config": config, "action": "create"},
+            )
+        except ApiError as error:
+            limit = ack_limit(error)
+            if not limit or limit >= config["max_ack_pending"]:
+                raise
+            self._account = replace(self._account, max_ack_pending=limit)
+            await self.create_durable(stream, mailbox, start)
+
     # -- inside ----------------------------------------------------------------------------
+
+    def _dead_letters(self) -> Config:
+        return self._record(names.DLQ, self._age_s, DEAD_DUPLICATES_S)
 
     def _mail(self, name: str, subjects: list[str]) -> Config:
         """A stream that keeps a message until every durable that covers it has settled it."""
@@ -231,7 +283,7 @@ class Topology:
             "max_bytes": -1,
             "max_msgs_per_subject": -1,
             "max_msg_size": -1,
-            "max_consumers": MAX_CONSUMERS,
+            "max_consumers": _lesser(MAX_CONSUMERS, self._account.max_consumers),
             "duplicate_window": DUPLICATES_S * SECOND,
         }
 
@@ -249,6 +301,8 @@ class Topology:
         try:
             made: Config = (await self._api.call(f"STREAM.CREATE.{name}", config))["config"]
         except ApiError as error:
+            if (shorter := _with_shorter_window(config, error)) is not None:
+                return await self._create(shorter)
             if error.code != STREAM_EXISTS:
                 raise _refused(name, error) from error
             # Another client created it first, with another configuration: compare that one.
@@ -262,6 +316,23 @@ class Topology:
         return made
 
 
+def _lesser(wanted: int, limit: int) -> int:
+    return min(wanted, limit or wanted)
+
+
+def _with_shorter_window(config: Config, refusal: ApiError) -> Config | None:
+    """The configuration with the server's longest duplicate window, if that was the refusal."""
+    limit_s = duplicate_limit_s(refusal)
+    if limit_s is None or limit_s * SECOND >= config["duplicate_window"]:
+        return None
+    if limit_s < LEAST_DUPLICATES_S:
+        raise BrokerRefused(
+            f"the server remembers message ids for at most {limit_s:g} s, and a publish is retried "
+            f"for {LEAST_DUPLICATES_S} s: set duplicate_window in its JetStream limits to 1h"
+        )
+    return config | {"duplicate_window": int(limit_s * SECOND)}
+
+
 def _ack_wait_s(mailbox: Mailbox) -> int:
     return ROUTER_ACK_WAIT_S if mailbox.topic == topics.INBOUND else ACK_WAIT_S
 
@@ -269,6 +340,8 @@ def _ack_wait_s(mailbox: Mailbox) -> int:
 def compare(wanted: Config, present: Config) -> None:
     """Raise BrokerRefused for a difference that could lose messages; log one of capacity."""
     name = wanted["name"]
+    if _field(present, "subjects") in map(sorted, names.subject_choices(name) or ()):
+        wanted = wanted | {"subjects": _field(present, "subjects")}
     for field in SAFETY:
         if _field(wanted, field) != _field(present, field):
             raise _differs(name, field, wanted, present)

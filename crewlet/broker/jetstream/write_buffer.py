@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Final
 
 from nats.aio.client import Client
@@ -15,8 +16,9 @@ ROOM_BYTES: Final = 64 * 1024
 
 
 def queue(client: Client, data: bytes) -> None:
-    """Append to the buffer; Unavailable if it is full."""
-    if client._pending_data_size + len(data) > PENDING_BYTES:
+    """Append to the buffer; Unavailable if it is full. Bytes that a flush or a barrier has moved
+    into the transport count until the socket takes them."""
+    if client._pending_data_size + (_unsent(client) or 0) + len(data) > PENDING_BYTES:
         raise Unavailable("the buffer of messages for the broker is full")
     client._pending.append(data)
     client._pending_data_size += len(data)
@@ -34,6 +36,19 @@ def take_back(client: Client, data: bytes) -> None:
 def take_back_all(client: Client, begins: bytes) -> None:
     """Remove every buffered command with this prefix."""
     client._pending = [data for data in client._pending if not data.startswith(begins)]
+    client._pending_data_size = sum(map(len, client._pending))
+
+
+def take_back_verdicts(client: Client, stream: str, consumer: str) -> None:
+    """Remove the buffered verdicts for a consumer. One item may hold those of several consumers,
+    and a receipt may have a domain and an account before the stream."""
+    names = re.escape(f"{stream}.{consumer}.").encode()
+    verdict = re.compile(rb"PUB \$JS\.ACK\.(?:[^. ]+\.[^. ]+\.)?%s.*\r\n.*\r\n" % names)
+    client._pending = [
+        verdict.sub(b"", data) if data.startswith(b"PUB $JS.ACK.") else data
+        for data in client._pending
+    ]
+    client._pending = [data for data in client._pending if data]
     client._pending_data_size = sum(map(len, client._pending))
 
 
@@ -58,5 +73,13 @@ def write_or_wait(client: Client) -> None:
 
 
 def _has_room(client: Client) -> bool:
-    writer = getattr(client._transport, "_io_writer", None)  # a websocket has none
-    return writer is not None and writer.transport.get_write_buffer_size() < ROOM_BYTES
+    unsent = _unsent(client)
+    return unsent is not None and unsent < ROOM_BYTES
+
+
+def _unsent(client: Client) -> int | None:
+    """Bytes in the transport; None without a connection, or for a websocket."""
+    writer = getattr(client._transport, "_io_writer", None)
+    if writer is None or writer.transport.is_closing():
+        return None
+    return int(writer.transport.get_write_buffer_size())
