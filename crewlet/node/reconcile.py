@@ -134,7 +134,10 @@ class RevisionReconciler:
         """Choose between file and active revision. Return False after a conflicting write."""
         own, active = self._current.company, await self._first_read()
         last = None if active is None else active.revision
-        match at_start(own, last, (), alone=alone, forced=forced):
+        past: list[str] = []
+        if last is not None and not last.yields_to_file and last.source_text != own.source_text:
+            past = [each.digest for each in await self.revisions.all()]
+        match at_start(own, last, past, alone=alone, forced=forced):
             case "apply":
                 return await self._activate_file(own, active)
             case "active" if last is not None:

@@ -20,6 +20,7 @@ class Revision(Struct, frozen=True, kw_only=True):
 
     `source_text` keeps its `${NAME}` references; each node resolves them from its own environment.
     `company` is the company name. Agent ids derive from it, so it never changes.
+    `yields_to_file` is false in revisions that release 29f3e6b stored: see `at_start`.
     """
 
     number: int
@@ -28,6 +29,7 @@ class Revision(Struct, frozen=True, kw_only=True):
     by: str
     at: datetime
     source_text: str
+    yields_to_file: bool = False
 
 
 def digest_of(text: str) -> str:
@@ -44,6 +46,7 @@ def revision_of(company: Company, *, after: Revision | None, by: str, at: dateti
         by=by,
         at=at,
         source_text=company.source_text,
+        yields_to_file=True,
     )
 
 

@@ -19,10 +19,12 @@ def at_start(
     """Choose the company to start with. Raises NodeRefused if the store is another company's.
 
     `alone`: no other node can reach the store. `forced`: the operator asked to apply the file.
-    `past` is a released argument and has no effect.
+    `past` holds the digests of earlier revisions.
 
     A single node runs the file that it is given. In a fleet the file may come from a forgotten
-    host, so it must not replace the active revision.
+    host, so it must not replace the active revision. An active revision that the first release
+    stored is not replaced by an earlier text: that release ran it instead of such a file, and an
+    upgrade must not change the company.
     """
     if active is None:
         return "apply" if own.source_text else "file"
@@ -36,4 +38,5 @@ def at_start(
     digest = digest_of(own.source_text)
     if digest == active.digest:
         return "file"
-    return "apply" if forced or alone else "active"
+    outdated = not active.yields_to_file and digest in past
+    return "apply" if forced or (alone and not outdated) else "active"

@@ -31,6 +31,13 @@ def test_a_revision_round_trips_and_an_invalid_one_is_none():
         assert decoded(bad) is None
 
 
+def test_an_upgrade_keeps_the_revision_that_the_release_ran():
+    stored = decoded(encoded(revision()).replace(b',"yields_to_file":true', b""))
+    past = [revision(2, "older").digest]
+    assert at_start(company("older"), stored, past, alone=True, forced=False) == "active"
+    assert at_start(company("edited"), stored, past, alone=True, forced=False) == "apply"
+
+
 def test_a_revision_stores_references_and_not_secrets():
     text = "name: T\nintegrations: {github: {secret: '${S}'}}\nroles:\n  - name: Dev\n"
     made = parse_company(text, env={"S": "do not tell"})
