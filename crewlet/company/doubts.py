@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Final
 
 from crewlet.company.problems import nearest
@@ -51,6 +52,7 @@ def _matches(pattern: str, known: str) -> bool:
     return known.startswith(stem) if pattern.endswith("*") else known == pattern
 
 
+@lru_cache(maxsize=256)  # a generated file may repeat one mistake thousands of times
 def _hint(source: str, pattern: str) -> str:
     known = set(event_names(source))
     families = {f"{name.rpartition('.')[0]}.*" for name in known if "." in name}
