@@ -30,7 +30,8 @@ Examples:
   crewlet check acme.yaml -o jsonl | jq .message
 \b
 Prints one problem per line, as FILE:LINE:COLUMN: PATH: MESSAGE. Warnings go to standard error.
-With -o json or jsonl there is one row per error or warning, and nothing else.
+With -o json or jsonl a valid file gives no rows, and each warning is a line of JSON on standard
+error. With --strict, warnings are rows too.
 Exit codes: 0 the file is valid, 1 it is not, 2 usage.
 """
 
@@ -84,7 +85,10 @@ def check(
     if strict:
         errors, warnings = errors + warnings, []
     if out.format != "table":
-        out.rows((msgspec.json.encode(problem) for problem in errors + warnings), _COLUMNS)
+        # Scripts take an empty list for a valid file, so warnings are not among its rows.
+        for warning in warnings:
+            click.echo(msgspec.json.encode(warning), err=True)
+        out.rows((msgspec.json.encode(problem) for problem in errors), _COLUMNS)
     else:
         click.echo(_lines(warnings), err=True, nl=False)
         sink.write_text(_lines(errors) or _summary(read.report.file, read.accepted()))

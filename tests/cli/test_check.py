@@ -156,8 +156,9 @@ def test_a_warning_fails_only_a_strict_check_and_up_prints_it(
     assert ": warning: " in err
     assert cause in err
     assert crewlet("check", "acme.yaml", "--strict") == (1, err, "")
-    code, out, _ = crewlet("check", "acme.yaml", "-o", "json")
-    assert (code, [row["severity"] for row in json.loads(out)]) == (0, ["warning"])
+    code, out, row = crewlet("check", "acme.yaml", "-o", "json")
+    assert (code, json.loads(out), json.loads(row)["severity"]) == (0, [], "warning")
+    assert json.loads(crewlet("check", "acme.yaml", "--strict", "-ojson")[1]) == [json.loads(row)]
     start_like_up()
     assert capfd.readouterr().err == f"crewlet: {err}"
 
