@@ -304,7 +304,7 @@ def test_a_node_that_refuses_a_revision_keeps_its_own_and_retries(
         (row,) = [row for row in await one.ask("node.ls") if row["id"] == "n2"]
         assert (
             row["behind"].startswith("stuck at revision 2: ")
-            and "work is not an exec" in row["behind"]
+            and "work does not exist" in row["behind"]
         )
         applied = await one.recorded("config_revision_applied")
         tries = sorted((each.node, each.value("tries", int, 0)) for each in applied)
