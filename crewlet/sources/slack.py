@@ -163,10 +163,10 @@ def _verdict(reading: SlackReading, event_type: str, partition: str) -> Verdict:
     return "wake" if reading.addressed else "follow"
 
 
-def _signed(headers: Mapping[str, str], body: bytes, secrets: bytes) -> bool:
+def _signed(headers: Mapping[str, str], body: bytes, configured: bytes) -> bool:
     content = b"v0:" + header(headers, _TIME).encode("utf-8", "replace") + b":" + body
     stated = header(headers, "X-Slack-Signature")
-    each = dict.fromkeys((secrets, *(secret.strip() for secret in secrets.split(b","))))
+    each = dict.fromkeys((configured, *(secret.strip() for secret in configured.split(b","))))
     matches = [signed(stated, content, secret, prefix="v0=") for secret in each]  # no early exit
     return any(matches)
 

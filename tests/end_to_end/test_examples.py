@@ -87,14 +87,20 @@ def test_every_example_is_listed() -> None:
 
 def test_every_case_is_answered_and_every_test_named_is_there() -> None:
     text = (ROOT / "docs" / "field-reports.md").read_text()
-    rows = {row.split("|")[1].strip(): row for row in text.splitlines() if row.startswith("| C")}
+    rows = {
+        row.split("|")[1].strip(): row
+        for row in text.splitlines()
+        if re.match(r"\| [A-Z]+[\d.]* \|", row)
+    }
     assert set(rows) >= SPINE
     for case, row in rows.items():
-        named = re.findall(r"`(tests/\S+?\.py)(?:::(\w+))?`", row)
-        assert named, f"{case} names no test"
+        named = re.findall(r"`(tests/\S+?\.py)(?:::(\w+))*`", row)
+        assert named or not case.startswith("C"), f"{case} names no test"
         marked = False
         for file, name in named:
             source = (ROOT / file).read_text()
             assert not name or f"def {name}(" in source, f"{case}: {file} has no {name}"
             marked |= f'field("{case}")' in source
-        assert marked, f"{case}: no file that is named has a test marked with it"
+        assert marked or not case.startswith("C"), (
+            f"{case}: no file that is named has a test marked with it"
+        )
