@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec import Struct
 
-from actors.delivery import Delivery, Mailbox, Outcome, PartialOutcome, Verdict
+from actors.delivery import Delivery, Mailbox, Verdict
 from actors.fleet.lease import SeatLease
 from actors.machines import signals
 from actors.machines.retry_policy import RetryPolicy, no_policy
@@ -154,14 +154,6 @@ class ListInFlight(Struct, frozen=True):
 
 
 # -- between a seat and its turns -----------------------------------------------------
-
-
-class TurnEnded(Struct, frozen=True):
-    """A turn has ended. `outcome` is None if the fence refused its completion."""
-
-    box: str
-    number: int
-    outcome: Outcome | PartialOutcome | None
 
 
 # -- to consumers, and their answers --------------------------------------------------

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from actors.consumer.desired_state import DesiredState
 from actors.consumer.mailbox import MailboxConsumer, TimerFired
-from actors.delivery import Nak
+from actors.consumer.turn import TurnTag, outcome_of
 from actors.machines import signals
 from actors.messages import (
     AttachMailbox,
@@ -41,10 +41,9 @@ from actors.messages import (
     SetUnconfirmed,
     StartConsumer,
     TraceConsumer,
-    TurnEnded,
 )
 from actors.ports import Unavailable
-from actors.system import Actor, Address, ChildFailed, handles
+from actors.system import Actor, Address, EffectEnded, handles
 
 DETACH_ANSWER_S: Final = 1.0
 """How long a detach waits for the broker. No handler starts after a detach in any case, and the
@@ -318,22 +317,17 @@ class ConsumerActor(Actor):
 
     # -- from turns and timers --------------------------------------------------------
 
-    @handles(TurnEnded)
-    def on_turn_ended(self, ended: TurnEnded, sender: Address) -> None:
-        box = self._boxes[ended.box]
-        if ended.outcome is None:
+    @handles(EffectEnded)
+    def on_turn_ended(self, ended: EffectEnded, sender: Address) -> None:
+        assert isinstance(ended.tag, TurnTag)
+        box = self._boxes[ended.tag.box]
+        if box.turn != ended.tag:
+            return  # the turn was cancelled, and its messages are already requeued
+        box.turn = None
+        if (outcome := outcome_of(ended)) is None:
             box.fenced = "the completion was refused"
         else:
-            box.step(signals.Ended(ended.number, ended.outcome))
-        self._report()
-
-    @handles(ChildFailed)
-    def on_turn_failed(self, failed: ChildFailed, sender: Address) -> None:
-        """Treat a turn actor that failed without an outcome as a Nak."""
-        for box in self._boxes.values():
-            if box.turn == failed.child:
-                box.turn = None
-                box.step(signals.Ended(box.number, Nak(f"the turn broke: {failed.reason}"[:500])))
+            box.step(signals.Ended(ended.tag.number, outcome))
         self._report()
 
     @handles(TimerFired)

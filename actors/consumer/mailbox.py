@@ -11,8 +11,8 @@ import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
+from actors.consumer import turn
 from actors.consumer.desired_state import DesiredMailbox
-from actors.consumer.turn import RunTurn, TurnActor
 from actors.delivery import (
     BatchOptions,
     Defer,
@@ -37,10 +37,7 @@ from actors.messages import (
     Stepped,
 )
 from actors.ports import BeginTurn, RunPartition
-from actors.system import Actor, Address, Supervision
-
-NEVER_AGAIN: Final = Supervision(on_failure="stop")
-"""A failed turn actor is not restarted: the failure becomes the outcome of its messages."""
+from actors.system import Actor, Address
 
 UNCONFIRMED_S: Final = 1.0
 """How long a consumer pauses when its node's session is too old to start a turn."""
@@ -73,8 +70,7 @@ class MailboxConsumer:
         self.ticket = 0
         self.attaching = False
         self.fenced = ""
-        self.turn: Address | None = None
-        self.number = 0
+        self.turn: turn.TurnTag | None = None
         self._owner = owner
         self._gateway = gateway
         self._life = life
@@ -198,7 +194,7 @@ class MailboxConsumer:
                 owner.tell(gateway, RecallBox(self.ticket))
             case signals.Abandon():
                 if self.turn is not None:
-                    owner.stop(self.turn)
+                    owner.cancel(self.turn)
                     self.turn = None
             case signals.Discard(verdicts=verdicts):
                 self._settle(verdicts, confirm=False)
@@ -215,21 +211,17 @@ class MailboxConsumer:
 
     def _run(self, run: signals.Run) -> None:
         assert self.plan.consumed is not None
-        self.number = run.number
         partition, tenure = run.partition, self.plan.tenure
         if tenure is not None:
             if not tenure.may_start(self._owner.clock.monotonic()):
                 self._start_later(run.number, leaving=tenure.session.leaving)
                 return
             partition = replace(partition, right=tenure)
-        if self.turn is None:
-            self.turn = self._owner.spawn(
-                TurnActor, self.name, name=f"turn of {self.name}", supervision=NEVER_AGAIN
-            )
         handler = self.plan.consumed.run
         if self._begin is not None:
             handler = partial(self._begin_and_run, self._begin, handler)
-        self._owner.tell(self.turn, RunTurn(run.number, partition, handler))
+        self.turn = turn.TurnTag(self.name, run.number)
+        self._owner.effect(turn.run_turn(handler, partition), self.turn)
 
     async def _begin_and_run(
         self, begin: BeginTurn, handler: RunPartition, partition: Partition

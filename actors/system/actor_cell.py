@@ -152,7 +152,8 @@ class ActorCell(RunningCell):
         EFFECT_GRACE_S are abandoned."""
         if self.effects and self.grace is None:
             for effect in list(self.effects):
-                effect.cancel()
+                if not effect.cancelled:  # a second cancellation would interrupt its clean-up
+                    effect.cancel()
             self.grace = self.base.loop.call_later(EFFECT_GRACE_S, self._abandon_effects)
         return not self.effects
 

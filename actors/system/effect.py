@@ -29,7 +29,7 @@ _FATAL: Final = (KeyboardInterrupt, SystemExit)
 class Effect(PendingMessage):
     """A running coroutine that belongs to one incarnation."""
 
-    __slots__ = ("_task", "coroutine", "error", "tag", "value")
+    __slots__ = ("_task", "cancelled", "coroutine", "error", "tag", "value")
 
     def __init__(
         self, cell: RunningCell, coroutine: Coroutine[Any, Any, object], tag: object
@@ -37,6 +37,7 @@ class Effect(PendingMessage):
         super().__init__(cell)
         self.coroutine = coroutine
         self.tag = tag
+        self.cancelled = False
         self.value: object = None
         self.error: BaseException | None = None
         self._task: asyncio.Task[None] | None = None
@@ -54,6 +55,7 @@ class Effect(PendingMessage):
         self._task = worker.task
 
     def cancel(self) -> None:
+        self.cancelled = True
         if self._task is not None:
             self._task.cancel()
 

@@ -18,7 +18,7 @@ from crewlet.errors import CrewletError, ReplyRefused
 from crewlet.events import types
 from crewlet.events.ids import work_key
 from crewlet.queue.decode import event_of
-from crewlet.turns.outbox import Finished
+from crewlet.turns.completion import CompletedTurn
 
 REFUSED: Final = "its answer was not taken: "
 
@@ -39,7 +39,7 @@ class ReplyOutbox:
         self._channels = channels
         self._closing = closing
 
-    async def keep(self, finished: Finished) -> str:
+    async def keep(self, finished: CompletedTurn) -> str:
         """Store the answer. Returns the reason if the channel refuses it.
 
         A rerun would not help, so the reason only goes into the turn's completion event.
@@ -48,7 +48,7 @@ class ReplyOutbox:
         refused = [await self._keep(finished, channel) for channel in asked_on]
         return "; ".join(filter(None, refused))
 
-    async def _keep(self, finished: Finished, channel_id: str) -> str:
+    async def _keep(self, finished: CompletedTurn, channel_id: str) -> str:
         reply = ChannelReply(
             text=finished.answer,
             at=finished.at,

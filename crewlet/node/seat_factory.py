@@ -20,8 +20,8 @@ from crewlet.events import Event
 from crewlet.node.current_company import CurrentCompany
 from crewlet.node.pauses import Pauses
 from crewlet.queue.decode import event_of, read, read_alone
-from crewlet.turns.dispatch import Dispatch
 from crewlet.turns.pending import SeatHandler
+from crewlet.turns.pipeline import TurnPipeline
 from crewlet.turns.services import Services
 from crewlet.turns.steps import NO_HANDLER
 
@@ -48,6 +48,7 @@ class SeatFactory:
     ) -> None:
         self._current = current
         self._services = services
+        self._pipeline = TurnPipeline(services)
         self._broker = broker
         self._pauses = pauses
         self._reflect = reflect
@@ -98,12 +99,13 @@ class SeatFactory:
     def inbox(self, handle: str) -> ConsumerSpec:
         last = self._handler_of(handle)
         gone = SeatHandler(last.seat, None, last.timeout_s)
-        dispatch = Dispatch(lambda: self._current.handlers.get(handle) or gone, self._services)
         box = topics.inbox_of(handle)
         return ConsumerSpec(
             box,
             read,
-            dispatch.run,
+            lambda partition: self._pipeline.run(
+                self._current.handlers.get(handle) or gone, partition
+            ),
             lambda: self._current.company.batch_options,
             retry=lambda: (self._current.company.seat(handle) or last.seat).retry,
         )

@@ -1,4 +1,4 @@
-"""The dependencies that the dispatchers of all seats on a node share."""
+"""The dependencies that the stages of the turn pipeline share."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from crewlet.a2a.service import A2AService
 from crewlet.company import Company, parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace, types
-from crewlet.turns.outbox import Finished
+from crewlet.turns.completion import CompletedTurn
 from tests.a2a.test_channel import OPEN
 from tests.inbound.inbound_bench import START, Bench, letter, on_a_bench
 
@@ -72,7 +72,7 @@ class Fixture:
 
     async def keep(self, channel: Channel, text: str, epoch: int = 1) -> str:
         """Store an answer from qa without completing its turn."""
-        finished = Finished(
+        finished = CompletedTurn(
             handle="qa",
             turn_id=f"turn of {epoch}",
             letters=(asked(channel),),

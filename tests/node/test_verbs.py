@@ -340,8 +340,7 @@ def test_inspection_verbs_show_a_running_turn() -> None:
         assert (held["handle"], held["count"]) == ("dev", 1)
         assert 9 < held["held_s"] < 11
         tree = {row["name"]: row for row in await node.ask("tree")}
-        assert tree["seat dev"]["level"] == tree["turn of inbox"]["level"] - 1
-        assert tree["turn of inbox"]["effects"] == 1
+        assert tree["seat dev"]["effects"] == 1
         boxes = {(row["consumer"], row["box"]): row for row in await node.ask("consumer.ls")}
         assert boxes["dev", "inbox"]["running"] == running["conversation"]
         assert boxes["dev", "inbox"]["state"] == "working"

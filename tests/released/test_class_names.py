@@ -13,7 +13,7 @@ from tests.released.test_imports import RELEASED
 
 def test_tree_prints_the_released_kinds():
     async def test(node: Operated) -> None:
-        assert {row["kind"] for row in await node.ask("tree")} - {"TurnActor"} == {
+        assert {row["kind"] for row in await node.ask("tree")} == {
             "DutyActor",
             "Gateway",
             "LeaseSupervisor",

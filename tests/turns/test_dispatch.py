@@ -16,8 +16,8 @@ from crewlet.events.bodies import AgentTurnCompleted, AgentTurnStarted, TurnTrig
 from crewlet.runs.runs import Runs
 from crewlet.turn import Turn
 from crewlet.turns.completion import LEDGER_TRIES
-from crewlet.turns.dispatch import Dispatch
 from crewlet.turns.pending import SeatHandler
+from crewlet.turns.pipeline import TurnPipeline
 from crewlet.turns.provider_health import ProviderHealth
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.services import Services
@@ -29,7 +29,7 @@ Handle = Callable[[Turn], Awaitable[Outcome]]
 
 
 class Pipeline:
-    """A seat's `Dispatch` on a bench, with a handler that collects its turns."""
+    """A seat's pipeline on a bench, with a handler that collects its turns."""
 
     def __init__(self, bench: Bench, handle: Handle | None = None, most: int = 4) -> None:
         self.bench = bench
@@ -38,8 +38,7 @@ class Pipeline:
         self._handle = handle
         self.held: list[tuple[str, str]] = []
         self.runs = Runs(bench.client.store, bench.queue, bench.ledger, self, bench.clock, "n1")
-        self.dispatch = Dispatch(
-            lambda: SeatHandler(SEAT, self.handler, 60.0),
+        self.pipeline = TurnPipeline(
             Services(
                 company=lambda: Company(name="Acme"),
                 node_id="n1",
@@ -67,7 +66,10 @@ class Pipeline:
         return await self._handle(turn) if self._handle else Ack("done")
 
     async def run(self, *events: Event, count: int | None = 1) -> Outcome:
-        return await self.dispatch.run(partition(*events, count=count))
+        return await self.deliver(partition(*events, count=count))
+
+    async def deliver(self, messages) -> Outcome:
+        return await self.pipeline.run(SeatHandler(SEAT, self.handler, 60.0), messages)
 
     @property
     def ids(self) -> list[list[str]]:

@@ -171,7 +171,7 @@ def test_a_peer_outage_is_not_a_panic(outage: Exception) -> None:
         async def silent(*_: object, **__: object) -> Any:
             raise outage
 
-        pipeline.dispatch._turn._end = silent  # type: ignore[method-assign]
+        pipeline.pipeline._runner._settler.settle = silent  # type: ignore[method-assign]
         with pytest.raises(type(outage)):
             await pipeline.run(event("A"))
         assert await breaches(bench) == []

@@ -15,7 +15,7 @@ from crewlet.handlers.handler import provider_of
 from crewlet.turn import Outcome, Turn, Unavailable
 from crewlet.turns.poison import MOST, PATIENCE, PROVEN, PoisonDetector
 from crewlet.turns.provider_health import PROVIDER
-from crewlet.turns.runner import CHOKES
+from crewlet.turns.settler import CHOKES
 from tests.inbound.inbound_bench import event
 from tests.turns.test_provider_health import AWAY, Provider, ProviderPipeline, with_provider
 

@@ -63,7 +63,7 @@ class ProviderPipeline(Pipeline):
 
     @property
     def outages(self):  # type: ignore[no-untyped-def]
-        return self.dispatch._turn._services.outages
+        return self.pipeline._runner._services.outages
 
     async def outage_events(self) -> list[LlmUnavailable]:
         await self.bench.queue.flush(5.0)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any, Final, cast
 
 from actors.consumer.seat import SeatSpec
@@ -39,9 +40,9 @@ from crewlet.testing.simulated.failures import Failures, missing
 from crewlet.testing.simulated.store import LinkedStore
 from crewlet.turn import Misconfigured, Nak, Suspend, Turn, Unavailable
 from crewlet.turn import Outcome as Answered
-from crewlet.turns.dispatch import Dispatch
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.pending import SeatHandler
+from crewlet.turns.pipeline import TurnPipeline
 from crewlet.turns.provider_health import ProviderHealth
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.services import Services
@@ -128,8 +129,7 @@ class CompanySite(MemoryEnvironment):
         handler = CallableHandler(self._body, TURN_TIMEOUT_S)
         turn = FullTurn(host, seat, store, handler, self.seat_of, self._failures)
         at_work = SeatHandler(self._by_handle[seat], turn.handle, TURN_TIMEOUT_S)
-        dispatch = Dispatch(lambda: at_work, services)
-        turn.dispatched = dispatch.run
+        turn.dispatched = partial(TurnPipeline(services).run, at_work)
         return SeatSpec(
             handle=seat,
             inbox=ConsumerSpec(topics.inbox_of(seat), read, turn.run, self._batches, HURRIED),

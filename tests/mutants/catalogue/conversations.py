@@ -112,8 +112,10 @@ def shown_messages_are_forgotten(patch: Patches) -> None:
     """A failed message that a later turn answered in its thread is answered again on its retry."""
     record = CompletionRecorder.record
 
-    async def triggers_only(completions: CompletionRecorder, turn: Any, shown: Any = ()) -> Any:
-        return await record(completions, turn)
+    async def triggers_only(
+        completions: CompletionRecorder, turn: Any, fence: Any, shown: Any = ()
+    ) -> Any:
+        return await record(completions, turn, fence)
 
     patch.set(CompletionRecorder, "record", triggers_only)
 
@@ -144,7 +146,7 @@ def outages_are_panics(patch: Patches) -> None:
         try:
             return await run(turns, work)
         except StoreUnavailable as error:
-            return await turns._panicked(work, "turn-?", work.trigger.trace, error)
+            return await turns._settler.settle_panic(work, "turn-?", work.trigger.trace, error)
 
     patch.set(TurnRunner, "run", panicky)
 

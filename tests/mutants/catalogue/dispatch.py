@@ -11,10 +11,11 @@ from actors.delivery import Ack, Defer
 from crewlet.errors import StoreUnavailable
 from crewlet.node import node as nodes
 from crewlet.queue import Publisher
-from crewlet.turns import dispatch
+from crewlet.turns import pipeline as dispatch
 from crewlet.turns.ledger import Ledger, Worked
 from crewlet.turns.runner import TurnRunner
 from crewlet.turns.running import TurnRegistry
+from crewlet.turns.settler import TurnSettler
 from tests.mutants.catalogue.cases import node, turns
 from tests.mutants.mutant import Patches, Tier
 
@@ -34,7 +35,9 @@ def ledger_is_not_asked(patch: Patches) -> None:
     patch.set(Ledger, "worked", nobody)
 
 
-@TIER.fault(turns("ledger.py::test_an_unavailable_ledger_reports_nothing_as_handled"), lines=(91,))
+@TIER.fault(
+    turns("ledger.py::test_an_unavailable_ledger_reports_nothing_as_call_handler"), lines=(91,)
+)
 def unreadable_ledger_hides_work(patch: Patches) -> None:
     """An unavailable ledger is read as "already handled", so messages are acked without a turn."""
     worked = Ledger.worked
@@ -70,13 +73,13 @@ def ledger_is_kept_by_digest(patch: Patches) -> None:
 )
 def acknowledged_without_its_row(patch: Patches) -> None:
     """A turn is acked although its ledger row could not be written."""
-    complete = TurnRunner._complete
+    complete = TurnSettler._complete
 
-    async def careless(run: TurnRunner, attempt: Any, outcome: Ack, shown: Any = ()) -> Any:
+    async def careless(run: TurnSettler, attempt: Any, outcome: Ack, shown: Any = ()) -> Any:
         found = await complete(run, attempt, outcome, shown)
         return outcome if isinstance(found, Defer) else found
 
-    patch.set(TurnRunner, "_complete", careless)
+    patch.set(TurnSettler, "_complete", careless)
 
 
 @TIER.fault(
@@ -85,13 +88,13 @@ def acknowledged_without_its_row(patch: Patches) -> None:
 )
 def recorded_before_it_is_worked(patch: Patches) -> None:
     """The ledger row is written when a turn starts, so a failed turn is never retried."""
-    handled = TurnRunner._handled
+    handled = TurnRunner._call_handler
 
     async def early(run: TurnRunner, attempt: Any) -> Any:
-        await run._complete(attempt, Ack())
+        await run._settler._complete(attempt, Ack())
         return await handled(run, attempt)
 
-    patch.set(TurnRunner, "_handled", early)
+    patch.set(TurnRunner, "_call_handler", early)
 
 
 @TIER.fault(turns("dispatch.py::test_the_same_event_twice_is_one_constituent"), lines=(88,))

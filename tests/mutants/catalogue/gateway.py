@@ -7,7 +7,7 @@ from typing import Any
 
 from actors import retry as patience
 from actors.consumer import actor as mail
-from actors.consumer import gateway, turn
+from actors.consumer import gateway
 from actors.consumer.actor import ConsumerActor
 from actors.consumer.gateway import Gateway
 from actors.machines import consumer, signals
@@ -111,16 +111,11 @@ def detach_waits_for_the_broker(patch: Patches) -> None:
 
 @TIER.fault(queue("handler_failure_triggers_redelivery"), lines=(45,))
 def handler_exceptions_escape(patch: Patches) -> None:
-    """A handler's exception ends the turn's actor, and the seat waits forever for the outcome.
+    """A handler's exception is never reported, and the seat waits forever for the outcome."""
+    on_ended = ConsumerActor.on_turn_ended
 
-    Both defences are off: the turn's own error handling, and the seat's handling of a failed turn.
-    """
-    outcome_of = turn._outcome_of
+    def lost(actor: ConsumerActor, ended: Any, sender: Any) -> None:
+        if not isinstance(ended.error, Exception):
+            on_ended(actor, ended, sender)
 
-    def escape(ended: Any) -> Any:
-        if isinstance(ended.error, Exception):
-            raise ended.error
-        return outcome_of(ended)
-
-    patch.set(turn, "_outcome_of", escape)
-    patch.handler(ConsumerActor, "on_turn_failed", lambda actor, failed, sender: None)
+    patch.handler(ConsumerActor, "on_turn_ended", lost)

@@ -7,9 +7,10 @@ from typing import Any
 from actors.delivery import Nak
 from actors.machines.mailbox_order import MailboxOrder
 from crewlet.turns import outage as machine
+from crewlet.turns.attempt import Settlement
 from crewlet.turns.provider_health import ProviderHealth
-from crewlet.turns.runner import TurnResult, TurnRunner
 from crewlet.turns.running import TurnRegistry
+from crewlet.turns.settler import TurnSettler
 from tests.mutants.catalogue.cases import node, turns
 from tests.mutants.mutant import Patches, Tier
 
@@ -23,10 +24,10 @@ TWIN = "provider_outage.py::test_a_forty_minute_outage_loses_no_messages"
 def outage_fails_the_mail(patch: Patches) -> None:
     """A 503 counts as an ordinary failure, so a 15-minute outage uses up all 25 deliveries."""
 
-    async def failed(run: TurnRunner, attempt: Any, outcome: Any) -> TurnResult:
-        return TurnResult(Nak(outcome.reason), "nak")
+    async def failed(run: TurnSettler, attempt: Any, outcome: Any) -> Settlement:
+        return Settlement(Nak(outcome.reason), "nak")
 
-    patch.set(TurnRunner, "_unavailable", failed)
+    patch.set(TurnSettler, "_unavailable", failed)
 
 
 @TIER.fault(
@@ -112,10 +113,10 @@ def outage_is_told_with_each_try(patch: Patches) -> None:
 def stopped_turn_is_tried_again(patch: Patches) -> None:
     """A turn that a person stopped runs again after the resume."""
 
-    async def failed(run: TurnRunner, attempt: Any, stopped: Any) -> TurnResult:
-        return TurnResult(Nak("stopped"), "nak")
+    async def failed(run: TurnSettler, attempt: Any, stopped: Any) -> Settlement:
+        return Settlement(Nak("stopped"), "nak")
 
-    patch.set(TurnRunner, "_stopped", failed)
+    patch.set(TurnSettler, "_stopped", failed)
 
 
 @TIER.fault(node("stop_running.py::test_a_turn_that_waits_for_a_slot_does_not_begin"), lines=(147,))

@@ -7,6 +7,7 @@ import functools
 from typing import Any
 
 from actors.consumer import turn
+from actors.consumer.actor import ConsumerActor
 from actors.consumer.leased_mailbox import LeasedAttachment, LeasedMailboxes
 from actors.consumer.mailbox import MailboxConsumer
 from actors.delivery import Dead, Defer, Done, Nak, Requeue, Retry
@@ -218,22 +219,22 @@ def m23_hold_ignored_while_collecting(patch: Patches) -> None:
 @TIER.fault(seeds("S12", "busy", 4), lines=(45, 79))
 def m24_failed_turn_is_run_again(patch: Patches) -> None:
     """A handler's exception makes the actor run the message again: two turns for one delivery."""
-    run = turn._run
+    run = turn.run_turn
 
-    async def twice(wanted: turn.RunTurn) -> Any:
-        outcome = await run(wanted)
-        return await run(wanted) if isinstance(outcome, Nak) else outcome
+    async def twice(handler: Any, partition: Any) -> Any:
+        outcome = await run(handler, partition)
+        return await run(handler, partition) if isinstance(outcome, Nak) else outcome
 
-    patch.set(turn, "_run", twice)
+    patch.set(turn, "run_turn", twice)
 
 
 @TIER.fault(seeds("L4", "busy", 4), lines=(45,))
 def m24_handler_exceptions_escape(patch: Patches) -> None:
-    """A handler's exception ends the turn's actor, and the seat waits forever for the outcome."""
-    on_ended = turn.TurnActor.on_ended
+    """A handler's exception is never reported, and the seat waits forever for the outcome."""
+    on_ended = ConsumerActor.on_turn_ended
 
-    def lost(actor: turn.TurnActor, ended: Any, sender: Any) -> None:
+    def lost(actor: ConsumerActor, ended: Any, sender: Any) -> None:
         if not isinstance(ended.value, Nak):
             on_ended(actor, ended, sender)
 
-    patch.handler(turn.TurnActor, "on_ended", lost)
+    patch.handler(ConsumerActor, "on_turn_ended", lost)

@@ -1,13 +1,18 @@
-"""Takes a partition of a seat's inbox through the pipeline steps and runs its turn.
+"""Takes a partition of a seat's inbox through the stages of a turn. A node has one pipeline.
 
-The steps first check that the seat may work (lease, holds). They then remove messages that need no
-turn: those in the ledger and answers to a run. The rest becomes one trigger, waits for a slot and
-goes to crewlet.turns.runner.
+| stage             | struct           | made by                                           |
+|-------------------|------------------|---------------------------------------------------|
+| received messages | `PendingTurn`    | the steps, which drop those that need no turn     |
+| trigger           | `Trigger`        | `CoalesceMessages`                                |
+| turn              | `Turn`           | `TurnRunner`, which keeps it in an `Attempt`      |
+| outcome           | `Outcome`        | the handler                                       |
+| record            | `CompletedTurn`  | `TurnSettler`, written by `CompletionRecorder`    |
+| settlement        | `Settlement`     | `TurnSettler`, carried out by the consumer        |
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from actors.delivery import Ack, Defer, Outcome, PartialOutcome, Partition
@@ -28,18 +33,17 @@ from crewlet.turns.steps import (
 STOPPED: Final = "a person paused the seat and stopped its turn"
 
 
-class Dispatch:
-    """The pipeline of one seat. `run` handles its inbox; `current` returns its present handler."""
+class TurnPipeline:
+    """Runs the turns of all seats of a node."""
 
-    def __init__(self, current: Callable[[], SeatHandler], services: Services) -> None:
-        self._current = current
+    def __init__(self, services: Services) -> None:
         self._turns = services.turns
         self._admission = CheckSeatLease(services.clock)
         self._steps = steps_of(services)
-        self._turn = TurnRunner(services)
+        self._runner = TurnRunner(services)
 
-    async def run(self, partition: Partition) -> Outcome | PartialOutcome:
-        work = PendingTurn(partition, self._current())
+    async def run(self, seat: SeatHandler, partition: Partition) -> Outcome | PartialOutcome:
+        work = PendingTurn(partition, seat)
         for step in self._steps:
             if (outcome := await step(work)) is not None:
                 return work.outcome(outcome)
@@ -48,7 +52,7 @@ class Dispatch:
         async with self._turns.slot():
             # Check again: the steps and the wait for a slot took time.
             outcome = await self._admission(work) or self._halted(work)
-            outcome = outcome or await self._turn.run(work)
+            outcome = outcome or await self._runner.run(work)
         return work.outcome(outcome)
 
     def _halted(self, work: PendingTurn) -> Defer | None:

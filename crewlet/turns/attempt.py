@@ -1,0 +1,69 @@
+"""One attempt at a turn, and the settlement that it ends in."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct, field
+
+from actors.delivery import Outcome as Settled
+from crewlet.events import Trace
+from crewlet.queue.decode import event_of
+from crewlet.runs.events import resumed_turn
+from crewlet.turn import Turn
+from crewlet.turns.context import NodeTurnContext
+from crewlet.turns.pending import PendingTurn
+
+FINISHED: Final = "ack"
+STOPPED: Final = "stopped"
+ABANDONED: Final = "abandon"
+SUSPENDED: Final = "suspend"
+UNAVAILABLE: Final = "unavailable"
+MISCONFIGURED: Final = "misconfigured"
+
+
+class Attempt(Struct, frozen=True):
+    """A running turn with its input and start time. `notes` go into its completion event."""
+
+    turn: Turn
+    work: PendingTurn
+    trace: Trace
+    started: datetime
+    context: NodeTurnContext
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def handle(self) -> str:
+        return self.work.seat.handle
+
+
+class Stopped(Struct, frozen=True):
+    """The result of a turn that an operator stopped. Handlers cannot return it."""
+
+    by: str
+
+
+class Settlement(Struct, frozen=True):
+    """How the turn's messages are settled, and the outcome name (`word`) for the event log.
+
+    `run_id` is set if the turn continues as a long run.
+    """
+
+    settled: Settled
+    word: str
+    run_id: str = ""
+
+    @property
+    def stopped(self) -> bool:
+        return self.word == STOPPED
+
+
+def resumed_turn_id(work: PendingTurn) -> str:
+    """The id of the suspended turn that these messages resume; empty for a new turn."""
+    return next(filter(None, (resumed_turn(event_of(message)) for message in work.letters)), "")
+
+
+def settlement_of(settled: Settled) -> Settlement:
+    """A result whose outcome name is the lower-case class name."""
+    return Settlement(settled, type(settled).__name__.lower())

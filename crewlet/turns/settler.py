@@ -1,0 +1,224 @@
+"""Acts on a turn's outcome, and records a finished turn before its messages are acked.
+
+The completion carries the seat's fence. If another node owns the seat by then, the store refuses it
+and nothing more is done for the turn.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import structlog
+
+from actors.consumer.leased_mailbox import is_leased
+from actors.delivery import Ack, Defer, FreeDefer, FreeNak, HandlerDefer, Nak
+from actors.delivery import Outcome as Settled
+from actors.failpoints import reached
+from crewlet.errors import StoreUnavailable
+from crewlet.events import Trace
+from crewlet.events.bodies import (
+    Guard,
+)
+from crewlet.handlers.outcomes import TimedOut, nak, raised
+from crewlet.inbound.followers import joined_by_router
+from crewlet.turn import Abandon, Answered, Misconfigured, Outcome, Suspend, Unavailable
+from crewlet.turns import turn_events
+from crewlet.turns.attempt import (
+    ABANDONED,
+    MISCONFIGURED,
+    STOPPED,
+    SUSPENDED,
+    UNAVAILABLE,
+    Attempt,
+    Settlement,
+    Stopped,
+    settlement_of,
+)
+from crewlet.turns.build import is_scheduled
+from crewlet.turns.completion import CompletedTurn, CompletionRecorder
+from crewlet.turns.guard_events import GuardEvents
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.services import Services
+from crewlet.turns.suspend import TurnSuspender
+
+CHOKES: Final = "the provider rejects only this message"
+UNDECIDED: Final = "could not confirm that the ledger recorded the turn"
+
+log = structlog.get_logger(__name__)
+
+
+class TurnSettler:
+    """Turns outcomes into settlements."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._clock = services.clock
+        self._completions = CompletionRecorder(services)
+        self._guard_events = GuardEvents(services)
+        self._suspender = TurnSuspender(services)
+
+    async def settle(self, attempt: Attempt, outcome: Outcome | Stopped) -> Settlement:
+        """Do what the outcome requires and return how to settle the messages."""
+        match outcome:
+            case Unavailable() | Misconfigured():
+                return await self._unavailable(attempt, outcome)
+            case Defer():
+                if attempt.work.letters[0].delivery.is_strict:
+                    return Settlement(HandlerDefer(outcome.reason, outcome.retry_after_s), "defer")
+                return settlement_of(outcome)
+            case Stopped():
+                return await self._stopped(attempt, outcome)
+        await self._got_through(attempt, outcome)
+        match outcome:
+            case Ack():
+                return settlement_of(await self._complete(attempt, outcome))
+            case Answered():
+                ack = Ack(outcome.answer)
+                return settlement_of(await self._complete(attempt, ack, outcome.shown))
+            case Suspend():
+                return await self._suspend(attempt, outcome.run_id)
+            case Abandon():
+                return await self._abandon(attempt, outcome.reason)
+            case TimedOut():
+                return await self._timed_out(attempt, outcome)
+            case Nak():
+                return settlement_of(outcome)
+        raise AssertionError(f"{outcome} is not an outcome")
+
+    async def _unavailable(
+        self, attempt: Attempt, outcome: Unavailable | Misconfigured
+    ) -> Settlement:
+        """Hold the seat and requeue the messages, unless a message caused the failure.
+
+        The deferral lasts as long as the hold, in case the hold could not be set.
+        """
+        handler, outages = attempt.work.handler, self._services.outages
+        assert handler is not None
+        first = attempt.work.letters[0]
+        word, blame = MISCONFIGURED, "provider"
+        if isinstance(outcome, Unavailable):
+            word, blame = UNAVAILABLE, outages.classify_failure(attempt.handle, handler, first.id)
+        if blame == "message":
+            await outages.provider_recovered(attempt.handle)
+            return settlement_of(nak(f"{CHOKES}: {outcome.reason}"))
+        free = is_leased(first.delivery)
+        outage = await outages.provider_failed(
+            attempt.work.seat,
+            handler,
+            outcome,
+            turn_id=attempt.turn.turn_id,
+            trace=attempt.trace,
+            free=free,
+        )
+        if blame == "unclear":  # a nak lets the seat's other messages go first
+            return Settlement((FreeNak if free else Nak)(outcome.reason), word)
+        return Settlement((FreeDefer if free else Defer)(outcome.reason, outage.wait_s), word)
+
+    async def _got_through(self, attempt: Attempt, outcome: Outcome) -> None:
+        """End the seat's outage, if any. A nak does not count as a provider success for others."""
+        handler, letters = attempt.work.handler, attempt.work.letters
+        await self._services.outages.provider_recovered(attempt.handle)
+        if handler is not None and not isinstance(outcome, Nak):
+            ids = tuple(message.id for message in letters)
+            self._services.outages.turn_succeeded(attempt.handle, handler, ids)
+
+    async def _timed_out(self, attempt: Attempt, outcome: TimedOut) -> Settlement:
+        """Nak a turn that timed out.
+
+        A scheduled turn also records a guard breach, because no sender would notice the failure.
+        """
+        work, turn_id = attempt.work, attempt.turn.turn_id
+        if is_scheduled(work.letters):
+            await self._guard_events.breach(work, turn_id, "scheduled_timeout", outcome.reason)
+        return settlement_of(Nak(outcome.reason))
+
+    async def _stopped(self, attempt: Attempt, stopped: Stopped) -> Settlement:
+        """Complete a turn that an operator stopped. Its messages are not retried."""
+        ack = Ack(answer=f"{stopped.by} stopped the turn before it had an answer")
+        settled = await self._complete(attempt, ack)  # an asking seat gets this answer
+        if not isinstance(settled, Ack):
+            return settlement_of(settled)
+        await self._services.queue.record(
+            turn_events.stopped(attempt, stopped.by, self._clock.now())
+        )
+        return Settlement(Ack(), STOPPED)
+
+    async def _complete(self, attempt: Attempt, outcome: Ack, shown: Sequence[str] = ()) -> Settled:
+        """Record the triggers and the `shown` messages in the ledger, then send replies.
+
+        Defers if the ledger write stays unknown. Raises Fenced if another node owns the seat.
+        """
+        completed = self._completed(
+            attempt.work, attempt.turn.turn_id, attempt.trace, outcome.answer or ""
+        )
+        notes = await self._completions.record(completed, attempt.work.partition.fence, shown)
+        if notes is None:
+            return Defer(reason=UNDECIDED)
+        reached("after_complete_before_ack")
+        attempt.notes[:] = [*notes, *await self._completions.send(completed)]
+        await self._follow(attempt)
+        return outcome
+
+    async def _suspend(self, attempt: Attempt, run_id: str) -> Settlement:
+        """Open a long run. Replies stay pending until the turn resumes after the run."""
+        settled = await self._suspender.suspend(attempt.work, attempt.turn, run_id)
+        if not isinstance(settled, Ack):
+            return settlement_of(settled)
+        await self._follow(attempt)  # so that answers to the run's questions reach the seat
+        return Settlement(settled, SUSPENDED, run_id)
+
+    async def _abandon(self, attempt: Attempt, reason: str) -> Settlement:
+        turn_id = attempt.turn.turn_id
+        if not await self._give_up(attempt.work, turn_id, attempt.trace, "abandoned", reason):
+            return settlement_of(Defer(reason=UNDECIDED))
+        attempt.notes.append(reason)
+        return Settlement(Ack(), ABANDONED)
+
+    async def settle_panic(
+        self, work: PendingTurn, turn_id: str, trace: Trace, error: Exception
+    ) -> Settled:
+        """Abandon a turn after an error in the runner itself, not in the handler.
+
+        The effects so far are unknown and the error would recur, so the messages are not retried.
+        """
+        log.exception("turn_runner_failed", seat=work.seat.handle, turn=turn_id)
+        reason = f"internal error in the turn runner: {raised(error).reason}"
+        done = await self._give_up(work, turn_id, trace, "panic", reason)
+        return Ack() if done else Defer(reason=UNDECIDED)
+
+    async def _give_up(
+        self, work: PendingTurn, turn_id: str, trace: Trace, guard: Guard, reason: str
+    ) -> bool:
+        """Record the triggers as handled, notify asking seats and log the reason as events."""
+        completed = self._completed(work, turn_id, trace, f"given up: {reason}")
+        if await self._completions.record(completed, work.partition.fence) is None:
+            return False
+        await self._completions.send(completed)
+        await self._guard_events.announce(work, turn_id, guard, reason)
+        return True
+
+    async def _follow(self, attempt: Attempt) -> None:
+        """Add the seat to the conversation's followers. A failure may cost a later notification."""
+        turn, handle, now = attempt.turn, attempt.handle, self._clock.now()
+        if joined_by_router(turn.events, now):
+            return
+        identity = turn.conversation.conversation_identity
+        try:
+            await self._services.followers.joined(identity, [handle], at=now)
+        except StoreUnavailable as error:
+            log.warning("follower_not_recorded", seat=handle, error=str(error))
+
+    def _completed(
+        self, work: PendingTurn, turn_id: str, trace: Trace, answer: str
+    ) -> CompletedTurn:
+        fence = work.partition.fence
+        return CompletedTurn(
+            handle=work.seat.handle,
+            turn_id=turn_id,
+            letters=work.letters,
+            answer=answer,
+            trace=trace,
+            at=self._clock.now(),
+            epoch=0 if fence is None else fence.epoch,
+        )

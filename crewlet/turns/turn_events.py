@@ -1,0 +1,79 @@
+"""Builds the events that record the start and the end of a turn."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import UNSET
+
+from actors.delivery import Ack, Nak
+from crewlet.events import Event, types
+from crewlet.events.bodies import (
+    AgentTurnCompleted,
+    AgentTurnStarted,
+    AgentTurnStopped,
+    end_in_words,
+)
+from crewlet.turns.attempt import (
+    ABANDONED,
+    Attempt,
+    Settlement,
+    resumed_turn_id,
+)
+
+
+def started(attempt: Attempt, woken_by: str) -> Event:
+    turn, seat = attempt.turn, attempt.work.seat
+    body = AgentTurnStarted(
+        turn_id=turn.turn_id,
+        agent_id=seat.agent_id,
+        agent_role=seat.handle,
+        triggers=tuple(event.id for event in turn.events),
+        conversation_key=turn.conversation.conversation_identity,
+        attempt=turn.attempt,
+        woken_by=woken_by,
+        woken_as=turn.events[-1].event_type,
+        work_item=turn.work_item or UNSET,
+        work_item_basis=turn.work_item_basis or UNSET,
+        resumed=turn.turn_id == resumed_turn_id(attempt.work),
+    )
+    return Event.new(types.AGENT_TURN_STARTED, at=attempt.started, trace=attempt.trace, body=body)
+
+
+def stopped(attempt: Attempt, by: str, now: datetime) -> Event:
+    turn, seat = attempt.turn, attempt.work.seat
+    body = AgentTurnStopped(
+        turn_id=turn.turn_id,
+        agent_id=seat.agent_id,
+        agent_role=seat.handle,
+        triggers=tuple(event.id for event in turn.events),
+        stopped_by=by,
+    )
+    return Event.new(types.AGENT_TURN_STOPPED, at=now, trace=attempt.trace.child(), body=body)
+
+
+def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
+    seat, turn = attempt.work.seat, attempt.turn
+    outcome = settlement.settled
+    reason = _noted(attempt) if isinstance(outcome, Ack) else outcome.reason
+    body = AgentTurnCompleted(
+        turn_id=turn.turn_id,
+        agent_id=seat.agent_id,
+        agent_role=seat.handle,
+        triggers=tuple(event.id for event in turn.events),
+        conversation_key=turn.conversation.conversation_identity,
+        outcome=settlement.word,
+        answer=outcome.answer if isinstance(outcome, Ack) else None,
+        reason=reason,
+        failed=isinstance(outcome, Nak) or settlement.word == ABANDONED,
+        suspended=settlement.run_id or None,
+        stopped=settlement.stopped,
+        duration_s=(now - attempt.started).total_seconds(),
+        work_item=turn.work_item or UNSET,
+        summary=end_in_words(seat.handle, settlement.word, reason),
+    )
+    return Event.new(types.AGENT_TURN_COMPLETED, at=now, trace=attempt.trace.child(), body=body)
+
+
+def _noted(attempt: Attempt) -> str:
+    return "; ".join(dict.fromkeys(note for note in attempt.notes if note))
