@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from typing import Final, cast
 
 from msgspec import Struct
 
@@ -42,6 +42,6 @@ def outcome_of(ended: EffectEnded) -> Outcome | PartialOutcome | None:
         return Defer(reason="cancelled")
     if ended.error is not None:
         return Nak(reason=describe(ended.error)[:REASON_LENGTH])
-    if isinstance(ended.value, _OUTCOMES):
-        return ended.value
+    if issubclass(type(ended.value), _OUTCOMES):  # isinstance can run the value's own code
+        return cast("Outcome | PartialOutcome", ended.value)
     return Nak(reason=f"the handler returned {type(ended.value).__name__}, not an outcome")

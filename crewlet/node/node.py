@@ -43,6 +43,7 @@ from crewlet.inbound.batch_routing import AT_ONCE
 from crewlet.inbound.followers import Followers
 from crewlet.inbound.lookup import Look, Lookups
 from crewlet.inbound.router import Router
+from crewlet.node.agents import build_agent_services
 from crewlet.node.current_company import CurrentCompany
 from crewlet.node.data_folder import DataFolder
 from crewlet.node.fleet import FleetService
@@ -388,6 +389,8 @@ class Node:
         self.outages = ProviderHealth(holds, self.queue, self.clock)
         self._closers.push_async_callback(self.outages.stop)
         self.runs = Runs(store, self.queue, self.ledger, holds, self.clock, self.node_id)
+        data = self._folder.path if self._folder is not None else None
+        self.agents = build_agent_services(self, data, self._closers)
         services = Services(
             company=self.current.get,
             node_id=self.node_id,
@@ -401,7 +404,8 @@ class Node:
             runs=self.runs,
             ask_service=self._a2a.asking,
             outboxes=(self._a2a.answering,),
-            data=self._folder.path if self._folder is not None and self._admin else None,
+            data=data if self._admin else None,
+            agents=self.agents,
         )
         self._seat_factory = SeatFactory(
             self.current,

@@ -6,17 +6,21 @@ import asyncio
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
 from actors.delivery import Ack
+from actors.fleet.lease import Fence
 from crewlet.errors import AskRefused, TurnStopped
 from crewlet.events import Trace
 from crewlet.events.bodies import WorkItem
 from crewlet.events.ids import work_key
 from crewlet.turn import SeatView, Turn
 from crewlet.turns.running import TurnRegistry
+
+if TYPE_CHECKING:
+    from crewlet.agents.services import AgentServices
 
 
 class AskOrigin(Struct, frozen=True, kw_only=True):
@@ -51,13 +55,23 @@ class NodeTurnContext:
     """The `TurnContext` of one turn, valid until the turn ends.
 
     `data` is the node's data folder. `turns` knows whether an operator has asked for a stop.
+    `fence` guards writes that only the seat's owner may make; it is None without a lease.
     """
 
     def __init__(
-        self, asker: AskOrigin, asks: Asks | None, turns: TurnRegistry, data: Path | None = None
+        self,
+        asker: AskOrigin,
+        asks: Asks | None,
+        turns: TurnRegistry,
+        data: Path | None = None,
+        *,
+        fence: Fence | None = None,
+        agents: AgentServices | None = None,
     ) -> None:
         self.loop = asyncio.get_running_loop()
         self.data = data
+        self.fence = fence
+        self.agents = agents
         self._asker = asker
         self._asks = asks
         self._turns = turns
@@ -90,6 +104,11 @@ class NodeTurnContext:
     def close(self) -> None:
         """End the context, so that code left running by the handler cannot ask for this turn."""
         self._over = True
+
+
+def node_context(turn: Turn) -> NodeTurnContext | None:
+    """Return the context of a turn that a node runs, or None outside a node."""
+    return turn.desk if isinstance(turn.desk, NodeTurnContext) else None
 
 
 def asker_of(turn: Turn, trace: Trace) -> AskOrigin:

@@ -103,7 +103,12 @@ class TurnRunner:
         services = self._services
         turn = with_role(turn, services.company(), work.seat)
         context = NodeTurnContext(
-            asker_of(turn, trace), services.ask_service, services.turns, services.data
+            asker_of(turn, trace),
+            services.ask_service,
+            services.turns,
+            services.data,
+            fence=work.partition.fence,
+            agents=services.agents,
         )
         return Attempt(turn.at(context), work, trace, started, context)
 

@@ -21,6 +21,7 @@ from crewlet.turns.running import TurnRegistry
 
 if TYPE_CHECKING:
     from crewlet.a2a.replies import ReplyOutbox
+    from crewlet.agents.services import AgentServices
 
 
 class Services(Struct, frozen=True):
@@ -42,3 +43,4 @@ class Services(Struct, frozen=True):
     ask_service: Asks | None = None
     outboxes: tuple[ReplyOutbox, ...] = ()
     data: Path | None = None
+    agents: AgentServices | None = None

@@ -78,7 +78,7 @@ def test_an_exception_whose_str_raises_fails_only_its_message() -> None:
 
 
 @pytest.mark.certifies(36)
-def test_a_crash_of_the_turn_actor_fails_only_its_message() -> None:
+def test_a_result_that_raises_when_inspected_fails_only_its_message() -> None:
     async def test(bench: Bench) -> None:
         async def run(partition: Partition) -> Outcome:
             outcome = await bench.run(partition)

@@ -35,9 +35,7 @@ def ledger_is_not_asked(patch: Patches) -> None:
     patch.set(Ledger, "worked", nobody)
 
 
-@TIER.fault(
-    turns("ledger.py::test_an_unavailable_ledger_reports_nothing_as_call_handler"), lines=(91,)
-)
+@TIER.fault(turns("ledger.py::test_an_unavailable_ledger_reports_nothing_as_handled"), lines=(91,))
 def unreadable_ledger_hides_work(patch: Patches) -> None:
     """An unavailable ledger is read as "already handled", so messages are acked without a turn."""
     worked = Ledger.worked

@@ -1,0 +1,1 @@
+"""Agents that act: the conversation log, tool calls, the model loop and memory."""

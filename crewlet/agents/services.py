@@ -1,0 +1,26 @@
+"""The parts of a node that agents use during a turn."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from msgspec import Struct
+
+from actors.ports import Clock
+from crewlet.company import Company
+from crewlet.coordination.store import Store
+from crewlet.queue import Publisher
+from crewlet.tools.tool import ToolSource
+
+
+class AgentServices(Struct, frozen=True, kw_only=True):
+    """Shared by all turns of a node. `data` is the node's data folder, if it has one."""
+
+    company: Callable[[], Company]
+    node_id: str
+    store: Store
+    queue: Publisher
+    clock: Clock
+    data: Path | None = None
+    tool_sources: tuple[ToolSource, ...] = ()

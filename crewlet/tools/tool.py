@@ -1,0 +1,50 @@
+"""A tool, the result of a call, and the interface of everything that provides tools."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Protocol
+
+from msgspec import Struct
+
+from crewlet.turn import Turn
+
+
+class Tool(Struct, frozen=True, kw_only=True):
+    """A tool that a seat may use. `parameters` is the JSON schema of its arguments.
+
+    - `writes`: a call has an effect, so it is logged under the seat's fence before it is made.
+    - `idempotent`: a call with an unknown outcome may be made again.
+    - `insiders`: offered only if seats of the company sent all events of the turn.
+    - `approve`: a person must approve each call.
+    - `key_argument`: the argument that receives an idempotency key, or empty.
+    - `max_calls`: the most calls in one turn, or 0 for no limit of its own.
+    """
+
+    name: str
+    description: str
+    parameters: Mapping[str, Any]
+    writes: bool = False
+    idempotent: bool = False
+    insiders: bool = False
+    approve: bool = False
+    key_argument: str = ""
+    max_calls: int = 0
+
+
+class ToolResult(Struct, frozen=True):
+    """The result of a call. `unknown` means that it was cut off and may have taken effect."""
+
+    text: str
+    failed: bool = False
+    unknown: bool = False
+
+
+class ToolSource(Protocol):
+    """Provides tools to turns. It makes calls; crewlet.agents decides whether they are allowed."""
+
+    async def tools(self, turn: Turn) -> Sequence[Tool]:
+        """Return the seat's tools, sorted by name."""
+
+    async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        """Call one of `tools`. A failure of the tool is returned, not raised."""
