@@ -203,6 +203,7 @@ NAMES: Final = {
 """Released module: released name: its name in that module's successor, or `module:name`."""
 
 REMOVED: Final[tuple[str, ...]] = (
+    "actors.box:NEVER_AGAIN",
     "actors.custody:LOOKS_AT_ONCE",
     "actors.fleet_messages:LookAgain",
     "actors.fleet_messages:NewLabels",

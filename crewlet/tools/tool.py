@@ -40,11 +40,15 @@ class ToolResult(Struct, frozen=True):
     unknown: bool = False
 
 
+class ToolsUnavailable(Exception):
+    """A source cannot list its tools. The seat is held with the reason, and its messages wait."""
+
+
 class ToolSource(Protocol):
     """Provides tools to turns. It makes calls; crewlet.agents decides whether they are allowed."""
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
-        """Return the seat's tools, sorted by name."""
+        """Return the seat's tools, sorted by name. Raises ToolsUnavailable."""
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         """Call one of `tools`. A failure of the tool is returned, not raised."""
