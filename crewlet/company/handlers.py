@@ -1,4 +1,4 @@
-"""Reads and validates a `handler` block: `python`, `command` or `openai`."""
+"""Reads and validates a `handler` block: `python`, `command`, `openai` or `agent`."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from crewlet.company.agent import AgentSpec
 from crewlet.company.endpoint import (
     BASE_URL,
     OWN_FIELDS,
@@ -20,7 +21,7 @@ from crewlet.company.problems import Report
 from crewlet.company.read_integrations import url_fault
 from crewlet.company.reader import SectionValues
 
-KINDS: Final = ("python", "command", "openai")
+KINDS: Final = ("python", "command", "openai", "agent")
 
 _PYTHON: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*")
 _KEY: Final = re.compile(r"[!-~]+")
@@ -35,11 +36,8 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     stated = [kind for kind in KINDS if handler.has(kind)]
     if len(stated) != 1:
         found = " and ".join(f"`{kind}`" for kind in stated) or "none"
-        report.add(
-            handler.mark,
-            handler.path,
-            f"exactly one of `python`, `command` and `openai` is needed; found {found}",
-        )
+        kinds = ", ".join(f"`{kind}`" for kind in KINDS[:-1]) + f" and `{KINDS[-1]}`"
+        report.add(handler.mark, handler.path, f"exactly one of {kinds} is needed; found {found}")
     elif python and _PYTHON.fullmatch(python) is None:
         report.add(
             *handler.at("python"),
@@ -47,13 +45,27 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
         )
     elif handler.has("command") and not command and "command" in handler.values:
         report.add(*handler.at("command"), "the command is empty; its first word is the program")
-    endpoint = handler.record("openai")
+    endpoint, agent = handler.record("openai"), handler.record("agent")
     timeout_s = handler.number("timeout_s", HandlerSpec().timeout_s)
     return HandlerSpec(
         python=python,
         command=command,
         openai=None if endpoint is None else _endpoint(endpoint, report),
+        agent=None if agent is None else _agent(agent, report),
         timeout_s=float(timeout_s),
+    )
+
+
+def _agent(record: SectionValues, report: Report) -> AgentSpec:
+    models = record.lines("models")
+    if not models and "models" in record.values:
+        report.add(*record.at("models"), "the list is empty; name one of the company's `models`")
+    return AgentSpec(
+        models=tuple(dict.fromkeys(models)),
+        system=record.line("system").strip(),
+        rounds=int(record.number("rounds", AgentSpec(models=()).rounds)),
+        max_tokens=int(record.number("max_tokens", 0)),
+        max_cost_usd=float(record.number("max_cost_usd", 0)),
     )
 
 

@@ -11,6 +11,7 @@ from typing import Final
 from msgspec import structs
 
 from actors.delivery import MAX_BATCH, MAX_LINGER_S
+from crewlet.company.agent import AGENT
 from crewlet.company.endpoint import OPENAI
 from crewlet.company.integrations import SLACK_API
 from crewlet.company.key import Key, Section
@@ -238,6 +239,7 @@ _HANDLER: Final = {
     "openai": Key(
         shape="table", of="openai", about="A model behind an OpenAI-compatible endpoint."
     ),
+    "agent": Key(shape="table", of="agent", about="An agent that uses the company's `models`."),
     "timeout_s": Key(
         shape="number",
         default="1800",
@@ -414,6 +416,7 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "contact": _CONTACT,
     "handler": _HANDLER,
     "openai": OPENAI,
+    "agent": AGENT,
     "retry": RETRY,
     "placement": _PLACEMENT,
     "scheduling": SCHEDULING,

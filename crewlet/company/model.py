@@ -18,6 +18,7 @@ from msgspec import Struct, field
 from actors.delivery import MAX_BATCH, MAX_LINGER_S, BatchOptions
 from actors.machines.placement import Demand
 from actors.machines.retry_policy import RetryPolicy
+from crewlet.company.agent import AgentSpec
 from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.integrations import Integrations
 from crewlet.schedule.cron import UTC_ZONE
@@ -45,7 +46,7 @@ class Contact(Struct, frozen=True, kw_only=True):
 
 
 class HandlerSpec(Struct, frozen=True, kw_only=True):
-    """A seat's handler. Exactly one of `python`, `command` and `openai` is set.
+    """A seat's handler. Exactly one of `python`, `command`, `openai` and `agent` is set.
 
     `python` is a `module:function`. `command` is an argument list, never a shell line. A turn fails
     if it takes longer than `timeout_s` seconds.
@@ -54,6 +55,7 @@ class HandlerSpec(Struct, frozen=True, kw_only=True):
     python: str = ""
     command: tuple[str, ...] = ()
     openai: ModelEndpoint | None = None
+    agent: AgentSpec | None = None
     timeout_s: float = TURN_TIMEOUT_S
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from crewlet.company.handlers import KINDS
 from crewlet.company.key import Key, Section
 from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.node_file import NODE_SECTIONS
@@ -58,9 +59,7 @@ def _section(keys: Section) -> Schema:
 
 def _exactly_one_handler(definitions: Schema) -> None:
     if "handler" in definitions:
-        definitions["handler"]["oneOf"] = [
-            {"required": [kind]} for kind in ("python", "command", "openai")
-        ]
+        definitions["handler"]["oneOf"] = [{"required": [kind]} for kind in KINDS]
 
 
 def _described(key: Key) -> Schema:

@@ -1,0 +1,63 @@
+"""Settings of the `agent` handler, and their keys in the company file."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.company.key import Key
+
+ROUNDS: Final = 40
+
+
+class AgentSpec(Struct, frozen=True, kw_only=True):
+    """The models of an agent, in the order of fallback, and the limits of one turn.
+
+    `models` holds names from the company's `models`. A limit of 0 means no limit.
+    """
+
+    models: tuple[str, ...]
+    system: str = ""
+    rounds: int = ROUNDS
+    max_tokens: int = 0
+    max_cost_usd: float = 0.0
+
+
+AGENT: Final = {
+    "models": Key(
+        shape="lines",
+        required=True,
+        example="[main, spare]",
+        about="Names from the company's `models`; the next is asked if one is unavailable.",
+    ),
+    "system": Key(
+        shape="text",
+        example="Answer in German",
+        about="Text placed at the start of the system prompt.",
+    ),
+    "rounds": Key(
+        shape="integer",
+        default=str(ROUNDS),
+        minimum=1,
+        maximum=1000,
+        example="20",
+        about="Maximum number of model answers in one turn.",
+    ),
+    "max_tokens": Key(
+        shape="integer",
+        default="no limit",
+        minimum=1,
+        maximum=1_000_000_000,
+        example="500000",
+        about="Input and output tokens of all rounds, after which a turn ends.",
+    ),
+    "max_cost_usd": Key(
+        shape="number",
+        default="no limit",
+        minimum=0.0001,
+        maximum=100_000,
+        example="2",
+        about="Cost of all rounds in US dollars, after which a turn ends.",
+    ),
+}
