@@ -25,6 +25,7 @@ __all__ = [
     "Defer",
     "Misconfigured",
     "Nak",
+    "Note",
     "Outcome",
     "SeatView",
     "Suspend",
@@ -155,6 +156,15 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     headroom: int | None = None
 
 
+class Note(Struct, frozen=True, kw_only=True):
+    """What the operator `by` told a running turn with `crewlet seat tell`."""
+
+    id: str
+    text: str
+    by: str
+    sent_at: datetime
+
+
 class TurnContext(Protocol):
     """The node's services for a running turn.
 
@@ -250,6 +260,14 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
             await asyncio.get_running_loop().create_future()
         else:
             await self.desk.stopping()
+
+    def notes(self, phase: str = "", round: int = 0) -> Sequence[Note]:
+        """Return the notes that people sent since the last call. Any thread may call it.
+
+        Each is recorded as delivered, with `phase` and `round`. Unread notes expire with the turn.
+        """
+        told = getattr(self.desk, "told", None)
+        return () if told is None else tuple(told.take(phase, round))
 
     def colleagues(self) -> Sequence[SeatView]:
         """Return the agents that this turn may ask, those of the seat's own unit first.

@@ -141,6 +141,16 @@ ACTS: Final = (
         examples="seat resume dev",
     ),
     RemoteCommand(
+        words="seat tell",
+        about="Send a note to a seat's running turn.",
+        more="An agent reads the note before its next round, on whichever node it runs. The "
+        "event agent_turn_steered says whether the note was delivered or expired. To start a "
+        "turn, use `crewlet send`.",
+        params=(handle(), click.Argument(["text"])),
+        columns=DONE,
+        examples="seat tell dev 'Leave the migration as it is'",
+    ),
+    RemoteCommand(
         words="seat move",
         about="Move a seat to another node.",
         more="Returns at once. A running turn finishes on the old node; until then you can "

@@ -34,6 +34,25 @@ class LlmUnavailable(Struct, frozen=True, kw_only=True):
     next_at: datetime
 
 
+class AgentTurnSteered(Struct, frozen=True, kw_only=True):
+    """A note was `delivered` to a turn, or `expired` because the turn ended first.
+
+    `phase` and `round` say where it was read; they are empty and 0 if the handler does not say.
+    """
+
+    turn_id: str
+    agent_id: str
+    agent_role: str
+    outcome: str
+    phase: str
+    round: int
+    note: str
+    note_id: str
+    steered_by: str
+    sent_at: datetime
+    summary: str
+
+
 class AgentTurnStopped(Struct, frozen=True, kw_only=True):
     """An operator stopped a running turn. Its triggers are recorded as handled."""
 

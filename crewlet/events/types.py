@@ -30,6 +30,7 @@ NOTIFICATIONS_COALESCED: Final = "notifications_coalesced"
 TURN_TRIGGER_SKIPPED: Final = "turn_trigger_skipped"
 AGENT_TURN_STARTED: Final = "agent_turn_started"
 AGENT_TURN_COMPLETED: Final = "agent_turn_completed"
+AGENT_TURN_STEERED: Final = "agent_turn_steered"
 AGENT_TURN_STOPPED: Final = "agent_turn_stopped"
 LLM_UNAVAILABLE: Final = "llm_unavailable"
 TURN_GUARD_BREACH: Final = "turn.guard_breach"
@@ -77,6 +78,7 @@ _CATEGORY_OF: Final[dict[str, Category]] = {
     TURN_COMPLETED: "learning",
     AGENT_TURN_STARTED: "system",
     AGENT_TURN_COMPLETED: "system",
+    AGENT_TURN_STEERED: "system",
     AGENT_TURN_STOPPED: "system",
     LLM_UNAVAILABLE: "system",
     TURN_GUARD_BREACH: "system",

@@ -20,6 +20,7 @@ from crewlet.turn import SeatView, Turn
 from crewlet.turns.running import TurnRegistry
 
 if TYPE_CHECKING:
+    from crewlet.agents.notes import NoteQueue
     from crewlet.agents.services import AgentServices
 
 
@@ -72,6 +73,8 @@ class NodeTurnContext:
         self.data = data
         self.fence = fence
         self.agents = agents
+        self.trace = asker.trace
+        self.told: NoteQueue | None = None  # made by the first `seat tell`
         self._asker = asker
         self._asks = asks
         self._turns = turns
@@ -104,6 +107,8 @@ class NodeTurnContext:
     def close(self) -> None:
         """End the context, so that code left running by the handler cannot ask for this turn."""
         self._over = True
+        if self.told is not None:
+            self.told.expire()
 
 
 def node_context(turn: Turn) -> NodeTurnContext | None:

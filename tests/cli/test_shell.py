@@ -232,6 +232,7 @@ LINES = {
     "seat attach": "seat attach dev",
     "seat pause": "seat pause dev",
     "seat resume": "seat resume dev",
+    "seat tell": "seat tell dev hurry",
     "seat move": "seat move dev n1",
     "seat delete": "seat delete dev --yes dev",
     "seat keep": "seat keep dev",
@@ -261,6 +262,7 @@ OF_A_RUN = {"run show", "run complete", "run fail", "run ask", "run take"}
 REFUSED = {
     "webhook test",
     "seat keep",
+    "seat tell",
     "dlq show",
     "dlq replay",
     "dlq drop",

@@ -15,6 +15,7 @@ from crewlet.node.verbs.dead_letters import DeadLetterVerbs
 from crewlet.node.verbs.dispatcher import VerbDispatcher, explained
 from crewlet.node.verbs.fleet import FleetVerbs
 from crewlet.node.verbs.inspection import InspectionVerbs
+from crewlet.node.verbs.notes import NoteVerbs
 from crewlet.node.verbs.operation import AnyOperation
 from crewlet.node.verbs.revisions import RevisionVerbs
 from crewlet.node.verbs.run import RunVerbs
@@ -38,6 +39,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **ChannelVerbs(node).table(),
         **RevisionVerbs(node).table(),
         **SeatVerbs(node).table(),
+        **NoteVerbs(node).table(),
         **RunVerbs(node).table(),
         **FleetVerbs(node).table(),
         **InspectionVerbs(node).table(),

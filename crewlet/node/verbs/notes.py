@@ -1,0 +1,102 @@
+"""The verb `seat.tell`: passes a person's note to a seat's running turn."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from msgspec import Struct
+
+from actors.admin import Caller, Refused
+from crewlet.agents.notes import MAX_WAITING, NoteQueue
+from crewlet.company import Seat
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import AgentTurnSteered
+from crewlet.events.ids import new_id
+from crewlet.node.verbs.operation import AnyOperation, Operation, Rows, agent_seat, the_handle
+from crewlet.turn import Note
+from crewlet.turns.context import NodeTurnContext
+
+if TYPE_CHECKING:
+    from crewlet.node.node import Node
+
+MAX_CHARACTERS: Final = 8000
+
+
+class Tell(Struct, frozen=True, forbid_unknown_fields=True):
+    handle: str
+    text: str
+
+
+class Told(Struct, frozen=True, kw_only=True):
+    """The note is queued. An `agent_turn_steered` event with `note_id` says if it was read."""
+
+    target: str
+    node: str
+    changed: bool = True
+    note: str
+    note_id: str
+    turn_id: str
+
+
+class NoteVerbs:
+    """Implements `seat tell`."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+
+    def table(self) -> Mapping[str, AnyOperation]:
+        return {"seat.tell": Operation(Tell, self.tell, target=the_handle, where="owner")}
+
+    async def tell(self, args: Tell, caller: Caller) -> Rows:
+        node, handle, text = self._node, args.handle, args.text.strip()
+        seat = agent_seat(node, handle)
+        if not 0 < len(text) <= MAX_CHARACTERS:
+            raise Refused("bad_args", f"a note has 1 to {MAX_CHARACTERS} characters", exit=2)
+        running = node.turns.running(handle)
+        context = None if running is None else node.turns.desk_of(running.turn_id)
+        if running is None or not isinstance(context, NodeTurnContext):
+            remedy = f"`crewlet send {handle} TEXT` starts one"
+            raise Refused("not_now", f"{handle} has no running turn; {remedy}")
+        if context.told is None:
+            context.told = NoteQueue(partial(self._record, seat, running.turn_id, context.trace))
+        note = Note(id=new_id(), text=text, by=caller.user, sent_at=node.clock.now())
+        if not context.told.add(note):
+            raise Refused("not_now", f"the turn of {handle} has {MAX_WAITING} unread notes")
+        yield Told(
+            target=handle,
+            node=node.node_id,
+            note="its turn reads the note at its next round; `agent_turn_steered` records that",
+            note_id=note.id,
+            turn_id=running.turn_id,
+        )
+
+    def _record(
+        self,
+        seat: Seat,
+        turn_id: str,
+        trace: Trace,
+        note: Note,
+        delivered: bool,
+        phase: str,
+        round: int,
+    ) -> None:
+        where = f" in round {round}" if round else ""
+        fate = f"was delivered{where}" if delivered else "expired: the turn ended first"
+        body = AgentTurnSteered(
+            turn_id=turn_id,
+            agent_id=seat.agent_id,
+            agent_role=seat.handle,
+            outcome="delivered" if delivered else "expired",
+            phase=phase,
+            round=round,
+            note=note.text,
+            note_id=note.id,
+            steered_by=note.by,
+            sent_at=note.sent_at,
+            summary=f"{seat.handle}: the note of {note.by} {fate}",
+        )
+        now = self._node.clock.now()
+        event = Event.new(types.AGENT_TURN_STEERED, at=now, trace=trace.child(), body=body)
+        self._node.queue.record_soon(event)
