@@ -246,7 +246,8 @@ class Endpoint:
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
-        caller = binding.caller(_peer_uid(writer.get_extra_info("socket")))
+        client = writer.get_extra_info("socket")
+        caller = binding.caller(_peer_uid(client), _peer_pid(client))
         connection = Connection(reader, writer, self._verbs, self._explain, caller)
         self._running[task] = connection
         try:
@@ -274,3 +275,11 @@ def _peer_uid(connection: socket.socket) -> int:
         return peer.uid_of(connection)
     except OSError:
         return -1
+
+
+def _peer_pid(connection: socket.socket) -> int:
+    """Return the client's pid, or 0 if the kernel does not report it."""
+    try:
+        return peer.pid_of(connection)
+    except OSError:
+        return 0

@@ -106,11 +106,13 @@ class Refused(Exception):
 
 class Caller(Struct, frozen=True):
     """The calling user, as the kernel reports it. If the call was forwarded from another node's
-    socket, `via` names that node."""
+    socket, `via` names that node. `pid` is the calling process on the machine of that socket, or 0
+    if the kernel does not report it."""
 
     uid: int
     user: str
     via: str = ""
+    pid: int = 0
 
 
 @dataclass(frozen=True)

@@ -81,12 +81,12 @@ def identity(path: Path) -> tuple[int, int] | None:
     return found.st_dev, found.st_ino
 
 
-def caller(uid: int) -> Caller:
+def caller(uid: int, pid: int = 0) -> Caller:
     """Return the Caller for a uid, with the user's name if the system knows it."""
     try:
-        return Caller(uid, pwd.getpwuid(uid).pw_name)
+        return Caller(uid, pwd.getpwuid(uid).pw_name, pid=pid)
     except (KeyError, OverflowError):
-        return Caller(uid, f"uid {uid}")
+        return Caller(uid, f"uid {uid}", pid=pid)
 
 
 class UnsafeFolder(Exception):

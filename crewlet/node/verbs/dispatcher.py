@@ -25,6 +25,7 @@ from crewlet.broker.port import Subscription
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import OperatorActed
+from crewlet.node.verbs.callers import started_by_turn
 from crewlet.node.verbs.operation import AnyOperation, Rows
 from crewlet.node.verbs.streaming import StreamedReplies
 
@@ -120,11 +121,31 @@ class VerbDispatcher:
     # -- at the socket ----------------------------------------------------------------
 
     def _handler_for(self, name: str) -> Any:
-        return lambda args, caller: self._route(name, args, caller)
+        def start(args: Any, caller: Caller) -> Rows:
+            self._check_caller(name, args, caller)
+            return self._route(name, args, caller)
+
+        return start
+
+    def _check_caller(self, name: str, args: Any, caller: Caller) -> None:
+        """Refuse a `people_only` verb to a turn. Only the receiving node can see the process."""
+        operation = self._operations[name]
+        rule = operation.people_only
+        if not (rule(self._node.company) if callable(rule) else rule):
+            return
+        if started_by_turn(caller.pid, turn_running=bool(self._node.turns.all_running())):
+            target = "" if operation.target is None else operation.target(args)
+            self._record(name, target, "refused", caller)
+            raise Refused(
+                "people_only",
+                f"`{name.replace('.', ' ')}` is for people, and this process was started by an "
+                "agent's turn; a person can run it in their own terminal",
+            )
 
     async def _on(self, args: On, caller: Caller) -> Rows:
         operation = self._operation(args.verb)
         decoded = _decoded(operation, args.args)
+        self._check_caller(args.verb, decoded, caller)
         if args.node == self._node.node_id:
             rows = self._route(args.verb, decoded, caller)
         else:

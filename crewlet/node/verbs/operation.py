@@ -12,7 +12,7 @@ from actors.admin import Caller, Refused
 from actors.messages import BoxState, Description
 from actors.node import ROUTER
 from crewlet import topics
-from crewlet.company import Seat
+from crewlet.company import Company, Seat
 from crewlet.revisions.roster import Known
 
 if TYPE_CHECKING:
@@ -103,7 +103,8 @@ class Operation(Generic[A]):
     `target` marks an action and extracts the name that it acts on. The executing node records each
     action as `operator_acted`, with that name and no other argument. `follows` marks an endless
     stream, which another node reads piece by piece. `or_here`: if the responsible node is silent,
-    the receiving node does the part that any node can do."""
+    the receiving node does the part that any node can do. `people_only`: the node refuses the verb
+    to the processes of turns; a function decides that for the company that runs."""
 
     args: type[A]
     run: Callable[[A, Caller], Rows]
@@ -111,6 +112,7 @@ class Operation(Generic[A]):
     where: Where = "here"
     follows: bool = False
     or_here: bool = False
+    people_only: bool | Callable[[Company], bool] = False
 
 
 AnyOperation: TypeAlias = Operation[Any]

@@ -1,0 +1,28 @@
+"""The three answers to the question whether a tool call may be made."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+from msgspec import Struct
+
+
+class Approved(Struct, frozen=True):
+    """The call may be made, once. `by` is the person who approved it."""
+
+    by: str = ""
+
+
+class Refused(Struct, frozen=True):
+    """The call must not be made. `text` tells the model why."""
+
+    text: str
+
+
+class Parked(Struct, frozen=True):
+    """A person was asked. The handler returns `Suspend(run_id)`, and the answer resumes it."""
+
+    run_id: str
+
+
+Decision: TypeAlias = Approved | Refused | Parked

@@ -1,0 +1,58 @@
+"""Tells whether a process that calls the node's socket was started by a turn.
+
+This stops an agent that runs `crewlet run answer`. It is no security boundary: a process of the
+node's user can leave the node's process tree (docs/guide/approvals.md).
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from typing import Final
+
+import psutil
+
+TURN_VARIABLE: Final = "CREWLET_TURN_ID"
+
+
+def started_by_turn(pid: int, *, turn_running: bool) -> bool:
+    """Whether the process belongs to a command, an agent program or a tool server.
+
+    The leaders of its group and session are checked too, because an orphan keeps both. A pid of 0
+    is outside this PID namespace, so it is no descendant. A process that is gone counts as a
+    turn's, because it may have passed its connection to a child.
+    """
+    if pid in (0, os.getpid()):
+        return False
+    try:
+        relatives = {pid, os.getpgid(pid), os.getsid(pid)} - {0}
+        psutil.Process(pid)
+    except (OSError, psutil.Error):
+        return True
+    return any(_descends_from_turn(one, turn_running) for one in relatives)
+
+
+def _descends_from_turn(pid: int, turn_running: bool) -> bool:
+    """A descendant in the node's own group may belong to a program that embeds the node, so it
+    counts only while a turn runs."""
+    own_group = True
+    with suppress(OSError, psutil.Error):
+        process: psutil.Process | None = psutil.Process(pid)
+        while process is not None:
+            if process.pid == os.getpid():
+                return pid != process.pid and (turn_running or not own_group)
+            if _has_turn_variable(process):
+                return True
+            own_group = own_group and os.getpgid(process.pid) == os.getpgrp()
+            process = process.parent()
+    return False
+
+
+def _has_turn_variable(process: psutil.Process) -> bool:
+    """Finds detached workers and the turns of other nodes. The node's own value does not count:
+    an agent may run a company of its own."""
+    try:
+        value = process.environ().get(TURN_VARIABLE, "")
+    except (OSError, psutil.Error):
+        return False
+    return value not in ("", os.environ.get(TURN_VARIABLE))
