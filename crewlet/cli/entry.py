@@ -10,6 +10,7 @@ import sys
 from typing import NoReturn
 
 from crewlet.cli.early_signals import obey_early
+from crewlet.mcp_server.address import VARIABLE as MCP_SOCKET
 
 LINUX_ONLY = "crewlet: only Linux is supported; on macOS or Windows use a container, a VM or WSL 2"
 
@@ -20,6 +21,10 @@ def main() -> NoReturn:
     keep_descriptors()
     if not _is_linux():
         sys.exit(LINUX_ONLY)
+    if sys.argv[1:] == ["mcp"] and (path := os.environ.get(MCP_SOCKET)):
+        from crewlet.cli.mcp_pipe import pipe
+
+        sys.exit(pipe(path))
     from crewlet.cli.app import run
 
     sys.exit(run(sys.argv[1:]))

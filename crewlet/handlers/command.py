@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 import structlog
+from msgspec import Struct
 
 from crewlet.errors import ConfigError
 from crewlet.handlers import process
@@ -100,49 +101,40 @@ def _resolved(folder: Path | None, program: str) -> Path:
     return ((folder or Path.cwd()) / program).absolute()
 
 
-class CommandHandler:
-    """Runs one process per turn, in a process group that ends with the call.
+class Launch(Struct, frozen=True, kw_only=True):
+    """One process of a turn. `max_stdout` is how many bytes of its output are kept."""
 
-    Exit 0 is Ack with stdout as the answer, unless the command wrote an outcome to the file
-    CREWLET_OUTCOME. Exit 75 is Defer, 69 Unavailable and any other Nak, with the error from
-    stderr as the reason. A missing program, interpreter or script is Misconfigured. A timeout, a
-    cancellation or an operator's stop sends the group SIGTERM, then SIGKILL.
+    argv: Sequence[str]
+    variables: Mapping[str, str]
+    folder: Path
+    stdin: bytes
+    max_stdout: int = MAX_ANSWER_BYTES
+
+
+class Command:
+    """Starts and supervises the processes of one command, each in a group that ends with the call.
+
+    A missing program, interpreter or script is Misconfigured. A timeout, a cancellation or an
+    operator's stop sends the group SIGTERM, then SIGKILL.
     """
 
-    def __init__(
-        self,
-        command: Sequence[str],
-        timeout_s: float,
-        on_overdue: OnOverdue = ignore_overdue,
-        folder: Path | None = None,
-        secrets: Collection[str] = (),
-    ) -> None:
-        self._command = tuple(command)
-        self._timeout_s = timeout_s
-        self._on_overdue = on_overdue
+    def __init__(self, words: Sequence[str], folder: Path | None, on_overdue: OnOverdue) -> None:
+        self.words = tuple(words)
         # Absolute, because a Python handler may change the process's working directory.
-        self._folder = (folder or Path()).absolute()
-        self._secrets = frozenset(secrets)
+        self.folder = (folder or Path()).absolute()
+        self._on_overdue = on_overdue
 
-    async def __call__(self, turn: Turn) -> Outcome:
+    async def run(self, turn: Turn, launch: Launch, timeout_s: float) -> ChildProcess | Outcome:
+        """Return the process after its exit, or the outcome if it did not start or timed out."""
+        lines = Lines(lambda line: _log(turn, "handler_stderr", line=line))
         try:
-            file = OutcomeFile()
-        except OSError as error:
-            return self._not_started(error)
-        try:
-            return await self._run(turn, file)
-        finally:
-            file.close()
-
-    async def _run(self, turn: Turn, file: OutcomeFile) -> Outcome:
-        try:
-            stdin = msgspec.json.encode(turn)
-            child = await self._start(turn, file)
+            child = ChildProcess(launch.max_stdout, lines)
+            await child.start(launch.argv, launch.variables, launch.folder)
         except (OSError, ValueError, TypeError, subprocess.SubprocessError) as error:
-            return self._not_started(error)
+            return self.not_started(error)
         try:
-            child.write(stdin)
-            return await self._supervise(turn, child, file)
+            child.write(launch.stdin)
+            return await self._supervise(turn, child, timeout_s)
         except asyncio.CancelledError:
             await self._end_cancelled(turn, child)
             raise
@@ -151,10 +143,10 @@ class CommandHandler:
             if child.stderr.dropped:
                 _log(turn, "handler_stderr_cut", lines=child.stderr.dropped)
 
-    def _not_started(self, error: Exception) -> Outcome:
+    def not_started(self, error: Exception) -> Outcome:
         """Only an error that the turn's content caused uses up an attempt."""
-        reason = reason_of(f"cannot start {self._command[0]}: {raised(error).reason}")
-        if wrong := self._misconfigured():
+        reason = reason_of(f"cannot start {self.words[0]}: {raised(error).reason}")
+        if wrong := self.misconfigured():
             return wrong
         if not isinstance(error, OSError):
             return nak(reason)
@@ -162,23 +154,17 @@ class CommandHandler:
             return Unavailable(reason)
         return Misconfigured(reason, "check that the program runs here and that TMPDIR is writable")
 
-    def _misconfigured(self) -> Misconfigured | None:
-        problem = command_problem(self._command, self._folder)
+    def misconfigured(self) -> Misconfigured | None:
+        """Return the outcome if the program, its interpreter or its script is missing."""
+        problem = command_problem(self.words, self.folder)
         if problem is None or problem.kind == "suspect":
             return None
         return Misconfigured(*map(reason_of, problem.cause_and_fix))
 
-    async def _start(self, turn: Turn, file: OutcomeFile) -> ChildProcess:
-        lines = Lines(lambda line: _log(turn, "handler_stderr", line=line))
-        child = ChildProcess(MAX_ANSWER_BYTES, lines)
-        command = argv(self._command, self._folder)
-        variables = environment(turn, os.environ, file.path, self._secrets)
-        await child.start(command, variables, self._folder)
-        return child
-
-    async def _supervise(self, turn: Turn, child: ChildProcess, file: OutcomeFile) -> Outcome:
+    async def _supervise(
+        self, turn: Turn, child: ChildProcess, timeout_s: float
+    ) -> ChildProcess | Outcome:
         stop = asyncio.ensure_future(turn.stopping())
-        timeout_s = allowed_s(turn, self._timeout_s)
         try:
             exited = await child.exited(bound(timeout_s), stop)
         finally:
@@ -190,17 +176,11 @@ class CommandHandler:
             turn.checkpoint()  # raises if an operator's stop ended it
             return timed_out(timeout_s)
         if child.stdout_cut:
-            _log(turn, "handler_answer_cut", most=MAX_ANSWER_BYTES)
+            _log(turn, "handler_answer_cut", most=len(child.stdout))
         if child.left_behind:
             fix = "start a job that must outlive the turn with setsid"
             _warn(turn, "handler_children_killed", count=child.left_behind, fix=fix)
-        if child.exit_code in (0, process.EX_TEMPFAIL, process.EX_UNAVAILABLE):
-            return _outcome(child, file)
-        if wrong := self._misconfigured():  # `env` or the interpreter has started, and failed
-            return wrong
-        if len(tail := list(child.stderr.tail)[-LOGGED_TAIL:]) > 1:
-            _warn(turn, "handler_failed", exit_code=child.exit_code, exception="\n".join(tail))
-        return _outcome(child, file)
+        return child
 
     async def _end(self, turn: Turn, child: ChildProcess) -> None:
         """Send SIGTERM, then SIGKILL, then wait without a limit. The seat stays busy."""
@@ -218,13 +198,71 @@ class CommandHandler:
             await self._end(turn, child)
 
 
-def _outcome(child: ChildProcess, file: OutcomeFile) -> Outcome:
+class CommandHandler:
+    """Runs one process per turn.
+
+    Exit 0 is Ack with stdout as the answer, unless the command wrote an outcome to the file
+    CREWLET_OUTCOME. Exit 75 is Defer, 69 Unavailable and any other Nak, with the error from
+    stderr as the reason.
+    """
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        timeout_s: float,
+        on_overdue: OnOverdue = ignore_overdue,
+        folder: Path | None = None,
+        secrets: Collection[str] = (),
+    ) -> None:
+        self._command = Command(command, folder, on_overdue)
+        self._timeout_s = timeout_s
+        self._secrets = frozenset(secrets)
+
+    async def __call__(self, turn: Turn) -> Outcome:
+        try:
+            file = OutcomeFile()
+        except OSError as error:
+            return self._command.not_started(error)
+        try:
+            return await self._run(turn, file)
+        finally:
+            file.close()
+
+    async def _run(self, turn: Turn, file: OutcomeFile) -> Outcome:
+        command = self._command
+        try:
+            launch = Launch(
+                argv=argv(command.words, command.folder),
+                variables=environment(turn, os.environ, file.path, self._secrets),
+                folder=command.folder,
+                stdin=msgspec.json.encode(turn),
+            )
+        except (ValueError, TypeError) as error:
+            return command.not_started(error)
+        child = await command.run(turn, launch, allowed_s(turn, self._timeout_s))
+        if not isinstance(child, ChildProcess):
+            return child
+        if child.exit_code in (0, process.EX_TEMPFAIL, process.EX_UNAVAILABLE):
+            return _outcome(child, file)
+        if wrong := command.misconfigured():  # `env` or the interpreter has started, and failed
+            return wrong
+        if len(tail := list(child.stderr.tail)[-LOGGED_TAIL:]) > 1:
+            _warn(turn, "handler_failed", exit_code=child.exit_code, exception="\n".join(tail))
+        return _outcome(child, file)
+
+
+def exit_reason(child: ChildProcess) -> str:
+    """Describe a failed process by its exit code or signal and the error on its stderr."""
     code, last = child.exit_code, child.stderr.summary()
-    if code == 0:
-        return _stated(file, child.stdout.decode("utf-8", "replace").strip())
     ended = _signal_name(-code) if code is not None and code < 0 else f"exit {code}"
-    reason = f"{ended}: {last}" if last else ended
-    match code:
+    return f"{ended}: {last}" if last else ended
+
+
+def _outcome(child: ChildProcess, file: OutcomeFile) -> Outcome:
+    if child.exit_code == 0:
+        return _stated(file, child.stdout.decode("utf-8", "replace").strip())
+    reason = exit_reason(child)
+    match child.exit_code:
         case process.EX_TEMPFAIL:
             return Defer(reason=reason_of(reason))
         case process.EX_UNAVAILABLE:

@@ -1,0 +1,32 @@
+"""`crewlet mcp`: the node's tools for an MCP client."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+import click
+
+from crewlet.cli.exits import REFUSED, Failed
+from crewlet.cli.mcp_pipe import pipe
+from crewlet.cli.node_client import ask
+from crewlet.cli.options import data_option
+from crewlet.mcp_server.address import VARIABLE
+
+
+@click.command(epilog="\b\nExamples:\n  crewlet mcp --data /srv/crewlet\n")
+@data_option
+def mcp(data: Path) -> None:
+    """Serve the node's tools to an MCP client over stdio.
+
+    In a turn it serves the tools of the turn's seat. Elsewhere it serves an operator's assistant
+    with tools that only read: status, seats, why and events.
+    """
+    if path := os.environ.get(VARIABLE):
+        raise click.exceptions.Exit(pipe(path))
+    if os.environ.get("CREWLET_TURN_ID"):
+        raise Failed(f"in a turn, `crewlet mcp` needs {VARIABLE}: pass the variable on", REFUSED)
+    # The node keeps the socket for as long as this request is open.
+    for row in ask(data, "mcp", follow=True):
+        raise click.exceptions.Exit(pipe(json.loads(row)["socket"]))
