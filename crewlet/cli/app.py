@@ -18,6 +18,7 @@ from crewlet.cli.completion_scripts import VARIABLE, complete_names, completion
 from crewlet.cli.exits import USAGE, Failed
 from crewlet.cli.groups import OrderedGroup, find, unknown
 from crewlet.cli.init import init
+from crewlet.cli.mcp import mcp
 from crewlet.cli.runner import run_in
 from crewlet.cli.schema import schema
 from crewlet.cli.shell import shell
@@ -55,7 +56,9 @@ def help_(words: tuple[str, ...]) -> None:
     click.echo(found.get_help(click.Context(found, info_name=path, **SETTINGS)))
 
 
-for _command in (up, init, check, schema, shell, *OPERATING, simulate, version, completion, help_):
+for _command in (up, init, check, schema, shell, *OPERATING):
+    app.add_command(_command)
+for _command in (mcp, simulate, version, completion, help_):
     app.add_command(_command)
 
 

@@ -7,7 +7,8 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from actors.admin import Endpoint
+from actors.admin import Caller, Endpoint, Verb
+from crewlet.mcp_server.operator_tools import OperatorTools, serve_operator
 from crewlet.node.verbs.answer import AnswerVerbs
 from crewlet.node.verbs.channel import ChannelVerbs
 from crewlet.node.verbs.company import CompanyVerbs
@@ -16,7 +17,7 @@ from crewlet.node.verbs.dispatcher import VerbDispatcher, explained
 from crewlet.node.verbs.fleet import FleetVerbs
 from crewlet.node.verbs.inspection import InspectionVerbs
 from crewlet.node.verbs.notes import NoteVerbs
-from crewlet.node.verbs.operation import AnyOperation
+from crewlet.node.verbs.operation import AnyOperation, Nothing, Rows
 from crewlet.node.verbs.revisions import RevisionVerbs
 from crewlet.node.verbs.run import RunVerbs
 from crewlet.node.verbs.schedule import ScheduleVerbs
@@ -64,9 +65,14 @@ class AdminServer:
         await self._dispatcher.start()
         self._closers.push_async_callback(self._dispatcher.stop)
         if self._data is not None:
-            endpoint = Endpoint(self._data, self._dispatcher.verbs(), explain=explained)
+            # `mcp` is not an operation: its socket is of no use to a caller on another machine.
+            verbs = {**self._dispatcher.verbs(), "mcp": Verb(Nothing, self._mcp, follows=True)}
+            endpoint = Endpoint(self._data, verbs, explain=explained)
             await endpoint.start()
             self._closers.push_async_callback(endpoint.stop)
 
     async def stop(self) -> None:
         await self._closers.aclose()
+
+    def _mcp(self, _: Nothing, caller: Caller) -> Rows:
+        return serve_operator(OperatorTools(self._dispatcher.verbs(), caller, explained))
