@@ -7,6 +7,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from datetime import datetime
 from typing import ClassVar, Literal
 
 Blame = Literal["caller", "peer", "node"]
@@ -94,3 +96,32 @@ class ReplyRefused(CrewletError):
 
     code = "reply_refused"
     blame = "caller"
+
+
+class SeatBlocked(CrewletError):
+    """The seat cannot work now, and its messages are not at fault.
+
+    A handler lets it propagate: the seat is held, and the messages keep their order and attempts.
+    `fix` is set if the set-up is wrong, and says what to correct.
+    """
+
+    code = "seat_blocked"
+    blame = "node"
+
+    def __init__(self, reason: str, *, fix: str = "") -> None:
+        super().__init__(reason)
+        self.fix = fix
+
+
+class BudgetExhausted(SeatBlocked):
+    """A budget does not admit the next call.
+
+    `until` is the end of the window if that is full. `is_over` checks whether the seat can resume.
+    """
+
+    code = "budget_exhausted"
+
+    def __init__(self, reason: str, *, fix: str = "", until: datetime | None = None) -> None:
+        super().__init__(reason, fix=fix)
+        self.until = until
+        self.is_over: Callable[[], Awaitable[bool]] | None = None

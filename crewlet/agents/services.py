@@ -8,6 +8,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from actors.ports import Clock
+from crewlet.budgets import Budgets
 from crewlet.company import Company
 from crewlet.coordination.store import Store
 from crewlet.queue import Publisher
@@ -24,3 +25,4 @@ class AgentServices(Struct, frozen=True, kw_only=True):
     clock: Clock
     data: Path | None = None
     tool_sources: tuple[ToolSource, ...] = ()
+    budgets: Budgets | None = None

@@ -12,11 +12,13 @@ from msgspec import structs
 
 from actors.delivery import MAX_BATCH, MAX_LINGER_S
 from crewlet.company.agent import AGENT
+from crewlet.company.budget import BUDGET, BUDGET_KEY
 from crewlet.company.endpoint import OPENAI
 from crewlet.company.integrations import SLACK_API
 from crewlet.company.key import Key, Section
 from crewlet.company.model import TURN_TIMEOUT_S, Contact
 from crewlet.company.retry import RETRY
+from crewlet.company.workspace import WORKSPACE, WORKSPACE_KEY
 from crewlet.schedule.entry import MAX_JITTER_S
 
 SCHEDULING: Final = {
@@ -105,6 +107,8 @@ _COMPANY: Final = {
         default="25 attempts",
         about="Attempts of a failing message, and the waits between them.",
     ),
+    "budget": BUDGET_KEY,
+    "workspace": WORKSPACE_KEY,
     "scheduling": Key(shape="table", of="scheduling", about="Defaults of all schedules."),
     "dead_letters": Key(
         shape="table", of="dead_letters", about="The seat that is told about dead letters."
@@ -157,6 +161,8 @@ _UNIT: Final = {
         default="the outer unit's or the company's",
         about="Attempts of a failing message, and the waits between them.",
     ),
+    "budget": BUDGET_KEY,
+    "workspace": WORKSPACE_KEY,
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the unit."),
     "roles": Key(shape="tables", of="role", about="The seats of the unit."),
     "units": Key(shape="tables", of="unit", spellings=("children",), about="Nested units."),
@@ -205,6 +211,8 @@ _ROLE: Final = {
         default="the unit's or the company's",
         about="Attempts of a failing message, and the waits between them.",
     ),
+    "budget": BUDGET_KEY,
+    "workspace": WORKSPACE_KEY,
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the role."),
 }
 
@@ -418,6 +426,8 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "openai": OPENAI,
     "agent": AGENT,
     "retry": RETRY,
+    "budget": BUDGET,
+    "workspace": WORKSPACE,
     "placement": _PLACEMENT,
     "scheduling": SCHEDULING,
     "schedule": SCHEDULE,

@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+from crewlet.company.budget import read_budgets
 from crewlet.company.doubts import warn_of_accounts, warn_of_route
 from crewlet.company.handlers import read_handler
 from crewlet.company.keys import COMPANY_SECTIONS
@@ -22,6 +23,7 @@ from crewlet.company.reader import SectionReader, SectionValues
 from crewlet.company.references import Reference, references
 from crewlet.company.schedules import read_schedules, read_timezone
 from crewlet.company.seats import Directory, build_units, managed, place_roles
+from crewlet.company.workspace import read_workspaces
 from crewlet.company.yaml import LIBYAML_ABOVE, MAX_BYTES, blame_odd_spaces, read_yaml
 
 SOURCES: Final = (
@@ -154,6 +156,8 @@ def _build(record: SectionValues, directory: Directory) -> Company:
         notification_coalesce_window_seconds=float(window_s),
         notification_coalesce_max_batch=int(record.number("notification_coalesce_max_batch", 20)),
         notification_rate_limit=int(record.number("notification_rate_limit", 0)),
+        budgets=read_budgets(record, directory),
+        workspaces=read_workspaces(record, directory),
         dead_letters_to=_dead_letters_to(record, directory),
     )
 

@@ -19,8 +19,10 @@ from actors.delivery import MAX_BATCH, MAX_LINGER_S, BatchOptions
 from actors.machines.placement import Demand
 from actors.machines.retry_policy import RetryPolicy
 from crewlet.company.agent import AgentSpec
+from crewlet.company.budget import Budget
 from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.integrations import Integrations
+from crewlet.company.workspace import WorkspaceSpec
 from crewlet.schedule.cron import UTC_ZONE
 from crewlet.schedule.entry import Schedule
 from crewlet.sources.generic_rule import ANYBODY
@@ -173,6 +175,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     notification_coalesce_max_batch: int = 20
     notification_rate_limit: int = 0
     dead_letters_to: str = ""
+    budgets: tuple[Budget, ...] = ()
+    workspaces: Mapping[str, WorkspaceSpec] = field(default_factory=dict)
     source_text: str = ""
 
     def __repr__(self) -> str:
@@ -246,6 +250,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         specs = [self.handler, *(seat.handler for seat in self.seats)]
         keys = (spec.openai.key for spec in specs if spec is not None and spec.openai is not None)
         found = [*self.integrations.secrets(), *(key.reveal() for key in keys if key is not None)]
+        found += (one.token.reveal() for one in self.workspaces.values() if one.token)
         return list(dict.fromkeys(found))
 
     def all_units(self) -> Iterator[Unit]:

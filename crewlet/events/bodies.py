@@ -53,6 +53,26 @@ class AgentTurnSteered(Struct, frozen=True, kw_only=True):
     summary: str
 
 
+class BudgetWindowFull(Struct, frozen=True, kw_only=True):
+    """The body of `budget_exhausted`: a window had no room for a call of this turn.
+
+    `scope` is `company`, `unit PATH` or `seat HANDLE`, and `window` a label such as `2026-W13`.
+    `spend` and `ceiling` are in `unit`: `USD` or `tokens`.
+    """
+
+    turn_id: str
+    agent_id: str
+    agent_role: str
+    scope: str
+    period: str
+    window: str
+    resets_at: datetime
+    unit: str
+    spend: float
+    ceiling: float
+    reason: str
+
+
 class AgentTurnStopped(Struct, frozen=True, kw_only=True):
     """An operator stopped a running turn. Its triggers are recorded as handled."""
 

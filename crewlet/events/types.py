@@ -33,6 +33,7 @@ AGENT_TURN_COMPLETED: Final = "agent_turn_completed"
 AGENT_TURN_STEERED: Final = "agent_turn_steered"
 AGENT_TURN_STOPPED: Final = "agent_turn_stopped"
 LLM_UNAVAILABLE: Final = "llm_unavailable"
+BUDGET_EXHAUSTED: Final = "budget_exhausted"
 TURN_GUARD_BREACH: Final = "turn.guard_breach"
 INBOUND_DELIVERY: Final = "inbound_delivery"
 RAW_WEBHOOK: Final = "raw_webhook"
@@ -81,6 +82,7 @@ _CATEGORY_OF: Final[dict[str, Category]] = {
     AGENT_TURN_STEERED: "system",
     AGENT_TURN_STOPPED: "system",
     LLM_UNAVAILABLE: "system",
+    BUDGET_EXHAUSTED: "system",
     TURN_GUARD_BREACH: "system",
     DEAD_LETTER_STORED: "system",
     INBOUND_DELIVERY: "webhook",

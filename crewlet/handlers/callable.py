@@ -19,7 +19,15 @@ import structlog
 
 from crewlet.errors import TurnStopped
 from crewlet.handlers.handler import OnOverdue, allowed_s, bound, ignore_overdue, tell_overdue
-from crewlet.handlers.outcomes import ended_with, nak, outcome_of, raised, returned, timed_out
+from crewlet.handlers.outcomes import (
+    blocked_by,
+    ended_with,
+    nak,
+    outcome_of,
+    raised,
+    returned,
+    timed_out,
+)
 from crewlet.handlers.overdue import OverdueCalls
 from crewlet.logs import traceback_of
 from crewlet.turn import Abandon, Nak, Outcome, Turn
@@ -149,6 +157,8 @@ def _outcome(turn: Turn, body: asyncio.Future[Any]) -> Outcome:
     error = body.exception()
     if isinstance(error, TurnStopped):
         raise error
+    if (blocked := blocked_by(error)) is not None:
+        return blocked
     if error is not None:
         # As text, because a renderer that gets the exception may print the handler's variables.
         trace = traceback_of(error)

@@ -19,7 +19,7 @@ from uuid import UUID
 import msgspec
 from msgspec import structs
 
-from crewlet.errors import AskRefused
+from crewlet.errors import AskRefused, BudgetExhausted, SeatBlocked
 from crewlet.redaction import redacted
 from crewlet.turn import (
     Abandon,
@@ -82,6 +82,12 @@ class OtherValue(Nak, frozen=True, kw_only=True, tag="other_value"):
     outcome: Ack | Abandon
 
 
+class OverBudget(Unavailable, frozen=True, kw_only=True, tag="over_budget"):
+    """The handler raised BudgetExhausted. The node creates this outcome; handlers do not."""
+
+    error: BudgetExhausted
+
+
 def outcome_of(value: object) -> Outcome:
     """Convert a callable's return value to an outcome.
 
@@ -90,7 +96,7 @@ def outcome_of(value: object) -> Outcome:
     match value:
         case OtherValue():
             return value.outcome
-        case TimedOut():
+        case TimedOut() | OverBudget():
             return value
         case Ack():
             return _as_answer(value.answer)
@@ -194,7 +200,23 @@ def ended_with(error: BaseException) -> Outcome:
 
     AskRefused becomes an Ack with the reason, because all 24 retries would be refused too.
     """
+    if (outcome := blocked_by(error)) is not None:
+        return outcome
     return answered(str(error)) if isinstance(error, AskRefused) else raised(error)
+
+
+def blocked_by(error: BaseException | None) -> Unavailable | Misconfigured | None:
+    """Return the outcome that holds the seat if `error` is or contains a SeatBlocked."""
+    if isinstance(error, BaseExceptionGroup):
+        return next(filter(None, map(blocked_by, error.exceptions)), None)
+    if not isinstance(error, SeatBlocked):
+        return None
+    reason = reason_of(str(error))
+    if error.fix:
+        return Misconfigured(reason, reason_of(error.fix))
+    if isinstance(error, BudgetExhausted):
+        return OverBudget(reason, error=error)
+    return Unavailable(reason)
 
 
 def reason_of(text: str) -> str:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from crewlet.agents.services import AgentServices
+from crewlet.budgets import Budgets
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -14,6 +15,8 @@ if TYPE_CHECKING:
 
 def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack) -> AgentServices:
     """Build the services. Those that hold resources push their clean-up on `closers`."""
+    budgets = Budgets(node.current.get, node.broker.store, node.queue, node.clock)
+    closers.push_async_callback(budgets.close)
     return AgentServices(
         company=node.current.get,
         node_id=node.node_id,
@@ -21,4 +24,5 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
         queue=node.queue,
         clock=node.clock,
         data=data,
+        budgets=budgets,
     )

@@ -20,6 +20,7 @@ STOPPED: Final = "stopped"
 ABANDONED: Final = "abandon"
 SUSPENDED: Final = "suspend"
 UNAVAILABLE: Final = "unavailable"
+OVER_BUDGET: Final = "over_budget"
 MISCONFIGURED: Final = "misconfigured"
 
 

@@ -19,7 +19,10 @@ PROVIDER: Final = "provider"
 SETUP: Final = "setup"
 """The name of the hold while the seat's set-up is wrong."""
 
-HOLDS: Final = (PROVIDER, SETUP)
+BUDGET: Final = "budget"
+"""The name of the hold while a budget does not admit the seat's next call."""
+
+HOLDS: Final = (PROVIDER, SETUP, BUDGET)
 
 FIRST_S: Final = 5.0
 """The wait after the first failure. Doubled 14 times, it is about a day."""

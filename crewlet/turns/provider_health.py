@@ -1,12 +1,13 @@
 """Holds seats during a provider outage and probes until it ends (rules: crewlet.turns.outage).
 
-The hold is `provider`, or `setup` if the seat's set-up is wrong. Outage state stays on the node
-that saw it: a seat that moves starts without a hold, and its first turn there is the probe.
+The hold is `provider`, or `setup` if the seat's set-up is wrong, or `budget`. Outage state stays
+on the node that saw it: a seat that moves starts without a hold, and its first turn is the probe.
 """
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Final
 
 import structlog
@@ -14,15 +15,16 @@ from msgspec import Struct, structs
 
 from actors.ports import Clock
 from crewlet.company import Company, Seat
+from crewlet.errors import BudgetExhausted, StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import LlmUnavailable
 from crewlet.events.ids import derived_id
 from crewlet.handlers.handler import Handler, probe_of, provider_of
-from crewlet.handlers.outcomes import raised, reason_of
+from crewlet.handlers.outcomes import OverBudget, raised, reason_of
 from crewlet.queue import Publisher
 from crewlet.turn import Misconfigured, Unavailable
+from crewlet.turns.outage import BUDGET, SETUP, Outage, draw_of, failed, probed
 from crewlet.turns.outage import PROVIDER as PROVIDER
-from crewlet.turns.outage import SETUP, Outage, draw_of, failed, probed
 from crewlet.turns.pending import HoldControl
 from crewlet.turns.poison import Blame, PoisonDetector
 
@@ -35,6 +37,12 @@ called twice in one second when the probe misses the outage."""
 
 AGAIN_S: Final = 1.0
 """The pause before lifting a hold again if the seat did not reply."""
+
+BUDGET_CHECK_S: Final = 5.0
+"""The pause between two checks of a budget that is reserved by others or could not be read."""
+
+FULL_BUDGET_CHECK_S: Final = 60.0
+"""The pause between two checks of a full window. A late correction may make room in it."""
 
 log = structlog.get_logger(__name__)
 
@@ -124,6 +132,22 @@ class ProviderHealth:
             current.lifted = True
         return outage
 
+    async def over_budget(self, handle: str, handler: Handler, outcome: OverBudget) -> None:
+        """Hold the seat until its budget admits a call again."""
+        if (before := self._outages.pop(handle, None)) is not None:
+            before.end()
+            if before.outage.hold != BUDGET:
+                await self._lift(handle, before.outage.hold)
+        now, until = self._clock.now(), outcome.error.until
+        wait_s = BUDGET_CHECK_S if until is None else max(0.0, (until - now).total_seconds())
+        outage = Outage(since=now, reason=outcome.reason, at=now, wait_s=wait_s, hold=BUDGET)
+        log.warning("seat_over_budget", seat=handle, reason=outcome.reason)
+        current = self._outages[handle] = _SeatOutage(outage, handler)
+        await self._was_held(handle, BUDGET)  # after a timeout the hold may still arrive
+        if self._outages.get(handle) is current:
+            waiting = self._wait_for_budget(handle, current, outcome.error)
+            current.waiting = asyncio.ensure_future(waiting)
+
     async def _was_held(self, handle: str, hold: str) -> bool:
         try:
             return await self._holds.hold(handle, hold)
@@ -207,6 +231,23 @@ class ProviderHealth:
             if not await self._is_held(handle):
                 self._outages.pop(handle, None)
                 return
+
+    async def _wait_for_budget(
+        self, handle: str, current: _SeatOutage, error: BudgetExhausted
+    ) -> None:
+        """Sleep in short steps, because a window ends by the wall clock, which may jump."""
+        while True:
+            if error.until is None:
+                await asyncio.sleep(BUDGET_CHECK_S)
+            elif (left_s := (error.until - self._clock.now()).total_seconds()) > 0:
+                await asyncio.sleep(min(left_s, FULL_BUDGET_CHECK_S))
+            else:
+                break
+            with suppress(StoreUnavailable):
+                if await error.is_over() if error.is_over else error.until is None:
+                    break
+        current.lifted = True
+        await self._lift(handle, BUDGET)
 
     async def _lift(self, handle: str, hold: str) -> None:
         while True:

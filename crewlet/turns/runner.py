@@ -14,7 +14,7 @@ from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.errors import CrewletError, TurnStopped
 from crewlet.events import Event, Trace, types
-from crewlet.handlers.outcomes import ended_with, outcome_of
+from crewlet.handlers.outcomes import blocked_by, ended_with, outcome_of
 from crewlet.queue.decode import event_of
 from crewlet.turn import Outcome
 from crewlet.turns import turn_events
@@ -125,7 +125,8 @@ class TurnRunner:
             by = self._services.turns.stopped_by(attempt.turn.turn_id)
             return Stopped(by) if by else ended_with(error)
         except Exception as error:
-            log.exception("handler_raised", seat=attempt.handle, turn=attempt.turn.turn_id)
+            if blocked_by(error) is None:
+                log.exception("handler_raised", seat=attempt.handle, turn=attempt.turn.turn_id)
             return ended_with(error)
 
     async def _publish_result(self, attempt: Attempt, settlement: Settlement) -> None:

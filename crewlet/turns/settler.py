@@ -20,13 +20,14 @@ from crewlet.events import Trace
 from crewlet.events.bodies import (
     Guard,
 )
-from crewlet.handlers.outcomes import TimedOut, nak, raised
+from crewlet.handlers.outcomes import OverBudget, TimedOut, nak, raised
 from crewlet.inbound.followers import joined_by_router
 from crewlet.turn import Abandon, Answered, Misconfigured, Outcome, Suspend, Unavailable
 from crewlet.turns import turn_events
 from crewlet.turns.attempt import (
     ABANDONED,
     MISCONFIGURED,
+    OVER_BUDGET,
     STOPPED,
     SUSPENDED,
     UNAVAILABLE,
@@ -61,6 +62,8 @@ class TurnSettler:
     async def settle(self, attempt: Attempt, outcome: Outcome | Stopped) -> Settlement:
         """Do what the outcome requires and return how to settle the messages."""
         match outcome:
+            case OverBudget():
+                return await self._over_budget(attempt, outcome)
             case Unavailable() | Misconfigured():
                 return await self._unavailable(attempt, outcome)
             case Defer():
@@ -85,6 +88,14 @@ class TurnSettler:
             case Nak():
                 return settlement_of(outcome)
         raise AssertionError(f"{outcome} is not an outcome")
+
+    async def _over_budget(self, attempt: Attempt, outcome: OverBudget) -> Settlement:
+        """Hold the seat and requeue the messages. The hold outlasts the short deferral."""
+        handler = attempt.work.handler
+        assert handler is not None
+        await self._services.outages.over_budget(attempt.handle, handler, outcome)
+        defer = FreeDefer if is_leased(attempt.work.letters[0].delivery) else Defer
+        return Settlement(defer(outcome.reason, 1.0), OVER_BUDGET)
 
     async def _unavailable(
         self, attempt: Attempt, outcome: Unavailable | Misconfigured
