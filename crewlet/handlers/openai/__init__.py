@@ -1,5 +1,19 @@
-"""A handler that calls an OpenAI-compatible chat completions endpoint, with two tools."""
+"""The client of OpenAI-compatible endpoints, and the `openai` handler."""
 
-from crewlet.handlers.openai.handler import OpenAi
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from crewlet.handlers.openai.handler import OpenAi
 
 __all__ = ["OpenAi"]
+
+
+def __getattr__(name: str) -> object:
+    """Import the handler on first use: its loop imports this package, and httpx is slow."""
+    if name != "OpenAi":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from crewlet.handlers.openai.handler import OpenAi
+
+    return OpenAi
