@@ -47,7 +47,8 @@ class NoteVerbs:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:
-        return {"seat.tell": Operation(Tell, self.tell, target=the_handle, where="owner")}
+        tell = Operation(Tell, self.tell, target=the_handle, where="owner", people_only=True)
+        return {"seat.tell": tell}
 
     async def tell(self, args: Tell, caller: Caller) -> Rows:
         node, handle, text = self._node, args.handle, args.text.strip()
