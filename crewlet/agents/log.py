@@ -1,0 +1,137 @@
+"""The log of one seat's conversation: its journal, its memory and its record."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Sequence
+from datetime import datetime
+
+from actors.fleet.lease import Fenced
+from crewlet.agents.log_state import LogState, summaries_text, writes_text
+from crewlet.agents.log_store import LogStore
+from crewlet.agents.rows import End, Message, Note, Replaced, Row, Said, Start
+from crewlet.errors import StoreUnavailable
+from crewlet.handlers.openai.reply import Call
+
+
+class ConversationLog:
+    """The log as one turn sees it. Without a store it is kept in memory.
+
+    A method that writes returns when its row is stored. It raises Fenced if the node has lost the
+    seat, and StoreUnavailable in an outage. That error is kept in `failure`, and every later write
+    raises it again, because the state in memory may then differ from the stored one.
+    """
+
+    def __init__(self, store: LogStore | None = None) -> None:
+        self.state = LogState()
+        self.failure: Fenced | StoreUnavailable | None = None
+        self._store = store
+        self._memory_id = secrets.token_hex(12)
+        self._last = 0
+        self._start = 0
+        self._lock = asyncio.Lock()
+
+    @property
+    def id(self) -> str:
+        return self._memory_id if self._store is None else self._store.log_id
+
+    @property
+    def last(self) -> int:
+        """The position of the last row."""
+        return self._last
+
+    @property
+    def messages(self) -> list[Message]:
+        """The conversation for a model, without the system message.
+
+        A result directly follows its call. Messages that arrive while a call is open appear after
+        the last result.
+        """
+        return list(self.state.messages)
+
+    @property
+    def answer(self) -> str | None:
+        """The answer, if this turn or an earlier attempt of it has ended with one."""
+        return self.state.answer
+
+    @property
+    def rounds(self) -> int:
+        """The number of the model's messages in this turn, in all its attempts."""
+        return self.state.rounds
+
+    def open_calls(self) -> tuple[Call, ...]:
+        """The calls of the model's last message that have no result yet, in order."""
+        return tuple(one.call for one in self.state.open_calls)
+
+    def summary(self) -> str:
+        """The earlier turns and this turn's writes, for a reader that lacks the messages."""
+        writes = self.writes_text()
+        current = f"# This turn, before it was interrupted\n{writes}" if writes else ""
+        return "\n\n".join(filter(None, [summaries_text(self.state.earlier), current]))
+
+    def writes_text(self) -> str:
+        """This turn's writing calls and their outcomes; empty if it has made none."""
+        return writes_text(self.state.writes.values())
+
+    def note(self, key: str) -> str:
+        """The text of a note, or empty."""
+        return self.state.notes.get(key, "")
+
+    async def set_note(self, key: str, text: str) -> None:
+        """Keep a small value for later attempts and later turns of this conversation."""
+        if self.note(key) != text:
+            await self.write(Note(key=key, text=text))
+
+    async def append(self, message: Message) -> None:
+        """Append a message. The result of a call that is not open is ignored."""
+        if message.get("role") != "tool" or self.state.open_call(message.get("tool_call_id")):
+            await self.write(Said(message=message))
+
+    async def replace(self, count: int, messages: Sequence[Message]) -> None:
+        """Put `messages` in the place of the first `count` messages."""
+        await self.write(Replaced(count=count, messages=tuple(messages)))
+
+    async def end(self, answer: str | None) -> None:
+        """End the turn, unless it has ended. None means that it was stopped or abandoned."""
+        if self.state.end is None:
+            await self.write(End(answer=answer))
+
+    async def open(self, turn_id: str, event_ids: Sequence[str], now: datetime) -> None:
+        """Read the log. Unless these events continue its current turn, fold that turn."""
+        if self._store is not None:
+            try:
+                for position, row in await self._store.read():
+                    self._apply(position, row)
+                self._last = self._store.last
+                if self.state.start is not None:  # a crash may have left the head behind
+                    await self._store.move_head(self._start, self.state.start.at)
+            except StoreUnavailable as error:
+                self.failure = error
+                raise
+        if not self.state.continues(turn_id, event_ids):
+            await self.write(self.state.fold(now))
+
+    async def write(self, row: Row) -> int:
+        """Append a row and return its position."""
+        # Shielded, because a cancelled write may still be stored and would then take a position.
+        return await asyncio.shield(self._write(row))
+
+    async def _write(self, row: Row) -> int:
+        async with self._lock:
+            if self.failure is not None:
+                raise self.failure
+            try:
+                if self._store is not None:
+                    await self._store.append(row)
+            except (Fenced, StoreUnavailable) as error:
+                self.failure = error
+                raise
+            self._last += 1
+            self._apply(self._last, row)
+            return self._last
+
+    def _apply(self, position: int, row: Row) -> None:
+        self.state.apply(position, row)
+        if isinstance(row, Start):
+            self._start = position

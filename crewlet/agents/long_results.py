@@ -1,0 +1,56 @@
+"""Cuts long tool results for a model, and serves the rest through the tool `read_more`."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from typing import Any, Final
+
+from crewlet.tools.tool import Tool, ToolResult
+
+PAGE_CHARS: Final = 8000
+KEPT_CHARS: Final = 16_000_000
+"""The most that one turn keeps. Above it, the oldest results are dropped."""
+
+READ_MORE: Final = Tool(
+    name="read_more",
+    description="Read on in a tool result that was cut off. Its last line gives the arguments.",
+    parameters={
+        "type": "object",
+        "properties": {"result": {"type": "string"}, "start": {"type": "integer", "minimum": 0}},
+        "required": ["result", "start"],
+    },
+)
+
+
+class LongResults:
+    """The whole text of one attempt's long results."""
+
+    def __init__(self) -> None:
+        self._texts: dict[str, str] = {}
+
+    def first_page(self, text: str) -> str:
+        if len(text) <= PAGE_CHARS:
+            return text
+        # Named by content, so that a name from an earlier attempt never means another text.
+        name = hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]
+        while self._texts and sum(map(len, self._texts.values())) + len(text) > KEPT_CHARS:
+            del self._texts[next(iter(self._texts))]
+        self._texts[name] = text
+        return self._page(name, 0)
+
+    def read_more(self, arguments: Mapping[str, Any]) -> ToolResult:
+        name, start = str(arguments.get("result")), arguments.get("start")
+        if name not in self._texts:
+            return ToolResult("That result is not available. Read it again with its tool.", True)
+        size = len(self._texts[name])
+        if type(start) is not int or not 0 <= start < size:
+            return ToolResult(f"`start` must be a whole number from 0 to {size - 1}.", True)
+        return ToolResult(self._page(name, start))
+
+    def _page(self, name: str, start: int) -> str:
+        text, end = self._texts[name], start + PAGE_CHARS
+        if end >= len(text):
+            return text[start:]
+        more = f'[{len(text) - end} more: read_more(result="{name}", start={end})]'
+        return f"{text[start:end]}\n{more}"

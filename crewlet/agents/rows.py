@@ -1,0 +1,113 @@
+"""The rows of a conversation log. They are stored as JSON, so changes may only add fields."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Any, Literal, TypeAlias
+
+from msgspec import Struct, field
+
+Message: TypeAlias = dict[str, Any]
+"""A chat message in OpenAI's shape."""
+
+Status: TypeAlias = Literal["begun", "succeeded", "failed", "unknown"]
+
+
+class Write(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A writing call and what is known of its outcome.
+
+    `position` is that of its `begun` row, and `result_position` that of its result (0: none).
+    `digest` identifies the tool and its arguments; `arguments` is a short form for display.
+    """
+
+    position: int
+    tool: str
+    digest: str
+    arguments: str
+    key: str
+    status: Status
+    result: str = ""
+    result_position: int = 0
+
+
+class TurnSummary(Struct, frozen=True, kw_only=True):
+    """What remains of an earlier turn. `answer` is None if it did not finish."""
+
+    at: datetime
+    event_ids: tuple[str, ...]
+    received: str
+    writes: tuple[Write, ...]
+    answer: str | None
+    insiders: bool
+
+
+class _Row(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="row"):
+    pass
+
+
+class Start(_Row, frozen=True, kw_only=True, tag="start"):
+    """Starts a turn. It holds all that is kept of earlier rows, so reading starts here.
+
+    `earlier` summarises the earlier turns, and `previous` has the messages of the last of them.
+    """
+
+    at: datetime
+    earlier: tuple[TurnSummary, ...] = ()
+    previous: tuple[Message, ...] = ()
+    notes: dict[str, str] = field(default_factory=dict)
+
+
+class Events(_Row, frozen=True, kw_only=True, tag="events"):
+    """Events that joined the turn, with the user message that presents them."""
+
+    turn_id: str
+    ids: tuple[str, ...]
+    text: str
+    insiders: bool
+
+
+class Said(_Row, frozen=True, kw_only=True, tag="message"):
+    """A message of the model, or one to it."""
+
+    message: Message
+
+
+class Begun(_Row, frozen=True, kw_only=True, tag="begun"):
+    """Written before a writing call. `repeats` is the position of a `begun` row that it redoes."""
+
+    tool: str
+    digest: str
+    arguments: str
+    key: str
+    repeats: int = 0
+
+
+class Result(_Row, frozen=True, kw_only=True, tag="result"):
+    """The outcome of the call that was begun at position `begun`."""
+
+    begun: int
+    status: Status
+    text: str
+
+
+class Replaced(_Row, frozen=True, kw_only=True, tag="replaced"):
+    """Compaction: `messages` take the place of the first `count` messages."""
+
+    count: int
+    messages: tuple[Message, ...]
+
+
+class Note(_Row, frozen=True, kw_only=True, tag="note"):
+    """A small value that outlives the turn, such as a program's session id."""
+
+    key: str
+    text: str
+
+
+class End(_Row, frozen=True, kw_only=True, tag="end"):
+    """Ends the turn. If it was stopped or abandoned, `answer` is None."""
+
+    answer: str | None
+
+
+Row: TypeAlias = Start | Events | Said | Begun | Result | Replaced | Note | End

@@ -1,0 +1,325 @@
+"""A turn's conversation log and tools. Every tool call of a turn goes through its session."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any, Final
+
+import structlog
+from msgspec import Struct
+from msgspec.structs import replace
+
+from actors.failpoints import reached
+from actors.fleet.lease import Fenced
+from crewlet.agents.insiders import from_insiders
+from crewlet.agents.log import ConversationLog
+from crewlet.agents.log_state import OpenCall, shortened, tool_message
+from crewlet.agents.log_store import LogStore
+from crewlet.agents.long_results import READ_MORE, LongResults
+from crewlet.agents.rows import Begun, Events, Result, Status, Write
+from crewlet.agents.write_rules import (
+    MAX_WRITES,
+    Make,
+    OverLimit,
+    Replay,
+    ReportUnknown,
+    call_digest,
+    call_limit,
+    decide_write,
+    idempotency_key,
+)
+from crewlet.approvals.decision import Parked
+from crewlet.errors import StoreUnavailable, TurnStopped
+from crewlet.events import types
+from crewlet.handlers.openai.prompt import opening
+from crewlet.handlers.openai.reply import Call, decoded
+from crewlet.handlers.outcomes import raised
+from crewlet.tools.tool import Tool, ToolResult, ToolSource, ToolsUnavailable
+from crewlet.turn import Turn
+from crewlet.turns.context import node_context
+
+UNKNOWN: Final = (
+    "Outcome unknown: this call was interrupted and may have taken effect. It was not repeated. "
+    "Check with a reading tool, or ask a person, before you make it again."
+)
+TURN_OVER: Final = "Not called: the turn is over."
+
+ARGUMENT_CHARS: Final = 300
+STORED_RESULT_CHARS: Final = 1_000_000
+
+log = structlog.get_logger(__name__)
+
+
+class _Request(Struct, frozen=True, kw_only=True):
+    """A call whose tool and arguments are known.
+
+    `logged` is its entry in the log if a model made it. `told` has the positions of the writes
+    that had been reported as unknown in this attempt when the call arrived.
+    """
+
+    call: Call
+    tool: Tool
+    source: ToolSource
+    arguments: Mapping[str, Any]
+    logged: OpenCall | None
+    told: frozenset[int]
+    max_writes: int | None
+
+    def was_told(self, write: Write) -> bool:
+        if self.logged is None:
+            return write.position in self.told
+        return 0 < write.result_position < self.logged.position
+
+
+class AgentSession:
+    """One attempt of a turn. Get it from `agent_session`."""
+
+    def __init__(self, turn: Turn, *, stored: bool = True) -> None:
+        self._turn = turn
+        self._context = context = node_context(turn)
+        self._agents = agents = context.agents if context else None
+        store = None
+        if stored and context is not None and agents is not None:
+            store = LogStore(agents.store, turn.seat.handle, log_name(turn), context.fence)
+        self.log = ConversationLog(store)
+        self._opened = False
+        self._tools: dict[str, tuple[Tool, ToolSource]] | None = None
+        self._opening = asyncio.Lock()
+        self._writing = asyncio.Lock()
+        self._long_results = LongResults()
+        self._reads: Counter[str] = Counter()
+        self._told: set[int] = set()
+
+    @property
+    def insiders(self) -> bool:
+        """Whether insiders sent all events of this turn, in all its attempts."""
+        return self.log.state.insiders
+
+    @property
+    def wrote(self) -> bool:
+        """Whether a writing call of this turn has taken effect, or may have."""
+        return any(write.status != "failed" for write in self.log.state.writes.values())
+
+    def written(self, name: str) -> bool:
+        """Like `wrote`, for one tool."""
+        writes = self.log.state.writes.values()
+        return any(write.tool == name and write.status != "failed" for write in writes)
+
+    async def open(self) -> None:
+        """Read the log and add the events that are not in it. Later calls do nothing."""
+        async with self._opening:
+            if self._opened:
+                return
+            turn, state = self._turn, self.log.state
+            now = self._agents.clock.now() if self._agents else datetime.now(UTC)
+            await self.log.open(turn.turn_id, [event.id for event in turn.events], now)
+            new = tuple(event for event in turn.events if event.id not in state.event_ids)
+            if new:
+                await self.log.write(self._events_row(replace(turn, events=new)))
+            self._opened = True
+
+    def _events_row(self, turn: Turn) -> Events:
+        if len(turn.events) < len(self._turn.events):  # the digest also covers the known events
+            turn = replace(turn, digest="")
+        state, agents = self.log.state, self._agents
+        history = [one.insiders for one in state.earlier]
+        history += [state.insiders] if state.event_ids else []
+        return Events(
+            turn_id=turn.turn_id,
+            ids=tuple(event.id for event in turn.events),
+            text=opening(turn, "")[-1]["content"],
+            insiders=agents is not None and from_insiders(turn.events, agents.company(), history),
+        )
+
+    async def tools(self) -> Sequence[Tool]:
+        """The tools that this turn may call, sorted by name. Raises ToolsUnavailable."""
+        tools = [_offered(tool) for tool, _ in (await self._allowed(self.insiders)).values()]
+        return sorted([*tools, READ_MORE], key=lambda tool: tool.name) if tools else []
+
+    async def _allowed(self, insiders: bool) -> dict[str, tuple[Tool, ToolSource]]:
+        async with self._opening:
+            if self._tools is None:
+                sources = self._agents.tool_sources if self._agents else ()
+                self._tools = {
+                    tool.name: (tool, source)
+                    for source in sources
+                    for tool in await source.tools(self._turn)
+                }
+        return {name: one for name, one in self._tools.items() if insiders or not one[0].insiders}
+
+    async def call(
+        self, call: Call, *, source: ToolSource | None = None, whole: bool = False
+    ) -> ToolResult | Parked:
+        """Make a call if the rules allow it. A refusal or a failure is returned as a result.
+
+        If the call is open in the log, its result is appended. `source` provides a tool that is not
+        offered to models and is exempt from the turn's limit. `whole` leaves a long result uncut.
+
+        Raises ToolsUnavailable and TurnStopped, and the errors of the log.
+        """
+        self._turn.checkpoint()
+        if self.log.failure is not None:
+            raise self.log.failure
+        if self._context is not None and self._context.over:
+            return ToolResult(TURN_OVER, failed=True)
+        logged = self.log.state.open_call(call.id)
+        logged = logged if logged is not None and logged.call.name == call.name else None
+        result = await self._dispatch(call, logged, source)
+        if isinstance(result, Parked):
+            return result
+        if not whole and call.name != READ_MORE.name:
+            result = replace(result, text=self._long_results.first_page(result.text))
+        if logged is not None:
+            await self.log.append(tool_message(call, result.text))
+        return result
+
+    async def _dispatch(
+        self, call: Call, logged: OpenCall | None, source: ToolSource | None
+    ) -> ToolResult | Parked:
+        told = frozenset(self._told)
+        if source is None:
+            tools = await self._allowed(self.insiders if logged is None else logged.insiders)
+        else:
+            tools = {tool.name: (tool, source) for tool in await source.tools(self._turn)}
+        if call.name not in tools and call.name != READ_MORE.name:
+            return ToolResult(_no_such_tool(call.name, sorted(tools)), failed=True)
+        arguments = decoded(call.arguments.strip() or "{}")
+        if not isinstance(arguments, dict):
+            return ToolResult(f"The arguments of {call.name} must be a JSON object.", failed=True)
+        if call.name == READ_MORE.name:
+            return self._long_results.read_more(arguments)
+        tool, provider = tools[call.name]
+        if tool.key_argument:
+            arguments.pop(tool.key_argument, None)
+        request = _Request(
+            call=call,
+            tool=tool,
+            source=provider,
+            arguments=arguments,
+            logged=logged,
+            told=told,
+            max_writes=MAX_WRITES if source is None else None,
+        )
+        if not tool.writes:
+            return await self._read(request)
+        async with self._writing:
+            return await self._write(request)
+
+    async def _read(self, request: _Request) -> ToolResult | Parked:
+        tool = request.tool
+        if 0 < tool.max_calls <= self._reads[tool.name]:
+            return ToolResult(f"Not called: {call_limit(tool)}.", failed=True)
+        if (withheld := await self._approval(request)) is not None:
+            return withheld
+        self._reads[tool.name] += 1
+        result = await self._invoke(request, request.arguments)
+        return replace(result, failed=True, unknown=False) if result.unknown else result
+
+    async def _write(self, request: _Request) -> ToolResult | Parked:
+        tool, writes = request.tool, self.log.state.writes.values()
+        digest = call_digest(tool.name, request.arguments)
+        match decide_write(tool, digest, writes, request.was_told, request.max_writes):
+            case Replay(write):
+                return ToolResult(write.result)
+            case ReportUnknown(write):
+                return await self._record(write.position, ToolResult(write.result, unknown=True))
+            case OverLimit(reason):
+                return ToolResult(f"Not called: {reason}.", failed=True)
+            case Make(key, repeats):
+                # The `begun` row of a repeated call shows that it was approved.
+                if not repeats and (withheld := await self._approval(request)) is not None:
+                    return withheld
+                return await self._make(request, digest, key, repeats)
+
+    async def _make(self, request: _Request, digest: str, key: str, repeats: int) -> ToolResult:
+        tool, arguments = request.tool, request.arguments
+        self._turn.checkpoint()
+        key = key or idempotency_key(self.log.id, self.log.last + 1, tool.name)
+        shown = shortened(json.dumps(arguments, ensure_ascii=False), ARGUMENT_CHARS)
+        reached("before_write_begun")
+        position = await self.log.write(
+            Begun(tool=tool.name, digest=digest, arguments=shown, key=key, repeats=repeats)
+        )
+        reached("after_write_begun")
+        if tool.key_argument:
+            arguments = {**arguments, tool.key_argument: key}
+        result = await self._invoke(request, arguments)
+        reached("after_write_called")
+        result = await self._record(position, result)
+        reached("after_write_recorded")
+        return result
+
+    async def _record(self, begun: int, result: ToolResult) -> ToolResult:
+        """Log the outcome of a write, and return it as the caller gets it."""
+        status: Status = "unknown" if result.unknown else "failed" if result.failed else "succeeded"
+        text = shortened(result.text, STORED_RESULT_CHARS)
+        await self.log.write(Result(begun=begun, status=status, text=text))
+        if not result.unknown:
+            return result
+        self._told.add(begun)
+        return ToolResult(f"{UNKNOWN}\n{result.text}".strip(), failed=True, unknown=True)
+
+    async def _invoke(self, request: _Request, arguments: Mapping[str, Any]) -> ToolResult:
+        try:
+            return await request.source.call(self._turn, request.tool.name, arguments)
+        except (Fenced, StoreUnavailable, ToolsUnavailable, TurnStopped):
+            raise
+        except Exception as error:
+            reason = raised(error).reason
+            log.warning("tool_source_raised", tool=request.tool.name, error=reason)
+            return ToolResult(reason, failed=True, unknown=True)
+
+    async def _approval(self, request: _Request) -> ToolResult | Parked | None:
+        """Return None if the call may be made, else what its caller gets instead."""
+        if not request.tool.approve:
+            return None
+        return ToolResult("Not called: this node cannot ask for an approval.", failed=True)
+
+
+async def agent_session(turn: Turn, *, stored: bool = True) -> AgentSession:
+    """Return the turn's session, which is opened on first use.
+
+    If the first use has `stored=False`, the log is kept in memory, as it is outside a node.
+    """
+    context = node_context(turn)
+    holder = turn.__dict__ if context is None else vars(context)
+    if holder.get("session") is None:
+        holder["session"] = AgentSession(turn, stored=stored)
+    session: AgentSession = holder["session"]
+    await session.open()
+    return session
+
+
+def log_name(turn: Turn) -> str:
+    """The conversation whose log a turn uses. A turn outside any conversation has its own log.
+
+    A colleague's answer belongs to the conversation in which the question was asked.
+    """
+    if identity := turn.conversation.conversation_identity:
+        return identity
+    if not turn.events:
+        return f"turn:{turn.turn_id}"
+    first = turn.events[0]
+    asked_in = first.metadata.get("asked_in") if first.type == types.A2A_MESSAGE else None
+    return asked_in if isinstance(asked_in, str) and asked_in else f"event:{first.id}"
+
+
+def _offered(tool: Tool) -> Tool:
+    """Hide the argument that the session fills with an idempotency key."""
+    if not tool.key_argument:
+        return tool
+    schema = dict(tool.parameters)
+    if isinstance(properties := schema.get("properties"), Mapping):
+        schema["properties"] = {k: v for k, v in properties.items() if k != tool.key_argument}
+    if isinstance(required := schema.get("required"), list):
+        schema["required"] = [name for name in required if name != tool.key_argument]
+    return replace(tool, parameters=schema)
+
+
+def _no_such_tool(name: str, names: Sequence[str]) -> str:
+    known = f" The tools are: {shortened(', '.join(names), 1000)}." if names else ""
+    return f"There is no tool {shortened(name, 80)!r} in this turn.{known}"

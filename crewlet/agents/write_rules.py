@@ -1,0 +1,84 @@
+"""Decides whether a writing call is made, given the turn's earlier writes. No I/O."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, Final, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.agents.rows import Write
+from crewlet.events.ids import derived_id
+from crewlet.tools.tool import Tool
+
+MAX_WRITES: Final = 20
+"""Writing calls in one turn, in all its attempts."""
+
+
+class Make(Struct, frozen=True):
+    """Make the call. `key` is that of an earlier equal call with an unknown outcome, or empty.
+
+    `repeats` is that call's position if the tool is idempotent, so that both count as one.
+    """
+
+    key: str = ""
+    repeats: int = 0
+
+
+class Replay(Struct, frozen=True):
+    """An equal call has succeeded: answer with its result."""
+
+    write: Write
+
+
+class ReportUnknown(Struct, frozen=True):
+    """An equal call may have taken effect, and the caller does not know that yet."""
+
+    write: Write
+
+
+class OverLimit(Struct, frozen=True):
+    reason: str
+
+
+Decision: TypeAlias = Make | Replay | ReportUnknown | OverLimit
+
+
+def decide_write(
+    tool: Tool,
+    digest: str,
+    writes: Collection[Write],
+    was_told: Callable[[Write], bool],
+    max_writes: int | None = MAX_WRITES,
+) -> Decision:
+    """Decide a call. `was_told` says whether the caller knew a write's outcome when it called."""
+    equal = sorted((one for one in writes if one.digest == digest), key=lambda one: one.position)
+    if succeeded := [one for one in equal if one.status == "succeeded"]:
+        return Replay(succeeded[-1])
+    unknown = [one for one in equal if one.status != "failed"]
+    if unknown and tool.idempotent:
+        return Make(unknown[-1].key, unknown[-1].position)
+    if unknown and not was_told(unknown[-1]):
+        return ReportUnknown(unknown[-1])
+    if max_writes is not None and len(writes) >= max_writes:
+        return OverLimit(f"this turn has reached its limit of {max_writes} writing calls")
+    made = sum(one.tool == tool.name and one.status != "failed" for one in writes)
+    if 0 < tool.max_calls <= made:
+        return OverLimit(call_limit(tool))
+    return Make(unknown[-1].key if unknown else "")
+
+
+def call_limit(tool: Tool) -> str:
+    return f"this turn has reached its limit of {tool.max_calls} for calls of {tool.name}"
+
+
+def call_digest(name: str, arguments: Mapping[str, Any]) -> str:
+    """Identify a call by its tool and arguments, whatever the order of their keys."""
+    return hashlib.sha256(json.dumps([name, arguments], sort_keys=True).encode()).hexdigest()[:32]
+
+
+def idempotency_key(log_id: str, position: int, name: str) -> str:
+    """A UUID for the call that is begun at this position of the log."""
+    return derived_id("tool call", log_id, position, name)
