@@ -51,6 +51,11 @@ class ConversationLog:
         return list(self.state.messages)
 
     @property
+    def turn_index(self) -> int:
+        """The index in `messages` of this turn's first message."""
+        return self.state.turn_index
+
+    @property
     def answer(self) -> str | None:
         """The answer, if this turn or an earlier attempt of it has ended with one."""
         return self.state.answer

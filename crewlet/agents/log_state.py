@@ -72,7 +72,7 @@ class LogState:
         self.rounds = 0
         self.end: End | None = None
         self._received: list[str] = []
-        self._turn_index = len(self.messages)
+        self.turn_index = len(self.messages)
         self._waiting: list[Message] = []
 
     def apply(self, position: int, row: Row) -> None:
@@ -146,10 +146,10 @@ class LogState:
 
     def _replace(self, row: Replaced) -> None:
         self.messages[: row.count] = row.messages
-        if row.count <= self._turn_index:
-            self._turn_index += len(row.messages) - row.count
+        if row.count <= self.turn_index:
+            self.turn_index += len(row.messages) - row.count
         elif row.count != len(row.messages):
-            self._turn_index = 0
+            self.turn_index = 0
 
     def open_call(self, call_id: object) -> OpenCall | None:
         return next((one for one in self.open_calls if one.call.id == call_id), None)
@@ -192,7 +192,7 @@ class LogState:
         """The messages of a finished turn. An unfinished one may be what a model cannot read."""
         if self.answer is None or not self.rounds:
             return ()
-        return (*self.messages[self._turn_index :], *self._closing_messages())
+        return (*self.messages[self.turn_index :], *self._closing_messages())
 
     @property
     def answer(self) -> str | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -109,7 +109,7 @@ class AgentSession:
         writes = self.log.state.writes.values()
         return any(write.tool == name and write.status != "failed" for write in writes)
 
-    async def open(self) -> None:
+    async def open(self, render: Callable[[Turn], str]) -> None:
         """Read the log and add the events that are not in it. Later calls do nothing."""
         async with self._opening:
             if self._opened:
@@ -119,10 +119,10 @@ class AgentSession:
             await self.log.open(turn.turn_id, [event.id for event in turn.events], now)
             new = tuple(event for event in turn.events if event.id not in state.event_ids)
             if new:
-                await self.log.write(self._events_row(replace(turn, events=new)))
+                await self.log.write(self._events_row(replace(turn, events=new), render))
             self._opened = True
 
-    def _events_row(self, turn: Turn) -> Events:
+    def _events_row(self, turn: Turn, render: Callable[[Turn], str]) -> Events:
         if len(turn.events) < len(self._turn.events):  # the digest also covers the known events
             turn = replace(turn, digest="")
         state, agents = self.log.state, self._agents
@@ -131,7 +131,7 @@ class AgentSession:
         return Events(
             turn_id=turn.turn_id,
             ids=tuple(event.id for event in turn.events),
-            text=opening(turn, "")[-1]["content"],
+            text=render(turn),
             insiders=agents is not None and from_insiders(turn.events, agents.company(), history),
         )
 
@@ -280,17 +280,24 @@ class AgentSession:
         return ToolResult("Not called: this node cannot ask for an approval.", failed=True)
 
 
-async def agent_session(turn: Turn, *, stored: bool = True) -> AgentSession:
+def events_text(turn: Turn) -> str:
+    return str(opening(turn, "")[-1]["content"])
+
+
+async def agent_session(
+    turn: Turn, *, stored: bool = True, render: Callable[[Turn], str] = events_text
+) -> AgentSession:
     """Return the turn's session, which is opened on first use.
 
-    If the first use has `stored=False`, the log is kept in memory, as it is outside a node.
+    The options count only then. With `stored=False` the log is kept in memory, as it is outside a
+    node. `render` writes the user message; its turn has only the events that are new to the log.
     """
     context = node_context(turn)
     holder = turn.__dict__ if context is None else vars(context)
     if holder.get("session") is None:
         holder["session"] = AgentSession(turn, stored=stored)
     session: AgentSession = holder["session"]
-    await session.open()
+    await session.open(render)
     return session
 
 

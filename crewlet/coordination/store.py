@@ -67,6 +67,10 @@ LEDGER: Final = Bucket("ledger", age_s=7 * 24 * 3600.0, log=OWNERSHIP)
 """The completion ledger. Rows outlast 25 deliveries of 30 minutes each. It shares the log of the
 leases, so the server can refuse a completion from a node that has lost the seat."""
 
+CONVERSATIONS: Final = Bucket("conversations", age_s=30 * 24 * 3600.0, log=OWNERSHIP)
+"""The seats' conversation logs. They share the log of the leases, so the server can refuse a row
+from a node that has lost the seat (docs/adr/0022)."""
+
 CLAIMS: Final = Bucket("claims", age_s=300.0)
 """External deliveries that were routed, to recognise a vendor's retries."""
 
@@ -105,6 +109,7 @@ notification. Rows outlast the longest backoff of a failed delivery (30 s)."""
 BUCKETS: Final = (
     LEASES,
     LEDGER,
+    CONVERSATIONS,
     CLAIMS,
     FOLLOWERS,
     PAUSES,

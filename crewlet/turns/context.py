@@ -22,6 +22,7 @@ from crewlet.turns.running import TurnRegistry
 if TYPE_CHECKING:
     from crewlet.agents.notes import NoteQueue
     from crewlet.agents.services import AgentServices
+    from crewlet.agents.session import AgentSession
 
 
 class AskOrigin(Struct, frozen=True, kw_only=True):
@@ -75,17 +76,18 @@ class NodeTurnContext:
         self.agents = agents
         self.trace = asker.trace
         self.told: NoteQueue | None = None  # made by the first `seat tell`
+        self.session: AgentSession | None = None  # made by the first `agent_session`
         self._asker = asker
         self._asks = asks
         self._turns = turns
         self._asked: Counter[str] = Counter()
-        self._over = False
+        self.over = False
 
     async def ask(self, handle: str, brief: str) -> Ack:
         """Ask a colleague. Refused questions are numbered too, so numbers repeat in every rerun."""
         number = self._asked[handle]
         self._asked[handle] += 1
-        if self._over:
+        if self.over:
             raise AskRefused("the turn is over: ask before it ends")
         if self._asks is None:
             raise AskRefused("this node has nobody to ask: it runs without colleagues")
@@ -106,7 +108,7 @@ class NodeTurnContext:
 
     def close(self) -> None:
         """End the context, so that code left running by the handler cannot ask for this turn."""
-        self._over = True
+        self.over = True
         if self.told is not None:
             self.told.expire()
 
