@@ -41,7 +41,10 @@ def _delivery(event: Event) -> str:
     elif verdicts == {"nothing"}:
         why = "only a route can deliver this event, and none did"
     else:
-        why = "it reached no agent by a mention, an assignment, a followed conversation or a route"
+        why = (
+            "it reached no agent other than its sender by a mention, an assignment, "
+            "a followed conversation or a route"
+        )
     return f"{name} woke no seat: {why}"
 
 

@@ -59,6 +59,8 @@ def test_a_delivery_is_shown_with_its_name_and_whom_it_woke():
     delivery = {"event": "issues.opened", "verdicts": ["nothing"]}
     assert line(types.INBOUND_DELIVERY, **delivery, woken=["qa"]) == "github/issues.opened woke qa"
     assert "issues.opened woke no seat: only a route" in line(types.INBOUND_DELIVERY, **delivery)
+    own = line(types.INBOUND_DELIVERY, event="issue_comment.created", verdicts=["follow"])
+    assert "it reached no agent other than its sender" in own
     skipped = line(types.NOTIFICATION_SKIPPED, reason="recipient is human", recipients=["boss"])
     assert skipped == "github: skipped boss: recipient is human"
 

@@ -119,3 +119,9 @@ def test_every_problem_has_a_remedy() -> None:
     assert set(texts) | {"removed"} == set(re.findall(r'Reason\(\s*"(\w+)"', SOURCE.read_text()))
     for code in set(texts) - WELL:
         assert "`crewlet " in texts[code] or "by itself" in texts[code], texts[code]
+
+
+def test_an_outage_is_not_also_reported_as_a_deferral() -> None:
+    down = seen(box=box(holds=(PROVIDER,), deferred=True), outage=OUTAGE)
+    assert {reason.code for reason in reasons(down)} & {"provider", "deferred"} == {"provider"}
+    assert "deferred" in [reason.code for reason in reasons(seen(box=box(deferred=True)))]

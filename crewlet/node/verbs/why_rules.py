@@ -158,7 +158,8 @@ def _holds(facts: Facts) -> Iterator[Reason]:
     yield from (_hold(facts, hold) for hold in box.holds)
     if box.quiesced:
         yield Reason("quiesced", f"it is quiesced: `crewlet seat unquiesce {facts.handle}`")
-    if box.deferred:
+    # An outage defers the message as well, but the hold is the cause and has its own remedy.
+    if box.deferred and not (facts.outage and facts.outage.hold in box.holds):
         yield Reason("deferred", "its handler deferred the work; it resumes by itself later")
 
 
