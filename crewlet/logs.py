@@ -25,6 +25,13 @@ NAME: Final = "crewlet"
 
 _BARE: Final = re.compile(r"[\w.:/@#+-]+")
 _LEVELS: Final = {**logging.getLevelNamesMapping(), "EXCEPTION": logging.ERROR}
+_printed: Final[list[str]] = []
+
+
+def print_warning(text: str) -> None:
+    """Print a warning. On a terminal it replaces the next log event with the same `problem`."""
+    print(f"crewlet: {text}", file=sys.stderr)
+    _printed.append(text)
 
 
 def configure(*, debug: bool = False) -> None:
@@ -142,6 +149,10 @@ def _without(secrets: list[str], value: Any) -> Any:
 
 def _for_terminal(logger: object, method: str, event: EventDict) -> str:
     """One line per event. A traceback follows indented, so that it cannot forge a line."""
+    problem = str(event.get("problem", ""))
+    if printed := next((text for text in _printed if problem and text.endswith(problem)), None):
+        _printed.remove(printed)
+        raise structlog.DropEvent
     at = datetime.fromisoformat(event.pop("timestamp")).astimezone()
     level = event.pop("level")
     below = (f"    {_escaped(line)}" for line in str(event.get("exception", "")).splitlines())

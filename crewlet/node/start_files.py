@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 
+from crewlet import logs
 from crewlet.company import FileRefused, NodeSettings
 from crewlet.company.load import CompanyFile, read_company
 from crewlet.company.node_file import read_node_settings
@@ -40,4 +40,4 @@ def check_code(file: CompanyFile, *, imports: bool = True) -> None:
 
 def _print_warnings(report: Report) -> None:
     for warning in report.warnings:
-        print(f"crewlet: {warning}", file=sys.stderr)
+        logs.print_warning(str(warning))
