@@ -41,7 +41,7 @@ def _turn() -> Schema:
 
 def _event() -> Schema:
     """The envelope in its wire format, where trace and body fields are top-level keys."""
-    from crewlet.events.envelope import Event
+    from crewlet.events.envelope import SAMPLED, Event
 
     schema = msgspec.json.schema(Event)
     envelope: Schema = schema["$defs"].pop("Event")
@@ -49,6 +49,7 @@ def _event() -> Schema:
     properties: Schema = envelope["properties"]
     del properties["body"], properties["trace"]
     properties.update(trace["properties"])
+    properties[SAMPLED] = properties.pop("sampled")
     envelope["required"] = [name for name in envelope["required"] if name != "trace"]
     envelope["additionalProperties"] = True
     envelope["description"] = "An event's envelope. Each event type adds its own top-level keys."

@@ -167,10 +167,10 @@ def test_schemas_are_json(shell: Shell, what: str):
 
 
 def test_the_schema_of_an_event_has_its_wire_keys(shell: Shell):
-    from crewlet.events.envelope import ENVELOPE_KEYS
+    from crewlet.events.envelope import ENVELOPE_KEYS, SAMPLED
 
     schema = json.loads(shell.run("schema", "event").stdout)
-    assert set(schema["properties"]) == ENVELOPE_KEYS
+    assert set(schema["properties"]) == {*ENVELOPE_KEYS, SAMPLED}
     assert schema["required"] == ["id", "type", "timestamp"]
 
 

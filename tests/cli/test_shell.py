@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 import pytest
 
+from crewlet.broker import health
 from crewlet.cli.app import app
 from crewlet.cli.commands import LEAVE, console, run_line
 from tests.cli.conftest import COMMAND, Shell
@@ -383,5 +384,6 @@ def test_the_guide_has_every_reason_of_why():
     import crewlet.node.verbs.why_rules as module
 
     codes = set(re.findall(r'Reason\(\s*"(\w+)"', Path(module.__file__).read_text()))
+    codes |= {health.STORAGE_FULL, health.SERVER_DOWN}
     table = "".join(re.findall(r"^\| (`.*?) \|", GUIDE.read_text(), re.MULTILINE))
     assert codes == set(re.findall(r"`(\w+)`", table))

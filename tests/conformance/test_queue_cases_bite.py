@@ -129,9 +129,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "a_failure_returns_behind_waiting_mail",
     ),
     "a deferral goes behind": (
-        _replace(
-            consumer, "requeue_or_dead_letter", lambda delivery, reason, after_s=None: Retry(0.1)
-        ),
+        _replace(consumer, "interrupted", lambda delivery, reason: Retry(0.1)),
         "a_deferral_returns_at_the_head",
     ),
     "the broker's order stays": (
