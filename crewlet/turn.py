@@ -9,13 +9,16 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Protocol, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias
 
 from msgspec import Struct, field
 
 from actors.delivery import Ack, Defer, Nak
 from crewlet.errors import AskRefused
 from crewlet.events.bodies import Basis, WorkItem
+
+if TYPE_CHECKING:
+    from crewlet.agents.phases import Phase
 
 __all__ = [
     "Abandon",
@@ -268,6 +271,16 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         """
         told = getattr(self.desk, "told", None)
         return () if told is None else tuple(told.take(phase, round))
+
+    def phase(self, name: str, *, auxiliary: bool = False) -> Phase:
+        """Report a part of this turn: `async with turn.phase("plan") as phase:`.
+
+        A threaded handler writes `with`. The rounds that it adds are charged to the seat's budgets.
+        An `auxiliary` phase, such as a summary, is recorded as spend alone.
+        """
+        from crewlet.agents.phases import Phase  # that module imports this one
+
+        return Phase(self, name, auxiliary=auxiliary)
 
     def colleagues(self) -> Sequence[SeatView]:
         """Return the agents that this turn may ask, those of the seat's own unit first.

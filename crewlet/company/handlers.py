@@ -50,7 +50,7 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     return HandlerSpec(
         python=python,
         command=command,
-        openai=None if endpoint is None else _endpoint(endpoint, report),
+        openai=None if endpoint is None else read_endpoint(endpoint, report),
         agent=None if agent is None else _agent(agent, report),
         timeout_s=float(timeout_s),
     )
@@ -69,7 +69,7 @@ def _agent(record: SectionValues, report: Report) -> AgentSpec:
     )
 
 
-def _endpoint(record: SectionValues, report: Report) -> ModelEndpoint:
+def read_endpoint(record: SectionValues, report: Report) -> ModelEndpoint:
     url, key = record.line("base_url"), record.secret("key")
     if url and (fault := url_fault(url, BASE_URL)):
         report.add(*record.at("base_url"), f"{record.written('base_url')} {fault}")

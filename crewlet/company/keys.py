@@ -17,6 +17,7 @@ from crewlet.company.endpoint import OPENAI
 from crewlet.company.integrations import SLACK_API
 from crewlet.company.key import Key, Section
 from crewlet.company.model import TURN_TIMEOUT_S, Contact
+from crewlet.company.models import MODEL, PRICE
 from crewlet.company.retry import RETRY
 from crewlet.company.workspace import WORKSPACE, WORKSPACE_KEY
 from crewlet.schedule.entry import MAX_JITTER_S
@@ -100,6 +101,7 @@ _COMPANY: Final = {
     "integrations": Key(
         shape="table", of="integrations", about="External systems that may send events."
     ),
+    "models": Key(shape="named", of="model", about="The models that handlers use, by name."),
     "handler": Key(shape="table", of="handler", about="Default handler of all agents."),
     "retry": Key(
         shape="table",
@@ -424,6 +426,8 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "contact": _CONTACT,
     "handler": _HANDLER,
     "openai": OPENAI,
+    "model": MODEL,
+    "price": PRICE,
     "agent": AGENT,
     "retry": RETRY,
     "budget": BUDGET,

@@ -19,6 +19,7 @@ from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.model import Company, Route
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, nearest
 from crewlet.company.read_integrations import read_integrations
+from crewlet.company.read_models import read_models
 from crewlet.company.reader import SectionReader, SectionValues
 from crewlet.company.references import Reference, references
 from crewlet.company.schedules import read_schedules, read_timezone
@@ -158,6 +159,7 @@ def _build(record: SectionValues, directory: Directory) -> Company:
         notification_rate_limit=int(record.number("notification_rate_limit", 0)),
         budgets=read_budgets(record, directory),
         workspaces=read_workspaces(record, directory),
+        models=read_models(record, report),
         dead_letters_to=_dead_letters_to(record, directory),
     )
 

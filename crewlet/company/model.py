@@ -22,6 +22,7 @@ from crewlet.company.agent import AgentSpec
 from crewlet.company.budget import Budget
 from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.integrations import Integrations
+from crewlet.company.models import ModelSpec
 from crewlet.company.workspace import WorkspaceSpec
 from crewlet.schedule.cron import UTC_ZONE
 from crewlet.schedule.entry import Schedule
@@ -177,6 +178,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     dead_letters_to: str = ""
     budgets: tuple[Budget, ...] = ()
     workspaces: Mapping[str, WorkspaceSpec] = field(default_factory=dict)
+    models: Mapping[str, ModelSpec] = field(default_factory=dict)
     source_text: str = ""
 
     def __repr__(self) -> str:
@@ -251,6 +253,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         keys = (spec.openai.key for spec in specs if spec is not None and spec.openai is not None)
         found = [*self.integrations.secrets(), *(key.reveal() for key in keys if key is not None)]
         found += (one.token.reveal() for one in self.workspaces.values() if one.token)
+        found += (one.endpoint.key.reveal() for one in self.models.values() if one.endpoint.key)
         return list(dict.fromkeys(found))
 
     def all_units(self) -> Iterator[Unit]:

@@ -7,7 +7,9 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
+from crewlet.company.models import OWN_CLIENT
 from crewlet.company.problems import Mark
+from crewlet.company.read_models import provider_of
 from crewlet.company.reader import SectionValues
 from crewlet.company.seats import Directory
 
@@ -17,11 +19,11 @@ NAMED_SEATS: Final = 3
 class Reference(Struct, frozen=True):
     """Code that a node needs, and the handles of the agents that it runs for.
 
-    `words` is a command, or holds one `module:function`. The kind `nothing` stands for an agent
-    without a handler.
+    `words` is a command, or holds one `module:function` or provider. The kind `nothing` stands for
+    an agent without a handler.
     """
 
-    kind: Literal["python", "command", "lookup", "nothing"]
+    kind: Literal["python", "command", "lookup", "provider", "nothing"]
     words: tuple[str, ...]
     mark: Mark
     path: str
@@ -39,7 +41,7 @@ class Reference(Struct, frozen=True):
 
 def references(company: SectionValues, directory: Directory) -> tuple[Reference, ...]:
     """Return the valid references. The company's handler counts only if an agent uses it."""
-    found = [*_handlers(company, directory), *_lookups(company)]
+    found = [*_handlers(company, directory), *_lookups(company), *_providers(company)]
     refused = directory.report.error_paths()
     return tuple(each for each in found if each.path not in refused)
 
@@ -75,3 +77,10 @@ def _lookups(company: SectionValues) -> Iterator[Reference]:
     for vendor in () if integrations is None else integrations.values.values():
         if isinstance(vendor, SectionValues) and (target := vendor.line("lookup")):
             yield Reference("lookup", (target,), *vendor.at("lookup"))
+
+
+def _providers(company: SectionValues) -> Iterator[Reference]:
+    for model in company.named("models").values():
+        provider, key = provider_of(model)
+        if provider != OWN_CLIENT:
+            yield Reference("provider", (provider,), *model.at(key))

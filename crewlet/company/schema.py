@@ -8,6 +8,7 @@ from typing import Any, Final
 from crewlet.company.handlers import KINDS
 from crewlet.company.key import Key, Section
 from crewlet.company.keys import COMPANY_SECTIONS
+from crewlet.company.models import PROVIDER_KEYS
 from crewlet.company.node_file import NODE_SECTIONS
 
 _DRAFT: Final = "http://json-schema.org/draft-07/schema#"
@@ -31,6 +32,8 @@ def node_schema() -> Schema:
 def _schema(sections: Mapping[str, Section], top: str, title: str) -> Schema:
     inner = {name: _section(keys) for name, keys in sections.items() if name != top}
     _exactly_one_handler(inner)
+    if "model" in inner:
+        inner["model"]["oneOf"] = [{"required": [key]} for key in PROVIDER_KEYS]
     return {"$schema": _DRAFT, "title": title, **_section(sections[top]), "definitions": inner}
 
 

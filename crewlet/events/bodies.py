@@ -9,6 +9,8 @@ from typing import Any, Final, Literal, TypeAlias
 
 from msgspec import UNSET, Struct, UnsetType, field
 
+from crewlet.events.phases import Spend
+
 FiredOutcome: TypeAlias = Literal["fired", "skipped_catchup", "no_mailbox"]
 FIRED: Final = "fired"
 SKIPPED_CATCHUP: Final = "skipped_catchup"
@@ -436,6 +438,7 @@ class AgentTurnCompleted(Struct, frozen=True, kw_only=True):
 
     A failed turn has a `reason`. An acked turn has its `answer`, and a `reason` if the answer did
     not reach a waiting caller. `suspended` is the id of the long run that continues the turn.
+    `spend` has the totals of its phases, if it had any.
     """
 
     turn_id: str
@@ -451,6 +454,7 @@ class AgentTurnCompleted(Struct, frozen=True, kw_only=True):
     suspended: str | None = None
     duration_s: float = 0.0
     work_item: WorkItem | UnsetType = UNSET
+    spend: Spend | UnsetType = UNSET
     summary: str = ""
 
 

@@ -32,6 +32,11 @@ AGENT_TURN_STARTED: Final = "agent_turn_started"
 AGENT_TURN_COMPLETED: Final = "agent_turn_completed"
 AGENT_TURN_STEERED: Final = "agent_turn_steered"
 AGENT_TURN_STOPPED: Final = "agent_turn_stopped"
+AGENT_PHASE_STARTED: Final = "agent_phase_started"
+AGENT_PHASE_COMPLETED: Final = "agent_phase_completed"
+PROMPT_SIZE: Final = "prompt.size"
+AUXILIARY_SPEND: Final = "auxiliary_spend"
+PROVIDER_FALLBACK: Final = "provider_fallback"
 LLM_UNAVAILABLE: Final = "llm_unavailable"
 BUDGET_EXHAUSTED: Final = "budget_exhausted"
 TURN_GUARD_BREACH: Final = "turn.guard_breach"
@@ -81,6 +86,11 @@ _CATEGORY_OF: Final[dict[str, Category]] = {
     AGENT_TURN_COMPLETED: "system",
     AGENT_TURN_STEERED: "system",
     AGENT_TURN_STOPPED: "system",
+    AGENT_PHASE_STARTED: "system",
+    AGENT_PHASE_COMPLETED: "system",
+    PROMPT_SIZE: "system",
+    AUXILIARY_SPEND: "system",
+    PROVIDER_FALLBACK: "system",
     LLM_UNAVAILABLE: "system",
     BUDGET_EXHAUSTED: "system",
     TURN_GUARD_BREACH: "system",

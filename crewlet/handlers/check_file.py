@@ -16,6 +16,7 @@ from crewlet.errors import ConfigError
 from crewlet.handlers.find_target import target_problem
 from crewlet.handlers.import_target import load
 from crewlet.handlers.preflight import command_problem
+from crewlet.models.installed import missing_package
 
 _KEY: Final = "key"
 _GIVEN: Final = {"python": "the turn", "lookup": "the metadata"}
@@ -36,8 +37,8 @@ def warn_of_missing_handlers(
 
 
 def warn_of_commands(file: CompanyFile, folder: Path) -> None:
-    """Add the warnings about commands, for a file whose handlers a node has built."""
-    commands = tuple(each for each in file.references if each.kind == "command")
+    """Add the warnings about commands and providers, for a file whose handlers a node has built."""
+    commands = tuple(each for each in file.references if each.kind in ("command", "provider"))
     check_references(structs.replace(file, references=commands), folder, imports=False)
 
 
@@ -53,6 +54,8 @@ def check_references(file: CompanyFile, folder: Path | None, *, imports: bool) -
         if kind == "command":
             found = command_problem(words, folder)
             return ("", False) if found is None else (found.text, found.kind == "broken")
+        if kind == "provider":
+            return missing_package(words[0]), False
         if imports:
             return _import_problem(words[0], folder, _GIVEN[kind]), True
         seen = target_problem(words[0], folder, _GIVEN[kind])

@@ -7,6 +7,7 @@ from datetime import datetime
 from msgspec import UNSET
 
 from actors.delivery import Ack, Nak
+from crewlet.agents.phases import spend_of
 from crewlet.events import Event, types
 from crewlet.events.bodies import (
     AgentTurnCompleted,
@@ -56,6 +57,8 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
     seat, turn = attempt.work.seat, attempt.turn
     outcome = settlement.settled
     reason = _noted(attempt) if isinstance(outcome, Ack) else outcome.reason
+    spend = spend_of(turn)
+    used = "" if spend is None else str(spend)
     body = AgentTurnCompleted(
         turn_id=turn.turn_id,
         agent_id=seat.agent_id,
@@ -70,7 +73,8 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         stopped=settlement.stopped,
         duration_s=(now - attempt.started).total_seconds(),
         work_item=turn.work_item or UNSET,
-        summary=end_in_words(seat.handle, settlement.word, reason),
+        spend=UNSET if spend is None else spend,
+        summary=end_in_words(seat.handle, settlement.word, reason) + (used and f" ({used})"),
     )
     return Event.new(types.AGENT_TURN_COMPLETED, at=now, trace=attempt.trace.child(), body=body)
 

@@ -30,6 +30,8 @@ MAX_ERROR_BYTES: Final = 64 * 1024
 
 PROBE_S: Final = 20.0
 
+FIX_SLOW: Final = "if the model is only slow, raise `request_timeout_s`"
+
 CONNECT_S: Final = 20.0
 """A host that drops packets is found after this time, however long a model may think."""
 
@@ -105,15 +107,19 @@ class Client:
         tools: Sequence[Json] = (),
         *,
         http: httpx.AsyncClient | None = None,
+        max_tokens: int | None = None,
     ) -> ModelReply | ModelError:
         """Request the model's next answer. A failure is returned, not raised.
 
         `messages` and `tools` have the shape of chat completions, whichever API the endpoint uses.
-        Pass `http` from `self.http()` to reuse its connections.
+        Pass `http` from `self.http()` to reuse its connections. `max_tokens` replaces the
+        endpoint's `max_completion_tokens`.
         """
         api = responses if self._endpoint.api == "responses" else wire
         tools = tools if self._endpoint.tools else ()
-        fields = api.request(self._endpoint, messages, tools) | self._extra
+        limit = max_tokens or self._endpoint.max_completion_tokens
+        endpoint = structs.replace(self._endpoint, max_completion_tokens=limit)
+        fields = api.request(endpoint, messages, tools) | self._extra
         fields = {name: value for name, value in fields.items() if value is not None}
         settings = [name for name in fields if name not in OWN_FIELDS]
         response = await self._send(http, api.PATH, fields, self._endpoint.request_timeout_s)
@@ -152,8 +158,7 @@ class Client:
                 async with asyncio.timeout(within_s):
                     return await _exchange(opened, url, fields)
         except TimeoutError:
-            fix = "" if fields is None else "if the model is only slow, raise `request_timeout_s`"
-            return ModelError("outage", f"the endpoint did not answer within {within_s:g} s", fix)
+            return timed_out(within_s, "" if fields is None else FIX_SLOW)
         except (httpx.InvalidURL, httpx.UnsupportedProtocol):
             return ModelError("setup", "the endpoint's URL is invalid", "correct `base_url`")
         except (httpx.TransportError, OSError) as error:
@@ -168,14 +173,23 @@ class Client:
         return self._redacted(error)
 
     def _redacted(self, error: ModelError) -> ModelError:
-        """Remove the API key, which a vendor may quote, also if the message was cut inside it."""
-        if not self._key:
-            return error
-        reason = error.reason.replace(self._key, "***")
-        for length in range(len(self._key), 7, -1):
-            if reason.endswith(f"{self._key[:length]}..."):
-                reason = reason[: -length - 3] + "***"
-        return structs.replace(error, reason=reason)
+        return without_key(error, self._key)
+
+
+def without_key(error: ModelError, key: str) -> ModelError:
+    """Remove the API key, which a vendor may quote, also if the message was cut inside it."""
+    if not key:
+        return error
+    reason = error.reason.replace(key, "***")
+    for length in range(len(key), 7, -1):
+        if reason.endswith(f"{key[:length]}..."):
+            reason = reason[: -length - 3] + "***"
+    return structs.replace(error, reason=reason)
+
+
+def timed_out(within_s: float, fix: str = FIX_SLOW) -> ModelError:
+    reason = f"the endpoint did not answer within {within_s:g} s"
+    return ModelError("outage", reason, fix, timed_out=True)
 
 
 def _object(body: bytes) -> Json:

@@ -16,11 +16,15 @@ RETRY_AFTER_S: Final = 5.0
 
 
 class Usage(Struct, frozen=True):
-    """Tokens of one request; 0 if the endpoint does not say. The input includes the cached ones."""
+    """Tokens of one request; 0 if the endpoint does not say.
+
+    The input includes the tokens that were read from the cache or written to it.
+    """
 
     input_tokens: int = 0
     output_tokens: int = 0
     cached_tokens: int = 0
+    cache_write_tokens: int = 0
 
 
 class Call(Struct, frozen=True):
@@ -54,6 +58,9 @@ class ModelError(Struct, frozen=True):
     - `declined`: the model or a filter refuses this content.
     - `too_long`: the messages exceed the model's context.
     - `rejected`: any other failure of this request.
+
+    `category` is the vendor's word for why it declined. `timed_out`: the request got no answer in
+    time, so the vendor may still bill it.
     """
 
     kind: ErrorKind
@@ -61,6 +68,8 @@ class ModelError(Struct, frozen=True):
     fix: str = ""
     retry_after_s: float = RETRY_AFTER_S
     usage: Usage = Usage()
+    category: str = ""
+    timed_out: bool = False
 
 
 def decoded(text: bytes | str) -> Any:

@@ -29,7 +29,7 @@ PATH: Final = "/chat/completions"
 REASONING_ITEMS: Final = "reasoning_items"
 """The key of an assistant message that holds the reasoning of the Responses API."""
 
-_PASSED_BACK: Final = ("reasoning_content", "reasoning_details", "extra_content", REASONING_ITEMS)
+PASSED_BACK: Final = ("reasoning_content", "reasoning_details", "extra_content", REASONING_ITEMS)
 
 
 class Function(Struct, frozen=True):
@@ -103,6 +103,7 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
         count_at(counts, "completion_tokens"),
         count_at(counts, "prompt_tokens_details", "cached_tokens")
         or count_at(counts, "prompt_cache_hit_tokens"),
+        count_at(counts, "prompt_tokens_details", "cache_write_tokens"),
     )
     return Completion(choices, usage)
 
@@ -120,7 +121,8 @@ def normalised(completion: Completion, names: Collection[str], nth: int) -> Mode
     """Convert the first choice. `names` are the offered tools, `nth` numbers generated ids."""
     choice = completion.choices[0]
     if reason := refusal(choice):
-        return ModelError("declined", reason, usage=completion.usage)
+        category = "content_filter" if choice.finish_reason == "content_filter" else ""
+        return ModelError("declined", reason, usage=completion.usage, category=category)
     text = without_reasoning(_text(choice.message.content))
     made = choice.message.tool_calls or ()
     if not made and (written := calls_in(text, names)):
@@ -131,7 +133,7 @@ def normalised(completion: Completion, names: Collection[str], nth: int) -> Mode
         call_id = str(one.id) if usable else f"c{nth:04}{index:04}"  # Mistral needs 9 characters
         calls[call_id] = Call(call_id, one.function.name, text_of(one.function))
     message: Json = {"role": "assistant", "content": text}
-    message |= {k: v for k in _PASSED_BACK if (v := getattr(choice.message, k)) is not None}
+    message |= {k: v for k in PASSED_BACK if (v := getattr(choice.message, k)) is not None}
     if calls:
         message["tool_calls"] = list(map(_passed_back, calls.values(), made))
     is_cut = choice.finish_reason in ("length", "model_length", "max_tokens")

@@ -1,0 +1,173 @@
+"""The bodies of the events that record what a turn did with models and tools."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Annotated, TypeAlias
+
+from msgspec import UNSET, Meta, Struct, UnsetType
+
+Count: TypeAlias = Annotated[int, Meta(ge=0, le=10**12)]
+Amount: TypeAlias = Annotated[float, Meta(ge=0, le=1e12)]
+Name: TypeAlias = Annotated[str, Meta(max_length=200)]
+
+
+class Round(Struct, frozen=True, kw_only=True):
+    """One model request. `input_tokens` includes the cached tokens and those written to the cache.
+
+    `stop_reason` is end, tool_use, max_tokens or refusal; a failed request has an `error_kind`.
+    `cost_usd` is None if the price is unknown. `estimated`: the provider reported no token counts.
+    """
+
+    model: Name = ""
+    provider_key: Name = ""
+    started_at: datetime | None = None
+    ms: Amount = 0.0
+    input_tokens: Count = 0
+    output_tokens: Count = 0
+    cached_tokens: Count = 0
+    cache_write_tokens: Count = 0
+    cost_usd: Amount | None = None
+    stop_reason: Name = ""
+    error_kind: Name = ""
+    estimated: bool = False
+
+    @property
+    def tokens(self) -> int:
+        return self.input_tokens + self.output_tokens
+
+
+class ToolUse(Struct, frozen=True, kw_only=True):
+    """One tool call, without its arguments and result. `round` counts the rounds before it."""
+
+    name: Name
+    started_at: datetime | None = None
+    ms: Amount = 0.0
+    failed: bool = False
+    round: Count = 0
+
+
+class Refusal(Struct, frozen=True):
+    """Why a model declined. `category` is the vendor's word, or empty."""
+
+    category: str = ""
+    explanation: str = ""
+
+
+class Spend(Struct, frozen=True, kw_only=True):
+    """Totals of rounds and tool calls. `cost_usd` leaves out the `unpriced_rounds`."""
+
+    rounds: int = 0
+    tool_calls: int = 0
+    input_tokens: int = 0
+    output_tokens: int = 0
+    cached_tokens: int = 0
+    cost_usd: float = 0.0
+    unpriced_rounds: int = 0
+
+    @staticmethod
+    def of(rounds: Iterable[Round], tool_calls: int = 0) -> Spend:
+        rounds = tuple(rounds)
+        return Spend(
+            rounds=len(rounds),
+            tool_calls=tool_calls,
+            input_tokens=sum(one.input_tokens for one in rounds),
+            output_tokens=sum(one.output_tokens for one in rounds),
+            cached_tokens=sum(one.cached_tokens for one in rounds),
+            cost_usd=round(sum((one.cost_usd or 0.0 for one in rounds), 0.0), 9),
+            unpriced_rounds=sum(one.cost_usd is None and one.tokens > 0 for one in rounds),
+        )
+
+    @property
+    def tokens(self) -> int:
+        return self.input_tokens + self.output_tokens
+
+    def __str__(self) -> str:
+        """For example `2 rounds, 1 tool call, 2,040 tokens, 0.0066 USD`; zeros are left out."""
+        counts = (("round", self.rounds), ("tool call", self.tool_calls), ("token", self.tokens))
+        parts = [f"{n:,} {noun}{'' if n == 1 else 's'}" for noun, n in counts if n]
+        if self.cost_usd:
+            parts.append(f"{'at least ' if self.unpriced_rounds else ''}{self.cost_usd:.4f} USD")
+        elif self.unpriced_rounds:
+            parts.append("price unknown")
+        return ", ".join(parts)
+
+
+class AgentPhaseStarted(Struct, frozen=True, kw_only=True):
+    """A phase of a turn began. `iteration` numbers the phases of one attempt, from 1."""
+
+    turn_id: str
+    agent_role: str
+    phase: str
+    iteration: int
+    summary: str
+
+
+class AgentPhaseCompleted(Struct, frozen=True, kw_only=True):
+    """A phase ended. It has the span of its `agent_phase_started`.
+
+    A failed phase has an `error_kind`; if that is `refusal`, it also has a `refusal`.
+    """
+
+    turn_id: str
+    agent_role: str
+    phase: str
+    iteration: int
+    started_at: datetime
+    duration_s: float
+    rounds: tuple[Round, ...]
+    tool_calls: tuple[ToolUse, ...]
+    spend: Spend
+    failed: bool = False
+    error_kind: str = ""
+    reason: str = ""
+    refusal: Refusal | UnsetType = UNSET
+    summary: str = ""
+
+
+class AuxiliarySpend(Struct, frozen=True, kw_only=True):
+    """Model requests that served a turn without being its work, such as a compaction."""
+
+    turn_id: str
+    agent_role: str
+    purpose: str
+    started_at: datetime
+    duration_s: float
+    rounds: tuple[Round, ...]
+    spend: Spend
+    summary: str
+
+
+class PromptSize(Struct, frozen=True, kw_only=True):
+    """The size of a phase's first request. `message_bytes` counts answers and tool results."""
+
+    turn_id: str
+    agent_role: str
+    phase: str
+    iteration: int
+    system_bytes: int
+    user_bytes: int
+    message_bytes: int
+    tool_bytes: int
+    tool_count: int
+    approx_tokens: int
+    summary: str
+
+
+class ProviderFallback(Struct, frozen=True, kw_only=True):
+    """A request passed over a model of the chain. `to_provider_key` is empty for the last one.
+
+    `benched`: the model was not asked, because it failed a short time ago.
+    """
+
+    turn_id: str
+    agent_role: str
+    phase: str
+    iteration: int
+    from_provider_key: str
+    to_provider_key: str
+    error_kind: str
+    reason: str
+    benched: bool
+    summary: str

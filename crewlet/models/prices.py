@@ -1,0 +1,104 @@
+"""Prices and context sizes, from the company file or the data that genai-prices ships.
+
+The updater of genai-prices is never started, so a lookup needs no network.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from msgspec import Struct
+
+from crewlet.company.models import OWN_CLIENT, ModelSpec, Price
+from crewlet.events.phases import Round
+
+if TYPE_CHECKING:
+    from genai_prices.types import ModelInfo, Provider
+
+CONTEXT_TOKENS: Final = 128_000
+"""The context size that is assumed for an unknown model."""
+
+_PROVIDER_IDS: Final = {"gemini": "google", "vertexai": "google", "bedrock": "aws", "xai": "x-ai"}
+
+
+class PriceList(Struct, frozen=True):
+    """What is known about one model. `stated` is the company's price and wins over `listed`."""
+
+    stated: Price | None = None
+    listed: tuple[Provider, ModelInfo] | None = None
+
+    @property
+    def context_tokens(self) -> int | None:
+        return None if self.listed is None else self.listed[1].context_window
+
+    def cost_usd(self, used: Round) -> float | None:
+        """Return the cost of a round, or None if the price is unknown."""
+        cached = min(used.cached_tokens, used.input_tokens)
+        written = min(used.cache_write_tokens, used.input_tokens - cached)
+        if (price := self.stated) is not None:
+            parts = (
+                (used.input_tokens - cached - written, price.input),
+                (cached, price.input if price.cached is None else price.cached),
+                (written, price.input if price.cache_write is None else price.cache_write),
+                (used.output_tokens, price.output),
+            )
+            return sum(count * usd for count, usd in parts) / 1e6
+        if self.listed is None:
+            return None
+        from genai_prices import Usage  # already loaded by `_listed`
+
+        provider, model = self.listed
+        usage = Usage(
+            input_tokens=used.input_tokens,
+            output_tokens=used.output_tokens,
+            cache_read_tokens=cached,
+            cache_write_tokens=written,
+        )
+        try:
+            cost = model.calc_price(usage, provider, genai_request_timestamp=used.started_at)
+        except ValueError:  # the model is priced by a unit that a round does not count
+            return None
+        return float(cost.total_price)
+
+    def most_usd(self, input_tokens: int, output_tokens: int) -> float | None:
+        """Return the highest cost of these tokens: writing to a cache may cost extra."""
+        plain, written = (
+            self.cost_usd(
+                Round(input_tokens=input_tokens, output_tokens=output_tokens, cache_write_tokens=n)
+            )
+            for n in (0, input_tokens)
+        )
+        return None if plain is None else max(plain, written or 0.0)
+
+
+async def price_list(spec: ModelSpec) -> PriceList:
+    """Return the prices of a model of the company file."""
+    if spec.price is not None and spec.context_tokens is not None:
+        return PriceList(spec.price)
+    url = spec.endpoint.base_url if spec.provider == OWN_CLIENT else ""
+    provider = "" if url else _PROVIDER_IDS.get(spec.provider, spec.provider)
+    listed = await asyncio.to_thread(_listed, spec.endpoint.model, provider, url)
+    return PriceList(spec.price, listed)
+
+
+async def price_list_by_name(model: str) -> PriceList:
+    """Return the prices of a model whose provider is not known."""
+    return PriceList(None, await asyncio.to_thread(_listed, model, "", ""))
+
+
+@functools.lru_cache(maxsize=256)
+def _listed(model: str, provider: str, url: str) -> tuple[Provider, ModelInfo] | None:
+    """Find a model at its provider, or else by name alone, as for a gateway. Slow at first."""
+    from genai_prices import Usage
+    from genai_prices.data_snapshot import get_snapshot
+
+    for provider_id, api_url in ((provider or None, url or None), (None, None)):
+        with suppress(LookupError):
+            found = get_snapshot().find_provider_model(model, None, provider_id, api_url)
+            with suppress(ValueError):  # the first calculation loads more data: do it here
+                found[1].calc_price(Usage(input_tokens=1), found[0])
+            return found
+    return None
