@@ -23,6 +23,7 @@ from crewlet.cli.runner import run_in, say
 from crewlet.cli.schedule import schedule
 from crewlet.cli.seat import seat, seats
 from crewlet.cli.send import send
+from crewlet.cli.tools import tools
 from crewlet.cli.top import top
 from crewlet.cli.webhook import webhook
 
@@ -39,6 +40,7 @@ OPERATING: Final = (
     events,
     webhook,
     dlq,
+    tools,
     channel,
     ask,
     apply,

@@ -27,6 +27,11 @@ def has_reference(text: str) -> bool:
     return any(match[0] != "$$" for match in _REFERENCE.finditer(text))
 
 
+def referenced(text: str) -> list[str]:
+    """Return the names in the text's `${NAME}` references."""
+    return [match[1] for match in _REFERENCE.finditer(text) if match[0] != "$$"]
+
+
 def expand(text: str, env: Mapping[str, str], *, secret: bool = False) -> str:
     """Replace every `${NAME}` in the text. Raise Missing if a variable is unset.
 

@@ -13,6 +13,7 @@ Shape: TypeAlias = Literal[
     "lines",  # a list of texts, or of `choices`
     "command",  # an argument list
     "filters",  # user-chosen names mapped to texts
+    "mapping",  # any names mapped to values like `item`
     "secret",  # a reference to an environment variable
     "integer",
     "number",
@@ -27,7 +28,7 @@ class Key(Struct, frozen=True, kw_only=True):
     """Shape, bounds and documentation of one key.
 
     `of` names the section of a nested table. `spellings` are alternative names. `may_be_empty`
-    allows '' as a value.
+    allows '' as a value. `removable` allows `none` in place of a named table.
     """
 
     shape: Shape
@@ -41,6 +42,8 @@ class Key(Struct, frozen=True, kw_only=True):
     of: str = ""
     spellings: tuple[str, ...] = ()
     may_be_empty: bool = False
+    removable: bool = False
+    item: Key | None = None
 
 
 Section: TypeAlias = Mapping[str, Key]

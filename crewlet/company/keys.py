@@ -19,6 +19,7 @@ from crewlet.company.key import Key, Section
 from crewlet.company.model import TURN_TIMEOUT_S, Contact
 from crewlet.company.models import MODEL, PRICE
 from crewlet.company.retry import RETRY
+from crewlet.company.tools import TOOL_SERVER, TOOLS
 from crewlet.company.workspace import WORKSPACE, WORKSPACE_KEY
 from crewlet.schedule.entry import MAX_JITTER_S
 
@@ -109,6 +110,7 @@ _COMPANY: Final = {
         default="25 attempts",
         about="Attempts of a failing message, and the waits between them.",
     ),
+    "tools": TOOLS,
     "budget": BUDGET_KEY,
     "workspace": WORKSPACE_KEY,
     "scheduling": Key(shape="table", of="scheduling", about="Defaults of all schedules."),
@@ -163,6 +165,7 @@ _UNIT: Final = {
         default="the outer unit's or the company's",
         about="Attempts of a failing message, and the waits between them.",
     ),
+    "tools": TOOLS,
     "budget": BUDGET_KEY,
     "workspace": WORKSPACE_KEY,
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the unit."),
@@ -213,6 +216,7 @@ _ROLE: Final = {
         default="the unit's or the company's",
         about="Attempts of a failing message, and the waits between them.",
     ),
+    "tools": TOOLS,
     "budget": BUDGET_KEY,
     "workspace": WORKSPACE_KEY,
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the role."),
@@ -430,6 +434,7 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "price": PRICE,
     "agent": AGENT,
     "retry": RETRY,
+    "tools": TOOL_SERVER,
     "budget": BUDGET,
     "workspace": WORKSPACE,
     "placement": _PLACEMENT,

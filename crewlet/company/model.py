@@ -23,6 +23,7 @@ from crewlet.company.budget import Budget
 from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.integrations import Integrations
 from crewlet.company.models import ModelSpec
+from crewlet.company.tools import ToolServers
 from crewlet.company.workspace import WorkspaceSpec
 from crewlet.schedule.cron import UTC_ZONE
 from crewlet.schedule.entry import Schedule
@@ -80,6 +81,7 @@ class Seat(Struct, frozen=True, kw_only=True):
     units, outermost first. `manages` holds handles. `placement` is the role's own, or else the
     whole placement of the innermost unit that has one. `line` is the role's line in the file.
     `retry` has the keys of the company, the units and the role; None if none of them has any.
+    `tools` has its MCP servers, including the inherited ones.
     """
 
     handle: str
@@ -97,6 +99,7 @@ class Seat(Struct, frozen=True, kw_only=True):
     handler: HandlerSpec | None = None
     placement: Placement | None = None
     retry: RetryPolicy | None = None
+    tools: ToolServers = ()
     line: int = 0
 
     @property
@@ -254,6 +257,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         found = [*self.integrations.secrets(), *(key.reveal() for key in keys if key is not None)]
         found += (one.token.reveal() for one in self.workspaces.values() if one.token)
         found += (one.endpoint.key.reveal() for one in self.models.values() if one.endpoint.key)
+        servers = (server for seat in self.seats for server in seat.tools)
+        found += (secret.reveal() for server in servers for secret in server.secrets)
         return list(dict.fromkeys(found))
 
     def all_units(self) -> Iterator[Unit]:

@@ -54,6 +54,7 @@ class NodeIdentity(Struct, frozen=True, kw_only=True):
     max_concurrent: int = 16
     labels: Mapping[str, str] = field(default_factory=dict)
     roles: tuple[str, ...] = ()
+    max_tool_servers: int = 32
 
 
 class NodeSettings(Struct, frozen=True, kw_only=True):
@@ -137,6 +138,14 @@ _NODE: Final = {
         example="4",
         about="Maximum number of concurrent turns.",
     ),
+    "max_tool_servers": Key(
+        shape="integer",
+        default="32",
+        minimum=1,
+        maximum=10_000,
+        example="100",
+        about="Maximum number of tool server processes; the longest idle one is stopped first.",
+    ),
     "labels": Key(
         shape="filters", example="{zone: east}", about="Labels that a `placement` can require."
     ),
@@ -187,6 +196,8 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
         raise ConfigError(f"node.id: {shown(node.id)} is not a valid node id: {_ID_RULE}")
     if node.max_concurrent < 1:
         raise ConfigError(f"node.max_concurrent is {node.max_concurrent}: no turn would start")
+    if node.max_tool_servers < 1:
+        raise ConfigError(f"node.max_tool_servers is {node.max_tool_servers}: use at least 1")
     if not 0 <= settings.drain_timeout_s <= LONGEST_DRAIN_S:
         raise ConfigError(
             f"drain_timeout_s is {settings.drain_timeout_s}: use 0 to {LONGEST_DRAIN_S} seconds"
@@ -240,6 +251,7 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
         node=NodeIdentity(
             id=name,
             max_concurrent=int(node.number("max_concurrent", 16)),
+            max_tool_servers=int(node.number("max_tool_servers", 32)),
             labels=node.filters("labels"),
             roles=node.lines("roles"),
         ),

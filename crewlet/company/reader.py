@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 from msgspec import structs
 
 from crewlet.company import scalars, typos
-from crewlet.company.environment import Missing, Unset, expand, has_reference
+from crewlet.company.environment import Missing, Unset, expand, has_reference, referenced
 from crewlet.company.key import Key, Section
 from crewlet.company.problems import Mark, Report, nearest, shown
 from crewlet.company.secret import Secret
@@ -25,7 +25,9 @@ Filters = Mapping[str, str]
 _N = TypeVar("_N", bound=Node)
 _LINE: Final = Key(shape="line", about="")
 _TEXT: Final = Key(shape="text", about="")
-_CONTAINERS: Final = frozenset({"table", "named", "tables", "lines", "command", "filters"})
+_CONTAINERS: Final = frozenset(
+    {"table", "named", "tables", "lines", "command", "filters", "mapping"}
+)
 
 
 def is_filter(name: str) -> bool:
@@ -34,7 +36,11 @@ def is_filter(name: str) -> bool:
 
 
 class SectionValues:
-    """The valid values of one mapping and their positions, by canonical key."""
+    """The valid values of one mapping and their positions, by canonical key.
+
+    `removed` marks a named table that was given as `none`. `variables` holds the environment
+    variables that the values of a key of the shape `mapping` refer to.
+    """
 
     def __init__(self, mark: Mark, path: str) -> None:
         self.mark = mark
@@ -42,6 +48,8 @@ class SectionValues:
         self.values: dict[str, object] = {}
         self.marks: dict[str, Mark] = {}
         self.typed: dict[str, str] = {}
+        self.removed = False
+        self.variables: dict[str, Secret] = {}
 
     def has(self, key: str) -> bool:
         """Whether the key is in the file, even if its value is invalid."""
@@ -171,6 +179,8 @@ class SectionReader:
                 return words if len(words) == len(node.items) else None
             case "filters", Table():
                 return self._filters(node, path)
+            case "mapping", Table() if key.item is not None:
+                return self._mapping(node, key.item, path)
             case shape, Text() if shape not in _CONTAINERS:
                 return self._scalar(node, key, path)
         hint = self._slip(node, key) or self._form(key, path.rpartition(".")[2])
@@ -189,7 +199,7 @@ class SectionReader:
 
     def _form(self, key: Key, name: str) -> str:
         """Return an example of a list or mapping, as the end of a message; or ''."""
-        if key.shape in ("lines", "filters"):
+        if key.shape in ("lines", "filters", "mapping"):
             return _example(name, key)
         if key.of == "handler":
             return "; write `handler: {command: ./work.sh}` or `handler: {python: work:answer}`"
@@ -236,11 +246,25 @@ class SectionReader:
                 )
             elif isinstance(item, Table):
                 named[word.text] = self.record(item, key.of, inner)
+            elif key.removable and isinstance(item, Text) and item.text == "none":
+                named[word.text] = SectionValues(item.mark, inner)
+                named[word.text].removed = True
+            elif key.removable:
+                wanted = "a mapping of keys or `none`"
+                self._report.add(item.mark, inner, f"{wanted} is needed here, not {_kind(item)}")
             else:
                 self._report.add(
                     item.mark, inner, f"a mapping of keys is needed here, not {_kind(item)}"
                 )
         return named
+
+    def _mapping(self, node: Table, item: Key, path: str) -> SectionValues:
+        record = SectionValues(node.mark, path)
+        for word, value in node.entries:
+            self._entry(record, word.text, item, value)
+        names = (name for text in record.typed.values() for name in referenced(text))
+        record.variables = {name: Secret(self._env[name]) for name in names if name in self._env}
+        return record
 
     def _lines(self, node: Items, path: str, choices: tuple[str, ...] = ()) -> tuple[str, ...]:
         item_key = Key(shape="line", about="", choices=choices) if choices else _TEXT
@@ -395,6 +419,7 @@ def _wanted(key: Key) -> str:
         "table": "a mapping of keys",
         "named": "a mapping of names",
         "filters": "a mapping of keys",
+        "mapping": "a mapping of names",
         "tables": "a list (`- ...`)",
         "lines": "a list (`- ...`)",
         "command": "a list (`- ...`)",

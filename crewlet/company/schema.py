@@ -15,6 +15,7 @@ _DRAFT: Final = "http://json-schema.org/draft-07/schema#"
 _REFERENCE: Final = {"type": "string", "pattern": r"\$\{[A-Za-z_][A-Za-z0-9_]*\}"}
 # Editors read `007` as a number and `yes` as a boolean; the reader takes both as typed.
 _TYPED: Final = {"type": ["string", "number", "boolean"]}
+_NONE: Final = {"const": "none"}
 
 Schema = dict[str, Any]
 
@@ -78,11 +79,14 @@ def _value(key: Key) -> Schema:
         case "tables":
             return {"type": "array", "items": {"$ref": f"#/definitions/{key.of}"}}
         case "named":
+            table = {"$ref": f"#/definitions/{key.of}"}
             return {
                 "type": "object",
                 "propertyNames": {"pattern": "^[a-z0-9][a-z0-9_-]{0,62}$"},
-                "additionalProperties": {"$ref": f"#/definitions/{key.of}"},
+                "additionalProperties": {"anyOf": [table, _NONE]} if key.removable else table,
             }
+        case "mapping" if key.item is not None:
+            return {"type": "object", "additionalProperties": _value(key.item)}
         case "lines":
             one = {"enum": list(key.choices)} if key.choices else _TYPED
             return {"type": "array", "items": one}

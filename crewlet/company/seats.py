@@ -12,8 +12,10 @@ from actors.machines.retry_policy import RetryPolicy
 from crewlet.company.handlers import read_handler
 from crewlet.company.model import Contact, Placement, Seat, Unit, agent_id, fold
 from crewlet.company.problems import Mark, Report, nearest, shown
+from crewlet.company.read_tools import read_tools
 from crewlet.company.reader import SectionValues
 from crewlet.company.retry import read_retry
+from crewlet.company.tools import ToolServers
 from crewlet.topics import is_handle
 
 _EMAIL: Final = re.compile(r"[^@\s]+@[^@\s]+")
@@ -61,6 +63,7 @@ class _Role(Struct, frozen=True):
     path: tuple[str, ...]
     placement: Placement | None
     retry: RetryPolicy | None
+    tools: ToolServers
 
 
 class Directory(Struct):
@@ -112,7 +115,7 @@ class Directory(Struct):
 def place_roles(record: SectionValues, company: str, directory: Directory) -> None:
     """Add a seat for every role to the directory, in file order."""
     found = sorted(
-        _roles(record, (), None, None, directory.report), key=lambda each: each.record.mark
+        _roles(record, (), None, None, (), directory.report), key=lambda each: each.record.mark
     )
     for role in found:
         _place(role, company, directory)
@@ -124,15 +127,18 @@ def _roles(
     path: tuple[str, ...],
     inherited: Placement | None,
     retry: RetryPolicy | None,
+    tools: ToolServers,
     report: Report,
 ) -> Iterable[_Role]:
     retry = read_retry(record, report, retry)
+    tools = read_tools(record, report, tools)
     for role in record.records("roles"):
         placement = read_placement(role, report, inherited)
-        yield _Role(role, path, placement, read_retry(role, report, retry))
+        own_tools = read_tools(role, report, tools)
+        yield _Role(role, path, placement, read_retry(role, report, retry), own_tools)
     for unit in record.records("units"):
         inner = read_placement(unit, report, inherited)
-        yield from _roles(unit, (*path, unit.line("name")), inner, retry, report)
+        yield from _roles(unit, (*path, unit.line("name")), inner, retry, tools, report)
 
 
 def _place(found: _Role, company: str, directory: Directory) -> None:
@@ -148,6 +154,8 @@ def _place(found: _Role, company: str, directory: Directory) -> None:
         directory.report.add(
             *role.at("placement"), "a human has no placement: no node runs this seat"
         )
+    if kind == "human" and role.has("tools"):
+        directory.report.add(*role.at("tools"), "a human has no tools: this seat runs no turns")
     if not handle or not role.line("name"):
         directory.whole = False
         directory.placed.append(Placed(role, None))
@@ -167,6 +175,7 @@ def _place(found: _Role, company: str, directory: Directory) -> None:
         handler=handler,
         placement=found.placement if kind == "agent" else None,
         retry=found.retry if kind == "agent" else None,
+        tools=found.tools if kind == "agent" else (),
         line=role.mark.line,
     )
     directory.add(role, seat)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from crewlet.agents.services import AgentServices
 from crewlet.budgets import Budgets
+from crewlet.tools.toolbox import Toolbox
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -24,5 +25,17 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
         queue=node.queue,
         clock=node.clock,
         data=data,
+        tool_sources=(_toolbox(node, closers),),
         budgets=budgets,
     )
+
+
+def _toolbox(node: Node, closers: AsyncExitStack) -> Toolbox:
+    toolbox = Toolbox(
+        node.current.get,
+        owns=lambda handle: node.fleet.owner_of(handle) == node.node_id,
+        max_servers=node.settings.node.max_tool_servers,
+        folder=node.current.folder.absolute(),
+    )
+    closers.push_async_callback(toolbox.stop)
+    return toolbox

@@ -10,6 +10,7 @@ SHAPES = {
     "lines": "list of texts",
     "command": "list of texts, or text",
     "filters": "names to texts",
+    "mapping": "names to values",
     "secret": "reference",
     "integer": "whole number",
     "number": "number",

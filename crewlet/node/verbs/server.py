@@ -22,6 +22,7 @@ from crewlet.node.verbs.revisions import RevisionVerbs
 from crewlet.node.verbs.run import RunVerbs
 from crewlet.node.verbs.schedule import ScheduleVerbs
 from crewlet.node.verbs.seat import SeatVerbs
+from crewlet.node.verbs.tools import ToolVerbs
 from crewlet.node.verbs.top import TopVerbs
 from crewlet.node.verbs.tracing import TraceVerbs
 from crewlet.node.verbs.webhook import WebhookVerbs
@@ -48,6 +49,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **WhyVerbs(node).table(),
         **ScheduleVerbs(node).table(),
         **WebhookVerbs(node).table(),
+        **ToolVerbs(node).table(),
         **TopVerbs(node).table(),
     }
 

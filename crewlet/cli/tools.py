@@ -1,0 +1,134 @@
+"""`crewlet tools`: list, show and call the MCP tools of a seat."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+import click
+
+from crewlet.cli import stdout as sink
+from crewlet.cli.exits import Failed
+from crewlet.cli.groups import OrderedGroup
+from crewlet.cli.node_client import ask
+from crewlet.cli.options import node_option, output_option
+from crewlet.cli.output import Output, encode
+from crewlet.cli.table import Column
+from crewlet.cli.terminal import visible, visible_lines
+
+COLUMNS = (Column("tool"), Column("access"), Column("rules"), Column("description", free=True))
+DESCRIPTION_CHARS = 80
+
+
+@click.group(cls=OrderedGroup)
+def tools() -> None:
+    """The MCP tools of a seat."""
+
+
+@tools.command(
+    epilog="""\b
+Examples:
+  crewlet tools ls triage
+  crewlet tools ls triage --all -o jsonl
+\b
+Exit codes: 0 listed, 1 a problem would hold the seat, 3 no such seat.
+"""
+)
+@click.argument("handle")
+@click.option("--all", "every", is_flag=True, help="Include the tools that are not offered.")
+@node_option
+@output_option
+def ls(handle: str, every: bool, data: Path, out: Output) -> None:
+    """List the tools that a seat is offered.
+
+    The seat's node asks each server anew, and starts it if necessary. Standard error gets the
+    places where the company file and a server disagree.
+    """
+    found = ask(data, "tools.ls", {"handle": handle, "all": every}, follow=True)
+    rows = [json.loads(row) for row in found]
+    listed = [row for row in rows if "problem" not in row]
+    if out.format == "table":
+        listed = [{**row, "description": _first_line(row["description"])} for row in listed]
+    out.rows(map(encode, listed), COLUMNS)
+    for row in rows:
+        if row.get("level") == "warning":
+            click.echo(f"crewlet: warning: {visible(row['problem'])}", err=True)
+    if errors := [row["problem"] for row in rows if row.get("level") == "error"]:
+        raise Failed(visible("; ".join(errors)))
+
+
+@tools.command(epilog="\b\nExamples:\n  crewlet tools show triage github__add_issue_comment\n")
+@click.argument("handle")
+@click.argument("tool")
+@node_option
+@output_option
+def show(handle: str, tool: str, data: Path, out: Output) -> None:
+    """Show a tool's description, rules and arguments."""
+    for row in ask(data, "tools.show", {"handle": handle, "tool": tool}, follow=True):
+        if out.format != "table":
+            out.one(row)
+            continue
+        facts = json.loads(row)
+        schema = json.dumps(facts.pop("parameters"), indent=2, ensure_ascii=False)
+        out.one(encode(facts))
+        _print(f"\n{schema}")
+
+
+@tools.command(
+    epilog="""\b
+Examples:
+  crewlet tools call triage github__get_issue '{"owner": "acme", "repo": "app", "number": 7}'
+  crewlet tools call triage board__comment - < arguments.json
+\b
+Exit codes: 0 done, 1 the call failed or its outcome is unknown, 3 refused.
+"""
+)
+@click.argument("handle")
+@click.argument("tool")
+@click.argument("arguments", default="{}")
+@click.option("--yes", is_flag=True, help="Approve the call of a tool that needs approval.")
+@node_option
+@output_option
+def call(handle: str, tool: str, arguments: str, yes: bool, data: Path, out: Output) -> None:
+    """Call a tool with the seat's credentials, and print its result.
+
+    ARGUMENTS is a JSON object; `-` reads it from standard input. The call has its real effect. It
+    is recorded as an operator's action and refused to the processes of a turn.
+    """
+    request = {"handle": handle, "tool": tool, "arguments": _decoded(arguments), "yes": yes}
+    rows = list(ask(data, "tools.call", request, follow=True))
+    if not rows:
+        raise Failed("the node stopped during the call, which may have taken effect")
+    result = json.loads(rows[0])
+    if out.format != "table":
+        out.one(rows[0])
+    elif not result["failed"]:
+        _print(result["text"])
+    if result["failed"]:
+        unknown = "; the call may have taken effect" if result["unknown"] else ""
+        raise Failed(f"{result['tool']} failed: {visible_lines(result['text'][:2000])}{unknown}")
+
+
+def _decoded(text: str) -> dict[str, Any]:
+    try:
+        value = json.loads(sys.stdin.buffer.read() if text == "-" else text)
+        json.dumps(value, allow_nan=False, ensure_ascii=False).encode()
+    except (ValueError, RecursionError) as error:
+        raise click.UsageError(f"ARGUMENTS is not valid JSON: {error}") from None
+    if not isinstance(value, dict):
+        raise click.UsageError("""ARGUMENTS must be a JSON object, such as '{"number": 7}'""")
+    return value
+
+
+def _first_line(text: str) -> str:
+    line = text.strip().partition("\n")[0]
+    return line if len(line) <= DESCRIPTION_CHARS else line[: DESCRIPTION_CHARS - 3] + "..."
+
+
+def _print(text: str) -> None:
+    """Control characters of a server's text must not reach a terminal."""
+    if sys.stdout.isatty():
+        text = visible_lines(text)
+    sink.write_text(text if text.endswith("\n") else f"{text}\n")
