@@ -11,9 +11,9 @@ from typing import Final
 import structlog
 from msgspec import Struct
 
+from actors.consumer import turn
 from actors.consumer.desired_state import DesiredState
 from actors.consumer.mailbox import MailboxConsumer, TimerFired
-from actors.consumer.turn import TurnTag, outcome_of
 from actors.machines import signals
 from actors.messages import (
     AttachMailbox,
@@ -319,12 +319,12 @@ class ConsumerActor(Actor):
 
     @handles(EffectEnded)
     def on_turn_ended(self, ended: EffectEnded, sender: Address) -> None:
-        assert isinstance(ended.tag, TurnTag)
+        assert isinstance(ended.tag, turn.TurnTag)
         box = self._boxes[ended.tag.box]
         if box.turn != ended.tag:
             return  # the turn was cancelled, and its messages are already requeued
         box.turn = None
-        if (outcome := outcome_of(ended)) is None:
+        if (outcome := turn.outcome_of(ended)) is None:
             box.fenced = "the completion was refused"
         else:
             box.step(signals.Ended(ended.tag.number, outcome))

@@ -212,6 +212,7 @@ def box_state(box: BoxState, *, turn: bool = False) -> str:
 
 def brakes_of(box: BoxState) -> list[str]:
     """Return the holds and flags that keep a mailbox from receiving messages."""
-    named = {"quiesced": box.quiesced, "deferred": box.deferred, "draining": box.paused}
+    deferred = box.deferred and not box.holds  # a hold defers too, and names the cause
+    named = {"quiesced": box.quiesced, "deferred": deferred, "draining": box.paused}
     holds = [f"held: {hold}" for hold in box.holds]
     return [name for name, is_set in named.items() if is_set] + holds

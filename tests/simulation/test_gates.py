@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from actors.consumer.turn import _outcome_of
+from actors.consumer.turn import outcome_of
 from actors.delivery import Fence
 from actors.fleet.lease import Fenced, SeatLease, Session
 from actors.system import EffectEnded
@@ -18,4 +18,4 @@ def test_a_turn_needs_a_renewal_of_a_moment_ago_and_a_settlement_a_session() -> 
 
 
 def test_a_turn_whose_completion_was_refused_comes_to_nothing() -> None:
-    assert _outcome_of(EffectEnded(1, None, Fenced("taken over"))) is None
+    assert outcome_of(EffectEnded(1, None, Fenced("taken over"))) is None

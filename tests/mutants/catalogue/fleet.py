@@ -106,12 +106,12 @@ def m5_epoch_of_a_session_stays(patch: Patches) -> None:
 
 
 def acks_what_was_refused(patch: Patches) -> None:
-    outcome_of = turn._outcome_of
+    outcome_of = turn.outcome_of
 
     def done(ended: Any) -> Any:
         return Ack() if isinstance(ended.error, Fenced) else outcome_of(ended)
 
-    patch.set(turn, "_outcome_of", done)
+    patch.set(turn, "outcome_of", done)
 
 
 @TIER.fault(seeds("S7", "zombies", 3), lines=(280,))
