@@ -120,7 +120,7 @@ class RevisionReconciler:
         await self.roster.register(seat.handle for seat in self._current.company.agents())
         self.orphans = await self.orphan_warning(self._current.company)
         if self.orphans:
-            log.warning("removed_seats_have_messages", detail=self.orphans)
+            log.info("removed_seats_have_messages", detail=self.orphans)
 
     async def orphan_warning(self, company: Company) -> str:
         """Describe the messages of seats that `company` lacks; '' if none, or if unknown."""

@@ -81,6 +81,8 @@ class CompanyVerbs:
 
     async def status(self, _: Nothing, caller: Caller) -> Rows:
         node = self._node
+        edge = node.edge
+        chats = {"slack": list(edge.slack.accounts), "mattermost": list(edge.mattermost.accounts)}
         yield {
             "node": node.node_id,
             "pid": os.getpid(),
@@ -95,8 +97,7 @@ class CompanyVerbs:
             "note": str(node.trouble() or node.fleet.protocol_conflict()),
             "running": [msgspec.to_builtins(turn) for turn in node.turns.all_running()],
             "refused_webhooks": msgspec.to_builtins(node.edge.refusals.rows()),
-            "slack": msgspec.to_builtins(list(node.edge.slack.accounts)),
-            "mattermost": msgspec.to_builtins(list(node.edge.mattermost.accounts)),
+            **{name: msgspec.to_builtins(rows) for name, rows in chats.items() if rows},
         }
 
     async def _state(self) -> str:
