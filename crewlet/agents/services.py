@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -13,6 +14,9 @@ from crewlet.company import Company
 from crewlet.coordination.store import Store
 from crewlet.queue import Publisher
 from crewlet.tools.tool import ToolSource
+
+if TYPE_CHECKING:
+    from crewlet.approvals.approvals import Approvals
 
 
 class AgentServices(Struct, frozen=True, kw_only=True):
@@ -26,3 +30,4 @@ class AgentServices(Struct, frozen=True, kw_only=True):
     data: Path | None = None
     tool_sources: tuple[ToolSource, ...] = ()
     budgets: Budgets | None = None
+    approvals: Approvals | None = None

@@ -16,6 +16,7 @@ ROWS: Final = (
     Column("state"),
     Column("holds"),
     Column("since"),
+    Column("waits_for"),
     Column("text", free=True),
 )
 
@@ -26,6 +27,7 @@ the worker reports the run's result.
 Examples:
   crewlet run ls
   crewlet run complete dev build-17 "all green"
+  crewlet run answer dev approval-3f9c0a11d2 yes
 """
 
 
@@ -42,6 +44,11 @@ def _text(name: str, *, required: bool = False) -> click.Argument:
 def _read(args: Args) -> Args:
     """Replace `-` with standard input, because a result may be too long for a command line."""
     return {**args, "text": sys.stdin.read().strip()} if args["text"] == "-" else args
+
+
+def _read_question(args: Args) -> Args:
+    """Leave out an empty `of`, which a node of the previous release does not know."""
+    return {key: value for key, value in _read(args).items() if key != "of" or value}
 
 
 ACTS: Final = (
@@ -84,10 +91,33 @@ ACTS: Final = (
         about="Park a run on a question; its seat continues meanwhile.",
         more="The next message in the run's conversation is the answer and starts no turn. "
         "crewlet does not post the question; the worker must do that.",
-        params=(handle(), _run_id(), _text("QUESTION", required=True)),
+        params=(
+            handle(),
+            _run_id(),
+            _text("QUESTION", required=True),
+            click.Option(
+                ["--of"],
+                multiple=True,
+                metavar="HUMAN",
+                help="Accept an answer only from this human seat. May be repeated.",
+            ),
+        ),
+        columns=DONE,
+        prepared=_read_question,
+        examples="run ask dev build-17 'Which branch?'",
+    ),
+    RemoteCommand(
+        words="run answer",
+        about="Approve or refuse a call, or answer a run's question.",
+        more="Only `yes` approves: it releases the call that `run show` shows, once. Any other "
+        "text refuses it and is passed to the agent. For a conversation that the loop guard "
+        "holds, `no` drops the waiting messages and any other answer resumes it. The processes "
+        "of a turn cannot run this command.",
+        params=(handle(), _run_id(), _text("yes|no|TEXT", required=True)),
         columns=DONE,
         prepared=_read,
-        examples="run ask dev build-17 'Which branch?'",
+        examples="run answer dev approval-3f9c0a11d2 yes\n"
+        "run answer dev approval-3f9c0a11d2 'no, wait for the tests'",
     ),
     RemoteCommand(
         words="run take",

@@ -12,6 +12,7 @@ from msgspec import structs
 
 from actors.delivery import MAX_BATCH, MAX_LINGER_S
 from crewlet.company.agent import AGENT
+from crewlet.company.approvals import APPROVAL_KEYS, APPROVAL_SECTIONS, approvers_key
 from crewlet.company.budget import BUDGET, BUDGET_KEY
 from crewlet.company.endpoint import OPENAI
 from crewlet.company.integrations import SLACK_API
@@ -141,6 +142,7 @@ _COMPANY: Final = {
         example="100",
         about="Notifications per seat and second; the rest is skipped. 0 means no limit.",
     ),
+    **APPROVAL_KEYS,
 }
 
 _UNIT: Final = {
@@ -171,6 +173,7 @@ _UNIT: Final = {
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the unit."),
     "roles": Key(shape="tables", of="role", about="The seats of the unit."),
     "units": Key(shape="tables", of="unit", spellings=("children",), about="Nested units."),
+    "approvers": approvers_key("the outer unit's or the company's"),
 }
 
 _ROLE: Final = {
@@ -220,6 +223,7 @@ _ROLE: Final = {
     "budget": BUDGET_KEY,
     "workspace": WORKSPACE_KEY,
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the role."),
+    "approvers": approvers_key("the unit's or the company's"),
 }
 
 _ACCOUNTS: Final = {
@@ -441,6 +445,7 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "scheduling": SCHEDULING,
     "schedule": SCHEDULE,
     "dead_letters": _DEAD_LETTERS,
+    **APPROVAL_SECTIONS,
     "route": _ROUTE,
     "integrations": _INTEGRATIONS,
     **_SECRETS,

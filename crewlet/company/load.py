@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+from crewlet.company.approvals import read_approvals
 from crewlet.company.budget import read_budgets
 from crewlet.company.doubts import warn_of_accounts, warn_of_route
 from crewlet.company.handlers import read_handler
@@ -160,6 +161,7 @@ def _build(record: SectionValues, directory: Directory) -> Company:
         budgets=read_budgets(record, directory),
         workspaces=read_workspaces(record, directory),
         models=read_models(record, report),
+        approvals=read_approvals(record, directory),
         dead_letters_to=_dead_letters_to(record, directory),
     )
 

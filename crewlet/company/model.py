@@ -19,6 +19,7 @@ from actors.delivery import MAX_BATCH, MAX_LINGER_S, BatchOptions
 from actors.machines.placement import Demand
 from actors.machines.retry_policy import RetryPolicy
 from crewlet.company.agent import AgentSpec
+from crewlet.company.approvals import ApprovalSettings
 from crewlet.company.budget import Budget
 from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.integrations import Integrations
@@ -182,6 +183,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     budgets: tuple[Budget, ...] = ()
     workspaces: Mapping[str, WorkspaceSpec] = field(default_factory=dict)
     models: Mapping[str, ModelSpec] = field(default_factory=dict)
+    approvals: ApprovalSettings = field(default_factory=ApprovalSettings)
     source_text: str = ""
 
     def __repr__(self) -> str:

@@ -7,6 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from crewlet.agents.services import AgentServices
+from crewlet.approvals.approvals import Approvals
+from crewlet.approvals.notify import Notifier
+from crewlet.approvals.reminders import Reminders
 from crewlet.budgets import Budgets
 from crewlet.tools.toolbox import Toolbox
 
@@ -27,7 +30,21 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
         data=data,
         tool_sources=(_toolbox(node, closers),),
         budgets=budgets,
+        approvals=_approvals(node, closers),
     )
+
+
+def _approvals(node: Node, closers: AsyncExitStack) -> Approvals:
+    reminders = Reminders(
+        node.runs,
+        Notifier(node.current.get, node.current.folder.absolute(), None),
+        node.current.get,
+        node.clock,
+        owns=lambda handle: node.fleet.owner_of(handle) == node.node_id,
+    )
+    node.runs.on_request(reminders.watch)
+    closers.push_async_callback(reminders.stop)
+    return Approvals(node.runs, node.current.get, node.clock, node.node_id)
 
 
 def _toolbox(node: Node, closers: AsyncExitStack) -> Toolbox:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -43,6 +43,7 @@ class ActiveRuns:
         self._holds = holds
         self._cache: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
         self._hold_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self.on_request: Callable[[str], None] = lambda handle: None
 
     def of(self, handle: str) -> Sequence[Run]:
         return [stored.run for stored in self._cache[handle].values()]
@@ -51,7 +52,7 @@ class ActiveRuns:
         return any(run.holds for run in self.of(handle))
 
     def asking(self, handle: str) -> Sequence[Run]:
-        return [run for run in self.of(handle) if run.state is RunState.ASKING]
+        return [run for run in self.of(handle) if run.state is RunState.ASKING and not run.request]
 
     def begin(self, handle: str, rows: Sequence[StoredRun]) -> None:
         """Replace the cached runs of a newly acquired seat."""
@@ -65,6 +66,8 @@ class ActiveRuns:
             self._cache[run.handle].pop(run.run_id, None)
         else:
             self._cache[run.handle][run.run_id] = stored
+            if run.request is not None:
+                self.on_request(run.handle)
         return stored
 
     async def change(

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Final, TypeAlias
 
 import msgspec
-from msgspec import UNSET, Struct
+from msgspec import UNSET, Raw, Struct
 
 from crewlet.events import Event, Trace, decode, types
 from crewlet.events.bodies import RunAnswered, RunAsked, RunEnded, RunSaid, RunStarted
@@ -26,10 +26,15 @@ Said: TypeAlias = Asked | Ended
 """The inputs that a control message can carry."""
 
 
-def said(event_type: str, run_id: str, text: str, at: datetime) -> Event:
+RELEASED: Final = "released_by_run"
+"""Extra field of an event that the loop guard had held."""
+
+
+def said(event_type: str, run_id: str, text: str, at: datetime, of: Sequence[str] = ()) -> Event:
     """Build a control message."""
     body = RunSaid(run_id=run_id, text=text)
-    return Event.new(event_type, at=at, trace=Trace.current(), body=body)
+    payload = {"of": list(of)} if of else {}
+    return Event.new(event_type, at=at, trace=Trace.current(), payload=payload, body=body)
 
 
 def input_of(event: Event) -> Said | None:
@@ -38,7 +43,7 @@ def input_of(event: Event) -> Said | None:
         return None
     notice = RunNotice(event.id, event.timestamp, event.read(RunSaid).text)
     if event.type == types.RUN_CLARIFICATION_REQUESTED:
-        return Asked(notice)
+        return Asked(notice, event.extra("of", tuple[str, ...], ()))
     return Ended(notice, failed=event.type == types.RUN_FAILED)
 
 
@@ -71,6 +76,13 @@ def handed_back(run: Run, reply: RunReply) -> Event:
     event = decode(reply.event.encode())
     id = derived_id(reply.event_id, run.handle, run.run_id, "handed back")
     return msgspec.structs.replace(event, id=id)
+
+
+def released(run: Run, held: str) -> Event:
+    """An event that the loop guard had held. It keeps its id: no turn has handled it."""
+    event = decode(held.encode())
+    mark = Raw(msgspec.json.encode(run.run_id))
+    return msgspec.structs.replace(event, payload={**event.payload, RELEASED: mark})
 
 
 def resumed_turn(event: Event) -> str:

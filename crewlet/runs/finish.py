@@ -10,6 +10,7 @@ from typing import Final
 
 from actors.ports import Clock
 from crewlet import topics
+from crewlet.events.ids import derived_id
 from crewlet.queue import Publisher
 from crewlet.runs import events as notices
 from crewlet.runs.active import ActiveRuns
@@ -42,14 +43,23 @@ class RunFinisher:
         if (reply := run.outbox) is not None:
             await self._return_reply(run, reply)
         event = notices.ended(run, run.end)
-        await self._queue.publish(topics.inbox(run.handle), event, within_s=PUBLISH_S)
+        inbox = topics.inbox(run.handle)
+        for held in () if run.request is None else run.request.released:
+            message = notices.released(run, held)
+            again = derived_id(message.id, event.id, "released")
+            await self._queue.publish(inbox, message, message_id=again, within_s=PUBLISH_S)
+        if run.request is None or run.request.wakes:
+            await self._queue.publish(inbox, event, within_s=PUBLISH_S)
         await self._queue.record(event)
         return await self._active.change(run.handle, run.run_id, Told())
 
     async def worked(self, run: Run) -> None:
-        """Record the suspended turn's triggers, in case its node died before it could."""
+        """Record the suspended turn's triggers, in case its node died before it could.
+
+        A request is stored before its turn ends. That turn may run again, and finds it.
+        """
         origin = run.origin
-        if origin.triggers:
+        if origin.triggers and run.request is None:
             await self._ledger.record(
                 run.handle,
                 origin.triggers,

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import Final
 
 import structlog
 from msgspec import Struct
+from msgspec.structs import replace
 
 from actors.delivery import Ack, Nak, Outcome, Partition
 from actors.fleet.lease import Fenced
@@ -17,20 +18,23 @@ from crewlet import topics
 from crewlet.coordination.store import Conflict, Store
 from crewlet.errors import CrewletError, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, decode, encode, types
-from crewlet.events.ids import derived_id
+from crewlet.events.ids import derived_id, new_id
 from crewlet.handlers.outcomes import answered
 from crewlet.queue import Published, Publisher
 from crewlet.queue.decode import conversation_identity, event_of
 from crewlet.runs import events as notices
 from crewlet.runs.active import RUN, ActiveRuns, NoRun
 from crewlet.runs.finish import RunFinisher
+from crewlet.runs.request import Request, Verdict
 from crewlet.runs.state_machine import (
     Adopted,
+    Decided,
     Ended,
     HandedBack,
     IllegalInput,
     Origin,
     Replied,
+    RequestInput,
     Run,
     RunNotice,
     RunReply,
@@ -99,17 +103,21 @@ class Runs:
         """Report that the run has failed."""
         return await self._send_control(handle, types.RUN_FAILED, run_id, reason)
 
-    async def asks(self, handle: str, run_id: str, question: str) -> Published:
+    async def asks(
+        self, handle: str, run_id: str, question: str, of: Sequence[str] = ()
+    ) -> Published:
         """Make the run wait for the next message of its conversation, without holding the seat.
 
-        The caller must post the question where people can see it.
+        The caller must post the question where people can see it. With `of`, only a message from
+        the verified account of one of these human seats is the answer.
         """
-        return await self._send_control(handle, types.RUN_CLARIFICATION_REQUESTED, run_id, question)
+        event_type = types.RUN_CLARIFICATION_REQUESTED
+        return await self._send_control(handle, event_type, run_id, question, of)
 
     async def _send_control(
-        self, handle: str, event_type: str, run_id: str, text: str
+        self, handle: str, event_type: str, run_id: str, text: str, of: Sequence[str] = ()
     ) -> Published:
-        event = notices.said(event_type, run_id, answered(text).answer or "", self._clock.now())
+        event = notices.said(event_type, run_id, answered(text).answer or "", self._clock.now(), of)
         return await self._queue.publish(topics.control(handle), event)
 
     async def take(self, handle: str, run_id: str) -> Event:
@@ -136,6 +144,11 @@ class Runs:
     async def get(self, handle: str, run_id: str) -> Run:
         """Read a run. Raises NoRun if it does not exist."""
         return (await self._read(handle, run_id)).run
+
+    async def find(self, handle: str, run_id: str) -> Run | None:
+        """Read a run from the store; None if it does not exist."""
+        stored = await self._store.get(handle, run_id)
+        return None if stored is None else stored.run
 
     async def _read(self, handle: str, run_id: str) -> StoredRun:
         stored = await self._store.get(handle, run_id)
@@ -248,7 +261,8 @@ class Runs:
                 stored = await self._active.change(handle, run_id, given)
             except IllegalInput as error:
                 raise StoreUnavailable(str(error)) from error
-        self._queue.record_soon(notices.started(stored.run))
+        if stored.run.request is None:
+            self._queue.record_soon(notices.started(stored.run))
         await self._active.try_update_hold(handle)
         return Opened(stored, None if before is None else before.run)
 
@@ -261,6 +275,8 @@ class Runs:
     async def withdraw(self, opened: Opened) -> None:
         """Undo `open` for a fenced turn, unless the seat's new owner has written the row since."""
         stored, run = opened.stored, opened.stored.run
+        if run.request is not None:
+            return  # the rerun of the turn waits for the same answer
         before = opened.before or step(run, Withdrawn(self._withdrawal(run)))
         try:
             self._active.remember(await self._store.write(stored, before))
@@ -271,12 +287,83 @@ class Runs:
         id = derived_id(run.handle, run.run_id, run.origin.turn_id, "withdrawn")
         return RunNotice(id, self._clock.now(), "its turn had lost the seat")
 
+    # -- questions that the node puts to a person ---------------------------------------
+
+    def on_request(self, listener: Callable[[str], None]) -> None:
+        """Call `listener(handle)` whenever an unfinished request is loaded or changed here."""
+        self._active.on_request = listener
+
+    async def ask_person(
+        self,
+        handle: str,
+        run_id: str,
+        origin: Origin,
+        text: str,
+        request: Request,
+        *,
+        of: tuple[str, ...],
+        within: timedelta | None = None,
+    ) -> Run:
+        """Open a run that waits for a verdict, in one write. It replaces a finished run.
+
+        An open run with this id is returned as it is. Raises Fenced if a later owner of the seat
+        wrote the row. After StoreUnavailable the result is unknown and a retry is safe.
+        """
+        now, before = self._clock.now(), await self._store.get(handle, run_id)
+        question = RunNotice(new_id(), now, text)
+        run = replace(
+            opened(handle, run_id, Suspended(origin=origin, at=now)),
+            state=RunState.ASKING,
+            question=question,
+            of=of,
+            request=replace(request, expires_at=None if within is None else now + within),
+        )
+        if before is None:
+            await self._create(run)
+        elif origin.epoch < before.run.origin.epoch:
+            raise Fenced(f"run {run_id} of {handle} belongs to a later owner of the seat")
+        elif not before.run.over:
+            return self._active.remember(before).run
+        else:
+            try:
+                self._active.remember(
+                    await self._store.write(await self._finisher.tell(before), run)
+                )
+            except Conflict as error:
+                raise StoreUnavailable(f"run {run_id} changed meanwhile; try again") from error
+        self._queue.record_soon(notices.started(run))
+        self._queue.record_soon(notices.asked(run, question))
+        return run
+
+    async def apply(self, run: Run, given: RequestInput) -> Run:
+        """Change a request's row. NoRun and IllegalInput mean that nothing changed."""
+        return (await self._active.change(run.handle, run.run_id, given)).run
+
+    async def decide(self, run: Run, verdict: Verdict, text: str) -> None:
+        """Store the verdict and publish `text` as the run's end. Only the first verdict counts:
+        a later one raises IllegalInput."""
+        assert run.question is not None, "a request has a question"
+        notice = RunNotice(derived_id(run.question.id, "verdict"), verdict.at, text)
+        await self.apply(run, Decided(run.question.id, verdict, notice))
+        try:
+            await self.finish(run)
+        except _UNKNOWN as error:  # crewlet.approvals.reminders tries again
+            log.warning("run_end_not_published", seat=run.handle, run=run.run_id, error=str(error))
+
+    async def finish(self, run: Run) -> None:
+        """Publish the end of a run if it is over and that has not been done."""
+        stored = await self._store.get(run.handle, run.run_id)
+        if stored is not None and self._active.remember(stored).run.over:
+            await self._finisher.tell(stored)
+            await self._sweep(run.handle)
+
     # -- answers -----------------------------------------------------------------------
 
-    def asked(self, handle: str, event: Event) -> Run | None:
+    def asked(self, handle: str, event: Event, person: Callable[[], str] = str) -> Run | None:
         """The longest-waiting run whose question this event may answer. Does no I/O.
 
-        The end of another run is never an answer.
+        The end of another run is never an answer. `person` returns the human seat that wrote the
+        event, if any.
         """
         identity = conversation_identity(event)
         if not identity or event.type in notices.ENDS:
@@ -287,6 +374,7 @@ class Runs:
             if run.origin.conversation_identity == identity
             and run.question is not None
             and event.timestamp > run.question.at
+            and (not run.of or person() in run.of)
         ]
         return min(found)[2] if found else None
 

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from crewlet.errors import CrewletError
 from crewlet.events.bodies import WorkItem
+from crewlet.runs.request import Request, Verdict
 
 
 class IllegalInput(CrewletError):
@@ -75,7 +76,11 @@ class Origin(Struct, frozen=True, kw_only=True):
 
 
 class Run(Struct, frozen=True, kw_only=True):
-    """The stored row of a run. `node` is the node that opened or last adopted it."""
+    """The stored row of a run. `node` is the node that opened or last adopted it.
+
+    `of` names the human seats that may answer its question. `request` is set if the node itself
+    asks them: such a run has no worker, never holds its seat, and ends with the verdict.
+    """
 
     handle: str
     run_id: str
@@ -87,6 +92,8 @@ class Run(Struct, frozen=True, kw_only=True):
     reply: RunReply | None = None
     end: RunNotice | None = None
     told: bool = False
+    of: tuple[str, ...] = ()
+    request: Request | None = None
 
     @property
     def over(self) -> bool:
@@ -95,7 +102,7 @@ class Run(Struct, frozen=True, kw_only=True):
     @property
     def holds(self) -> bool:
         """Whether the run holds its seat. It does so until its end is published, unless it asks."""
-        return not self.told and self.state is not RunState.ASKING
+        return not self.told and self.state is not RunState.ASKING and self.request is None
 
     @property
     def outbox(self) -> RunReply | None:
@@ -120,9 +127,10 @@ class Adopted(Struct, frozen=True):
 
 
 class Asked(Struct, frozen=True):
-    """The run waits for an answer."""
+    """The run waits for an answer: from the human seats `of`, or from any sender if it is empty."""
 
     notice: RunNotice
+    of: tuple[str, ...] = ()
 
 
 class Replied(Struct, frozen=True):
@@ -159,8 +167,48 @@ class Withdrawn(Struct, frozen=True):
     notice: RunNotice
 
 
+class Decided(Struct, frozen=True):
+    """The request `question_id` has its verdict. `notice` tells it to the seat."""
+
+    question_id: str
+    verdict: Verdict
+    notice: RunNotice
+
+
+class Notified(Struct, frozen=True):
+    """The `number`-th notice of a request was sent. `error` names the ways that failed."""
+
+    number: int
+    at: datetime
+    error: str = ""
+
+
+class Used(Struct, frozen=True):
+    """The call `key` of a turn receives the verdict."""
+
+    key: str
+    turn_id: str
+
+
+class Held(Struct, frozen=True):
+    """The loop guard keeps these events, as JSON, from the seat."""
+
+    events: tuple[str, ...]
+
+
+RequestInput: TypeAlias = Decided | Notified | Used | Held
+
 Input: TypeAlias = (
-    Suspended | Adopted | Asked | Replied | Taken | Ended | HandedBack | Told | Withdrawn
+    Suspended
+    | Adopted
+    | Asked
+    | Replied
+    | Taken
+    | Ended
+    | HandedBack
+    | Told
+    | Withdrawn
+    | RequestInput
 )
 
 
@@ -172,6 +220,8 @@ def opened(handle: str, run_id: str, given: Suspended) -> Run:
 
 def step(run: Run, given: Input) -> Run:
     """Return the row after the input, or the same row if the input was already applied."""
+    if run.request is not None and (changed := _step_request(run, run.request, given)):
+        return changed
     kind = type(given)
     if (known := _ALREADY_APPLIED.get(kind)) is not None and known(run, given):
         return run
@@ -181,6 +231,37 @@ def step(run: Run, given: Input) -> Run:
             f"run {run.run_id} of {run.handle} {_describe_state(run)}: {_REFUSALS[kind]}"
         )
     return change(run, given)
+
+
+def _step_request(run: Run, request: Request, given: Input) -> Run | None:
+    """Apply the inputs that differ for a request. Return None for those of an ordinary run."""
+    match given:
+        case Suspended() if run.over:
+            return run  # the verdict came first, and its event resumes the turn
+        case Suspended():
+            triggers = tuple(dict.fromkeys((*run.origin.triggers, *given.origin.triggers)))
+            return replace(run, origin=replace(given.origin, triggers=triggers))
+        case Decided() if run.end is not None and request.verdict == given.verdict:
+            return run
+        case Decided() if not run.over and run.question and run.question.id == given.question_id:
+            state = RunState.FAILED if given.verdict.answer == "expired" else RunState.COMPLETED
+            decided = replace(request, verdict=given.verdict)
+            return replace(run, state=state, end=given.notice, request=decided)
+        case Notified() if not run.over:
+            sent = replace(
+                request, notices=given.number, notified_at=given.at, notice_error=given.error
+            )
+            return replace(run, request=sent)
+        case Used() if (request.used_by, request.used_in) == (given.key, given.turn_id):
+            return run
+        case Used() if run.over and not request.used_in:
+            return replace(run, request=replace(request, used_by=given.key, used_in=given.turn_id))
+        case Held() if not run.over:
+            held = tuple(dict.fromkeys((*request.held, *given.events)))
+            return replace(run, request=replace(request, held=held))
+        case Asked() | Replied() | Ended(failed=False):
+            raise IllegalInput(f"run {run.run_id} of {run.handle} ends only by a person's answer")
+    return None
 
 
 def _describe_state(run: Run) -> str:
@@ -205,6 +286,10 @@ _REFUSALS: Final[dict[type, str]] = {
     HandedBack: "there is no reply to return",
     Told: "it cannot be over yet",
     Withdrawn: "it cannot be withdrawn",
+    Decided: "it takes no answer",
+    Notified: "it needs no notice",
+    Used: "it has no verdict for this call",
+    Held: "it keeps no messages",
 }
 
 # -- repeated inputs -------------------------------------------------------------------
@@ -272,7 +357,7 @@ def _adopted(run: Run, given: Adopted) -> Run:
 
 
 def _asked(run: Run, given: Asked) -> Run:
-    return replace(run, state=RunState.ASKING, question=given.notice, reply=None)
+    return replace(run, state=RunState.ASKING, question=given.notice, reply=None, of=given.of)
 
 
 def _replied(run: Run, given: Replied) -> Run:

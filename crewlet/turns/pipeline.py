@@ -16,6 +16,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from actors.delivery import Ack, Defer, Outcome, PartialOutcome, Partition
+from crewlet.approvals.answers import TakeVerdicts
+from crewlet.approvals.loop_guard import LoopGuard
 from crewlet.turns.pending import PendingTurn, SeatHandler, Step
 from crewlet.turns.runner import TurnRunner
 from crewlet.turns.services import Services
@@ -68,6 +70,8 @@ def steps_of(services: Services) -> Sequence[Step]:
         CheckSeatLease(services.clock),
         CheckHolds(services.holds, nobody_works_it, services.runs.holding),
         SkipCompleted(services.ledger, services.queue, services.clock, services.outboxes),
-        OfferRunAnswers(services.runs),
+        TakeVerdicts(services.runs, services.company, services.clock),
+        OfferRunAnswers(services.runs, services.company),
+        *([] if services.agents is None else [LoopGuard(services.runs, services.agents)]),
         CoalesceMessages(services.queue, services.clock),
     )

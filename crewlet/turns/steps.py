@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -10,6 +11,8 @@ import structlog
 from actors.delivery import Defer, Nak, ReceivedMessage
 from actors.ports import BrokerError, Clock
 from crewlet import topics
+from crewlet.approvals.acts import act_of
+from crewlet.company import Company
 from crewlet.errors import CorruptEvent, CrewletError, StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.bodies import NotificationsCoalesced
@@ -72,8 +75,9 @@ class CheckSeatLease:
 class OfferRunAnswers:
     """Offers messages to runs that wait for an answer. Does no I/O if no run waits."""
 
-    def __init__(self, runs: Runs) -> None:
+    def __init__(self, runs: Runs, company: Callable[[], Company] | None = None) -> None:
         self._runs = runs
+        self._company = company
 
     async def __call__(self, work: PendingTurn) -> Defer | None:
         try:
@@ -90,12 +94,17 @@ class OfferRunAnswers:
         """The message that a run accepted, if any."""
         for message in work.letters:
             event = event_of(message)
-            run = self._runs.asked(work.seat.handle, event)
+            run = self._runs.asked(work.seat.handle, event, partial(self._writer, event))
             if run is None or _is_near_delivery_limit(message):
                 continue
             if await self._runs.offer(run, event):
                 return message
         return None
+
+    def _writer(self, event: Event) -> str:
+        """The human seat that wrote this message from its verified account, or ''."""
+        act = None if self._company is None else act_of(event, self._company())
+        return act.person if act is not None and act.said else ""
 
 
 def _is_near_delivery_limit(message: ReceivedMessage) -> bool:

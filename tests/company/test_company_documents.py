@@ -76,14 +76,17 @@ def _quoted(text: str) -> str:
 
 EXAMPLES = {
     "company": "{all}",
-    "unit": "{{name: O, roles: [{{name: boss}}], units: [{all}]}}",
-    "role": "{{name: O, roles: [{all}, {{name: ops}}, {{name: Reviewer}}]}}",
+    "unit": "{{name: O, roles: [{{name: boss, kind: human}}], units: [{all}]}}",
+    "role": "{{name: O, roles: [{all}, {{name: ops}}, {{name: Reviewer}}, "
+    "{{name: boss, kind: human}}]}}",
     "contact": "{{name: O, roles: [{{name: A, contact: {all}}}]}}",
     "handler": "{{name: O, roles: [name: A], handler: {all}}}",
     "placement": "{{name: O, roles: [{{name: A, placement: {all}}}]}}",
     "scheduling": "{{name: O, roles: [name: A], scheduling: {all}}}",
     "schedule": "{{name: O, units: [{{name: U, lead: A, roles: [name: A], schedules: [{all}]}}]}}",
     "dead_letters": "{{name: O, roles: [name: Triage], dead_letters: {all}}}",
+    "approvals": "{{name: O, roles: [name: A], approvals: {all}}}",
+    "notify": "{{name: O, roles: [name: A], notify: {all}}}",
     "route": "{{name: O, roles: [name: Triage], routes: [{all}]}}",
     **{
         vendor: f"{{{{name: O, roles: [name: A], integrations: {{{{{vendor}: {{all}}}}}}}}}}"
@@ -97,7 +100,7 @@ EXAMPLES = {
 def test_every_example_is_accepted(name: str) -> None:
     text = EXAMPLES[name].format(all=example(name))
     if name == "company":
-        text = text[:-1] + ", roles: [name: A]}"
+        text = text[:-1] + ", roles: [name: A, {name: boss, kind: human}]}"
     env = {f"{vendor.upper()}_WEBHOOK_SECRET": "s" for vendor in (*VENDORS, "old")}
     env |= {"MATTERMOST_HOOK_TOKEN": "s", "MATTERMOST_ACCESS_TOKEN": "s", "DEPLOYS_SECRET": "s"}
     env |= {"SLACK_APP_TOKEN": "s"}

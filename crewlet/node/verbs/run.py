@@ -1,4 +1,4 @@
-"""Verbs for long runs: list, show, complete, fail, ask a question and take its answer."""
+"""Verbs for long runs: list, show, complete, fail, ask a question, answer it, take the answer."""
 
 from __future__ import annotations
 
@@ -9,7 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
-from crewlet.events import Event
+from crewlet.approvals import wording
+from crewlet.approvals.answers import decide
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import TaskAssigned
+from crewlet.handlers.outcomes import answered
 from crewlet.node.verbs.operation import (
     SHOWN,
     AnyOperation,
@@ -20,6 +24,7 @@ from crewlet.node.verbs.operation import (
     the_handle,
 )
 from crewlet.runs.active import NoRun
+from crewlet.runs.request import Verdict
 from crewlet.runs.state_machine import Run, RunNotice, RunState
 
 if TYPE_CHECKING:
@@ -45,9 +50,15 @@ class Saying(Struct, frozen=True, forbid_unknown_fields=True):
     text: str = ""
 
 
+class Asking(Saying, frozen=True, forbid_unknown_fields=True):
+    """`of` names the human seats that may answer; if it is empty, any sender may."""
+
+    of: tuple[str, ...] = ()
+
+
 class RunRow(Struct, frozen=True, kw_only=True):
     """`since` is the time of its open question or end, else of its start. `text` is the question or
-    the result."""
+    the result. `waits_for` names the people who may answer."""
 
     handle: str
     run_id: str
@@ -55,6 +66,7 @@ class RunRow(Struct, frozen=True, kw_only=True):
     holds: bool
     since: datetime
     text: str = ""
+    waits_for: str = ""
 
 
 class RunVerbs:
@@ -69,7 +81,10 @@ class RunVerbs:
             "run.show": Operation(OfRun, self.show),
             "run.complete": Operation(Saying, self.complete, target=the_handle, where="owner"),
             "run.fail": Operation(Saying, self.fail, target=the_handle, where="owner"),
-            "run.ask": Operation(Saying, self.ask, target=the_handle, where="owner"),
+            "run.ask": Operation(Asking, self.ask, target=the_handle, where="owner"),
+            "run.answer": Operation(
+                Saying, self.answer, target=the_handle, where="owner", people_only=True
+            ),
             "run.take": Operation(OfRun, self.take, target=the_handle, where="owner"),
         }
 
@@ -93,15 +108,46 @@ class RunVerbs:
         await self._node.runs.failed(args.handle, args.run_id, reason)
         yield self._done(args, "its failure goes to the seat's inbox")
 
-    async def ask(self, args: Saying, caller: Caller) -> Rows:
+    async def ask(self, args: Asking, caller: Caller) -> Rows:
         run = await self._check(args)
         if not args.text.strip():
             raise Refused("bad_args", "a question is needed", exit=2)
         if run is not None and run.state is RunState.RESUMING:
             hint = f"`crewlet run take {args.handle} {args.run_id}` takes it"
             raise Refused("not_so", f"its last question was answered: {hint}")
-        await self._node.runs.asks(args.handle, args.run_id, args.text)
-        yield self._done(args, "the next message of its conversation is its answer")
+        for handle in args.of:
+            if (seat := self._node.company.seat(handle)) is None or seat.is_agent:
+                why = f"{handle[:SHOWN]!r} is not a human seat; `crewlet seats` lists the seats"
+                raise Refused("bad_args", why, exit=2)
+        await self._node.runs.asks(args.handle, args.run_id, args.text, args.of)
+        by = f" by {' or '.join(args.of)}" if args.of else ""
+        yield self._done(args, f"the next message of its conversation{by} is its answer")
+
+    async def answer(self, args: Saying, caller: Caller) -> Rows:
+        run, text = await self._run(args.handle, args.run_id), answered(args.text).answer or ""
+        if not text.strip():
+            raise Refused("bad_args", "an answer is needed: yes, no or a text", exit=2)
+        if run.state is not RunState.ASKING:
+            ended = f": {run.end.text[:500]}" if run.end is not None else ""
+            raise Refused("not_so", f"the run waits for no answer{ended}")
+        if run.request is None:
+            await self._answer_worker(run, text, caller)
+            yield self._done(args, "the run keeps the answer until its worker takes it")
+            return
+        said, now = wording.read_answer(text), self._node.clock.now()
+        if said.run_id not in ("", run.run_id):
+            raise Refused("bad_args", f"the answer names another run: {said.run_id}", exit=2)
+        words = text if said.answer == "text" else said.text
+        verdict = Verdict(answer=said.answer, at=now, by=f"operator {caller.user}", text=words)
+        await decide(self._node.runs, run, verdict)
+        yield self._done(args, wording.effect(run.request, verdict))
+
+    async def _answer_worker(self, run: Run, text: str, caller: Caller) -> None:
+        body = TaskAssigned(handle=run.handle, text=text, sender=caller.user)
+        now = self._node.clock.now()
+        event = Event.new(types.TASK_ASSIGNED, at=now, trace=Trace.current(), body=body)
+        if not await self._node.runs.offer(run, event):
+            raise Refused("not_so", "the run took no answer; `crewlet run show` says why")
 
     async def take(self, args: OfRun, caller: Caller) -> Rows:
         await self._run(args.handle, args.run_id)
@@ -131,6 +177,8 @@ class RunVerbs:
             raise
         if run.over:
             raise Refused("not_so", f"the run has already {run.state.value}")
+        if run.request is not None:
+            raise Refused("not_so", f"the run waits for a person: `{wording.command_for(run)}`")
         return run
 
     def _done(self, args: Saying, note: str) -> Done:
@@ -146,6 +194,7 @@ def row_of(run: Run) -> RunRow:
         holds=run.holds,
         since=run.opened_at if notice is None else notice.at,
         text="" if notice is None else notice.text,
+        waits_for=_waits_for(run),
     )
 
 
@@ -168,6 +217,32 @@ def shown(run: Run) -> dict[str, Any]:
         "answer_taken": run.reply.taken if run.reply else None,
         "ended_at": run.end.at if run.end else None,
         "text": notice.text if notice else "",
+        "waits_for": _waits_for(run),
+        **_request_details(run),
+    }
+
+
+def _waits_for(run: Run) -> str:
+    restricted = run.state is RunState.ASKING and (run.of or run.request)
+    return wording.waits_for(run) if restricted else ""
+
+
+def _request_details(run: Run) -> dict[str, Any]:
+    if (request := run.request) is None:
+        return {}
+    verdict = request.verdict
+    return {
+        "kind": request.kind,
+        "tool": request.tool,
+        "arguments": request.arguments,
+        "held_messages": len(request.held),
+        "expires_at": request.expires_at,
+        "notified_at": request.notified_at,
+        "not_notified": request.notice_error,
+        "verdict": verdict.answer if verdict else "",
+        "answered_by": verdict.by if verdict else "",
+        "answer_taken": bool(request.used_in) if verdict and request.tool else None,
+        "answer_with": "" if run.over else wording.command_for(run),
     }
 
 

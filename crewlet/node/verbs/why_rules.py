@@ -11,6 +11,7 @@ from actors.consumer.actor import UNCONFIRMED
 from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet.a2a.channel import Channel
+from crewlet.approvals.wording import command_for, waits_for
 from crewlet.broker.health import Trouble
 from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.node.pauses import PAUSED, Pause
@@ -25,6 +26,8 @@ from crewlet.wording import counted
 
 KNOWN: Final = 10
 """Maximum number of nodes that a reason lists."""
+
+_REQUESTS: Final = {"approval": "approval", "question": "question", "loop": "loop_guard"}
 
 
 class Facts(Struct, frozen=True, kw_only=True):
@@ -253,6 +256,21 @@ def _loop(facts: Facts) -> Iterator[Reason]:
         )
 
 
+def _people(facts: Facts) -> Iterator[Reason]:
+    for run in facts.runs:
+        request, question = run.request, run.question
+        if run.state is not RunState.ASKING or question is None or not (request or run.of):
+            continue
+        code = "question" if request is None else _REQUESTS[request.kind]
+        since = f"since {question.at:%Y-%m-%d %H:%M:%S} UTC"
+        what = "to approve" if code == "approval" else "to answer:"
+        untold = (
+            f"; not notified: {request.notice_error}" if request and request.notice_error else ""
+        )
+        text = f"it waits {since} for {waits_for(run)} {what} {question.text}"
+        yield Reason(code, f"{text} (`{command_for(run)}`){untold}")
+
+
 def _mail(facts: Facts) -> Iterator[Reason]:
     if facts.oldest is None:
         return
@@ -299,6 +317,7 @@ RULES: Final[tuple[Rule, ...]] = (
     _holds,
     _slot,
     _working,
+    _people,
     _loop,
     _retries,
     _mail,

@@ -1,0 +1,81 @@
+"""Reads who acted in a webhook event, and whether the act is a comment. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.company import Company
+from crewlet.events import Event, types
+from crewlet.inbound.recipients import seat_of
+from crewlet.sources import Notification
+from crewlet.sources.generic_rule import PREFIX
+
+_CHATS: Final = ("slack", "mattermost")
+
+_TALK: Final = ("comment", "note", "pull_request_review.")
+"""Parts of the event types that carry only talk: comments and reviews, also edited or deleted."""
+
+_NEW_MESSAGES: Final = {
+    "github": ("issue_comment.created", "discussion_comment.created", "commit_comment.created"),
+    "slack": ("message", "app_mention", "message.thread_broadcast"),
+    "mattermost": ("posted",),
+}
+
+
+class Act(Struct, frozen=True, kw_only=True):
+    """One act on a vendor's site.
+
+    `agent` is the agent seat that acted. `person` is the human seat whose account the vendor has
+    verified. `is_talk`: it changes no state. `said` is the text of a new message that the sender
+    wrote, else empty: an edit or a deletion may show the words of another user.
+    """
+
+    id: str
+    agent: str = ""
+    person: str = ""
+    is_bot: bool = False
+    is_talk: bool = False
+    said: str = ""
+
+
+def act_of(event: Event, company: Company) -> Act | None:
+    """Return the act behind a notification; None for any other event."""
+    if event.type != types.EXTERNAL_NOTIFICATION:
+        return None
+    try:
+        found = msgspec.convert(event.value("notification", dict, {}), Notification)
+    except msgspec.ValidationError:
+        return None
+    seat = seat_of(found, company, found.sender)
+    is_bot = found.sender.casefold().endswith("[bot]") or found.metadata.get("bot") is True
+    # The sender of a custom webhook is only a field of its payload.
+    verified = not is_bot and not found.source.startswith(PREFIX)
+    return Act(
+        id=found.occurrence or event.value("delivery", str, "") or event.id,
+        agent=seat.handle if seat is not None and seat.kind == "agent" else "",
+        person=seat.handle if seat is not None and seat.kind == "human" and verified else "",
+        is_bot=is_bot,
+        is_talk=_is_talk(found),
+        said=found.body if _is_new_message(found) else "",
+    )
+
+
+def _is_talk(found: Notification) -> bool:
+    if found.source == "jira":
+        return bool(found.metadata.get("comment"))
+    return found.source in _CHATS or any(part in found.event_type for part in _TALK)
+
+
+def _is_new_message(found: Notification) -> bool:
+    match found.source:
+        case "gitlab":
+            return ":note:" in found.occurrence
+        case "jira":
+            return found.metadata.get("comment") == "created"
+        case "plane":
+            return found.event_type.endswith("comment.created")
+        case _:
+            return found.event_type in _NEW_MESSAGES.get(found.source, ())

@@ -1,0 +1,55 @@
+"""A question that the node puts to a person, and its verdict. Both are part of a run's row."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Literal, TypeAlias
+
+from msgspec import Struct
+
+Kind: TypeAlias = Literal["approval", "question", "loop"]
+
+
+class Verdict(Struct, frozen=True, kw_only=True):
+    """The outcome of a request. `by` is a human seat or an operator; empty if it expired.
+
+    `event_id` is the message that gave it, if any.
+    """
+
+    answer: Literal["yes", "no", "text", "expired"]
+    at: datetime
+    by: str = ""
+    text: str = ""
+    event_id: str = ""
+
+
+class Request(Struct, frozen=True, kw_only=True):
+    """What a person is asked.
+
+    - `tool` and `arguments` (JSON) are the call that an approval releases.
+    - `notices` counts the notice and its reminders; `notice_error` is why the last one failed.
+    - `used_by` names the call that received the verdict, and `used_in` its turn.
+    - `held` has the events, as JSON, that the loop guard keeps from the seat.
+    """
+
+    kind: Kind
+    tool: str = ""
+    arguments: str = ""
+    expires_at: datetime | None = None
+    notices: int = 0
+    notified_at: datetime | None = None
+    notice_error: str = ""
+    verdict: Verdict | None = None
+    used_by: str = ""
+    used_in: str = ""
+    held: tuple[str, ...] = ()
+
+    @property
+    def wakes(self) -> bool:
+        """Whether the end of its run starts a turn. The loop guard has no turn to resume."""
+        return self.kind != "loop" or (self.verdict is not None and self.verdict.answer == "text")
+
+    @property
+    def released(self) -> tuple[str, ...]:
+        """The held events that go back to the inbox. Only a person's "no" drops them."""
+        return () if self.verdict is not None and self.verdict.answer == "no" else self.held
