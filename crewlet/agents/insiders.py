@@ -7,36 +7,40 @@ from typing import Final
 
 from crewlet.events import types
 from crewlet.inbound.recipients import UNKNOWN_SENDER, CompanyLike
+from crewlet.sources.generic_rule import PREFIX
 from crewlet.sources.registry import accounts
 from crewlet.turn import TurnEvent
 
 _INTERNAL: Final = frozenset({types.TASK_ASSIGNED, types.A2A_REQUEST})
 """Sent by the operator, a schedule or a colleague. A webhook cannot choose an event's type."""
 
-_FOLLOW_UPS: Final = frozenset(
-    {types.A2A_MESSAGE, types.RUN_COMPLETED, types.RUN_FAILED, types.RUN_ANSWERED}
-)
+RUN_EVENTS: Final = frozenset({types.RUN_COMPLETED, types.RUN_FAILED, types.RUN_ANSWERED})
+
+_FOLLOW_UPS: Final = RUN_EVENTS | {types.A2A_MESSAGE}
 """Caused by an earlier turn of the same seat."""
 
 
 def from_insiders(
-    events: Sequence[TurnEvent], company: CompanyLike, history: Sequence[bool] = ()
+    events: Sequence[TurnEvent], company: CompanyLike, *, origin_was: bool = False
 ) -> bool:
-    """Whether insiders sent all events. `history` has the same verdict for the log's earlier turns.
+    """Whether insiders sent all events.
 
-    The answer to the seat's own question, or the end of its own run, counts only if all earlier
-    turns did. Otherwise an outsider's text could gain the tools by having the seat ask anything.
+    The answer to the seat's own question, or the end of its own run, counts as the turn that caused
+    it (`origin_was`). Otherwise an outsider could gain the tools by having the seat ask anything.
     """
-    follow_ups_count = bool(history) and all(history)
     return all(
-        follow_ups_count if event.type in _FOLLOW_UPS else _is_insider(event, company)
-        for event in events
+        origin_was if event.type in _FOLLOW_UPS else _is_insider(event, company) for event in events
     )
 
 
 def _is_insider(event: TurnEvent, company: CompanyLike) -> bool:
     if event.type != types.EXTERNAL_NOTIFICATION:
         return event.type in _INTERNAL
-    if not event.sender or event.sender == UNKNOWN_SENDER:
+    # The sender of a custom webhook is a field of its payload, not an account that was verified.
+    if event.sender in ("", UNKNOWN_SENDER) or event.source.startswith(PREFIX):
         return False
-    return any(company.by_contact(*account) for account in accounts(event.source, event.sender))
+    # Only the exact account: `NAME` and `NAME[bot]` may have different owners.
+    exact = accounts(event.source, event.sender)[:1]
+    seat = company.by_contact(*exact[0]) if exact else None
+    # A chat's incoming webhook posts any text under the account of the person who created it.
+    return seat is not None and not (seat.kind == "human" and event.metadata.get("bot") is True)

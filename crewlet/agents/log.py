@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from datetime import datetime
 
 from actors.fleet.lease import Fenced
@@ -23,10 +24,10 @@ class ConversationLog:
     raises it again, because the state in memory may then differ from the stored one.
     """
 
-    def __init__(self, store: LogStore | None = None) -> None:
+    def __init__(self) -> None:
         self.state = LogState()
         self.failure: Fenced | StoreUnavailable | None = None
-        self._store = store
+        self._store: LogStore | None = None
         self._memory_id = secrets.token_hex(12)
         self._last = 0
         self._start = 0
@@ -40,6 +41,11 @@ class ConversationLog:
     def last(self) -> int:
         """The position of the last row."""
         return self._last
+
+    @property
+    def start(self) -> int:
+        """The position of this turn's first row."""
+        return self._start
 
     @property
     def messages(self) -> list[Message]:
@@ -102,20 +108,31 @@ class ConversationLog:
         if self.state.end is None:
             await self.write(End(answer=answer))
 
-    async def open(self, turn_id: str, event_ids: Sequence[str], now: datetime) -> None:
+    async def open(
+        self, store: LogStore | None, turn_id: str, event_ids: Sequence[str], now: datetime
+    ) -> None:
         """Read the log. Unless these events continue its current turn, fold that turn."""
-        if self._store is not None:
-            try:
-                for position, row in await self._store.read():
+        self._store = store
+        if store is not None:
+            with self.guarded():
+                for position, row in await store.read():
                     self._apply(position, row)
-                self._last = self._store.last
+                self._last = store.last
                 if self.state.start is not None:  # a crash may have left the head behind
-                    await self._store.move_head(self._start, self.state.start.at)
-            except StoreUnavailable as error:
-                self.failure = error
-                raise
+                    await store.move_head(self._start, self.state.start.at)
         if not self.state.continues(turn_id, event_ids):
             await self.write(self.state.fold(now))
+
+    @contextmanager
+    def guarded(self) -> Iterator[None]:
+        """Raise an earlier failure, and keep a new one of the store that occurs in the block."""
+        if self.failure is not None:
+            raise self.failure
+        try:
+            yield
+        except (Fenced, StoreUnavailable) as error:
+            self.failure = error
+            raise
 
     async def write(self, row: Row) -> int:
         """Append a row and return its position."""
@@ -124,14 +141,9 @@ class ConversationLog:
 
     async def _write(self, row: Row) -> int:
         async with self._lock:
-            if self.failure is not None:
-                raise self.failure
-            try:
+            with self.guarded():
                 if self._store is not None:
                     await self._store.append(row)
-            except (Fenced, StoreUnavailable) as error:
-                self.failure = error
-                raise
             self._last += 1
             self._apply(self._last, row)
             return self._last

@@ -111,7 +111,7 @@ class LogState:
     def _add_events(self, row: Events) -> None:
         # A turn that is run again after other turns must not repeat what it wrote before them.
         for turn in self.earlier:
-            if not set(turn.event_ids).isdisjoint(row.ids):
+            if turn.turn_id == row.turn_id or not set(turn.event_ids).isdisjoint(row.ids):
                 for write in turn.writes:
                     self.writes.setdefault(write.position, replace(write, result_position=0))
         self.event_ids += row.ids
@@ -171,6 +171,7 @@ class LogState:
             return Start(at=now)
         summary = TurnSummary(
             at=self.start.at,
+            turn_id=self.turn_id,
             event_ids=tuple(self.event_ids),
             received=shortened("\n\n".join(self._received), SUMMARY_CHARS),
             writes=tuple(
@@ -178,7 +179,6 @@ class LogState:
                 for write in self.writes.values()
             ),
             answer=None if self.answer is None else shortened(self.answer, SUMMARY_CHARS),
-            insiders=self.insiders,
         )
         earlier = [one for one in self.earlier if now - one.at < KEPT_FOR]
         return Start(

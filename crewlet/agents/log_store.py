@@ -66,7 +66,7 @@ class LogStore:
         self._handle = handle
         self._conversation = conversation
         self._fence = fence
-        self._head_key = f"{handle}.head.{_hash(conversation.encode(errors='replace'))}"
+        self._head_key = f"{handle}.head.{digest_of(conversation.encode(errors='replace'))}"
         self._head: Head | None = None
         self._revision = 0
         self.log_id = secrets.token_hex(12)
@@ -120,8 +120,8 @@ class LogStore:
         if len(value) > PART_BYTES:
             parts = [value[at : at + PART_BYTES] for at in range(0, len(value), PART_BYTES)]
             for part in parts:
-                await self._create(f"{key}-{_hash(part)}", part)
-            value = msgspec.json.encode(_Parts(tuple(map(_hash, parts))))
+                await self._create(f"{key}-{digest_of(part)}", part)
+            value = msgspec.json.encode(_Parts(tuple(map(digest_of, parts))))
         await self._create(key, value)
         self.last += 1
         if isinstance(row, Start):
@@ -173,5 +173,5 @@ def encoded(value: Struct) -> bytes:
         return json.dumps(msgspec.to_builtins(value), ensure_ascii=False).encode(errors="replace")
 
 
-def _hash(data: bytes) -> str:
+def digest_of(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:32]

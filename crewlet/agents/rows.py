@@ -34,11 +34,11 @@ class TurnSummary(Struct, frozen=True, kw_only=True):
     """What remains of an earlier turn. `answer` is None if it did not finish."""
 
     at: datetime
+    turn_id: str = ""
     event_ids: tuple[str, ...]
     received: str
     writes: tuple[Write, ...]
     answer: str | None
-    insiders: bool
 
 
 class _Row(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="row"):

@@ -20,6 +20,8 @@ from crewlet.agents.log import ConversationLog
 from crewlet.agents.log_state import OpenCall, shortened, tool_message
 from crewlet.agents.log_store import LogStore
 from crewlet.agents.long_results import READ_MORE, LongResults
+from crewlet.agents.origins import Origin, origin_of, save_origin
+from crewlet.agents.phases import current_phase
 from crewlet.agents.rows import Begun, Events, Result, Status, Write
 from crewlet.agents.write_rules import (
     MAX_WRITES,
@@ -34,7 +36,6 @@ from crewlet.agents.write_rules import (
 )
 from crewlet.approvals.decision import Parked
 from crewlet.errors import StoreUnavailable, TurnStopped
-from crewlet.events import types
 from crewlet.handlers.openai.prompt import opening
 from crewlet.handlers.openai.reply import Call, decoded
 from crewlet.handlers.outcomes import raised
@@ -81,11 +82,10 @@ class AgentSession:
     def __init__(self, turn: Turn, *, stored: bool = True) -> None:
         self._turn = turn
         self._context = context = node_context(turn)
-        self._agents = agents = context.agents if context else None
-        store = None
-        if stored and context is not None and agents is not None:
-            store = LogStore(agents.store, turn.seat.handle, log_name(turn), context.fence)
-        self.log = ConversationLog(store)
+        self._agents = context.agents if context else None
+        self._store = self._agents.store if stored and self._agents else None
+        self._origin = Origin("")
+        self.log = ConversationLog()
         self._opened = False
         self._tools: dict[str, tuple[Tool, ToolSource]] | None = None
         self._opening = asyncio.Lock()
@@ -116,7 +116,13 @@ class AgentSession:
                 return
             turn, state = self._turn, self.log.state
             now = self._agents.clock.now() if self._agents else datetime.now(UTC)
-            await self.log.open(turn.turn_id, [event.id for event in turn.events], now)
+            rows = None
+            if self._store is not None and self._context is not None:
+                with self.log.guarded():
+                    self._origin = await origin_of(self._store, turn)
+                name, fence = self._origin.conversation, self._context.fence
+                rows = LogStore(self._store, turn.seat.handle, name, fence)
+            await self.log.open(rows, turn.turn_id, [event.id for event in turn.events], now)
             new = tuple(event for event in turn.events if event.id not in state.event_ids)
             if new:
                 await self.log.write(self._events_row(replace(turn, events=new), render))
@@ -125,15 +131,22 @@ class AgentSession:
     def _events_row(self, turn: Turn, render: Callable[[Turn], str]) -> Events:
         if len(turn.events) < len(self._turn.events):  # the digest also covers the known events
             turn = replace(turn, digest="")
-        state, agents = self.log.state, self._agents
-        history = [one.insiders for one in state.earlier]
-        history += [state.insiders] if state.event_ids else []
+        insiders = self._agents is not None and from_insiders(
+            turn.events, self._agents.company(), origin_was=self._origin.insiders
+        )
         return Events(
             turn_id=turn.turn_id,
             ids=tuple(event.id for event in turn.events),
             text=render(turn),
-            insiders=agents is not None and from_insiders(turn.events, agents.company(), history),
+            insiders=insiders,
         )
+
+    async def expect(self, cause: str) -> None:
+        """Have the answer on a channel, or the resumed turn with this id, continue this log."""
+        if self._store is not None:
+            origin = Origin(self._origin.conversation, self.insiders)
+            with self.log.guarded():
+                await save_origin(self._store, self._turn.seat.handle, cause, origin)
 
     async def tools(self) -> Sequence[Tool]:
         """The tools that this turn may call, sorted by name. Raises ToolsUnavailable."""
@@ -162,15 +175,18 @@ class AgentSession:
         Raises ToolsUnavailable and TurnStopped, and the errors of the log.
         """
         self._turn.checkpoint()
-        if self.log.failure is not None:
-            raise self.log.failure
         if self._context is not None and self._context.over:
             return ToolResult(TURN_OVER, failed=True)
         logged = self.log.state.open_call(call.id)
         logged = logged if logged is not None and logged.call.name == call.name else None
-        result = await self._dispatch(call, logged, source)
+        loop = asyncio.get_running_loop()
+        started = loop.time()
+        with self.log.guarded():
+            result = await self._dispatch(call, logged, source)
         if isinstance(result, Parked):
             return result
+        if (phase := current_phase(self._turn)) is not None:
+            phase.add_tool_call(call.name, ms=(loop.time() - started) * 1000, failed=result.failed)
         if not whole and call.name != READ_MORE.name:
             result = replace(result, text=self._long_results.first_page(result.text))
         if logged is not None:
@@ -299,20 +315,6 @@ async def agent_session(
     session: AgentSession = holder["session"]
     await session.open(render)
     return session
-
-
-def log_name(turn: Turn) -> str:
-    """The conversation whose log a turn uses. A turn outside any conversation has its own log.
-
-    A colleague's answer belongs to the conversation in which the question was asked.
-    """
-    if identity := turn.conversation.conversation_identity:
-        return identity
-    if not turn.events:
-        return f"turn:{turn.turn_id}"
-    first = turn.events[0]
-    asked_in = first.metadata.get("asked_in") if first.type == types.A2A_MESSAGE else None
-    return asked_in if isinstance(asked_in, str) and asked_in else f"event:{first.id}"
 
 
 def _offered(tool: Tool) -> Tool:

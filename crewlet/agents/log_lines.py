@@ -1,0 +1,57 @@
+"""Presents the rows of a conversation log to an operator. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.agents.log_state import calls_of, shortened
+from crewlet.agents.rows import Begun, End, Events, Message, Note, Replaced, Result, Row, Start
+from crewlet.redaction import redacted
+
+MAX_CHARS: Final = 100_000
+
+
+class LogLine(Struct, frozen=True):
+    """One line of `crewlet seat log`. A model's message with several calls has several."""
+
+    position: int
+    kind: str
+    text: str
+
+
+def lines_of(rows: Iterable[tuple[int, Row]]) -> Iterator[LogLine]:
+    for position, row in rows:
+        for kind, text in _describe(row):
+            yield LogLine(position, kind, shortened(redacted(text), MAX_CHARS))
+
+
+def _describe(row: Row) -> Iterator[tuple[str, str]]:
+    match row:
+        case Start():
+            yield "start", f"{row.at:%Y-%m-%d %H:%M:%S} UTC"
+        case Events():
+            senders = "insiders" if row.insiders else "outsiders"
+            yield "events", f"{len(row.ids)} from {senders}, {row.turn_id}\n{row.text}"
+        case Begun():
+            yield "begun", f"{row.tool} {row.arguments}"
+        case Result():
+            yield row.status, f"row {row.begun}: {row.text or 'interrupted'}"
+        case Replaced():
+            yield "compacted", f"{row.count} messages replaced by {len(row.messages)}"
+        case Note():
+            yield "note", f"{row.key}: {row.text}"
+        case End():
+            yield "end", "stopped or abandoned" if row.answer is None else row.answer
+        case _:
+            yield from _message(row.message)
+
+
+def _message(message: Message) -> Iterator[tuple[str, str]]:
+    calls = calls_of(message)
+    if message.get("content") or not calls:
+        yield str(message.get("role")), str(message.get("content") or "")
+    for call in calls:
+        yield "call", f"{call.name} {call.arguments}"

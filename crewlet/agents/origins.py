@@ -1,0 +1,46 @@
+"""Finds a turn's log. A colleague's answer or the end of a run belongs to the turn that caused it.
+
+That turn leaves a small row, `HANDLE.origin.DIGEST`, when it asks or is suspended.
+"""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.agents.insiders import RUN_EVENTS
+from crewlet.agents.log_store import digest_of, encoded
+from crewlet.coordination.store import CONVERSATIONS, Store
+from crewlet.events import types
+from crewlet.turn import Turn
+
+
+class Origin(Struct, frozen=True):
+    """The name of a log, and whether only insiders woke the turn that caused a later one."""
+
+    conversation: str
+    insiders: bool = False
+
+
+async def save_origin(store: Store, handle: str, cause: str, origin: Origin) -> None:
+    """`cause` is the id of a channel or of a suspended turn. Raises StoreUnavailable."""
+    await store.put(CONVERSATIONS, _key(handle, cause), encoded(origin))
+
+
+async def origin_of(store: Store, turn: Turn) -> Origin:
+    """Return the origin of a turn; by default its own conversation. Raises StoreUnavailable."""
+    conversation, cause = turn.conversation.conversation_identity, ""
+    for event in turn.events:
+        if event.type == types.A2A_MESSAGE:
+            cause = str(event.metadata.get("channel_id", ""))
+            conversation = conversation or str(event.metadata.get("asked_in", ""))
+        elif event.type in RUN_EVENTS:
+            cause = turn.turn_id  # a resumed turn has the id of the suspended one
+    entry = await store.get(CONVERSATIONS, _key(turn.seat.handle, cause)) if cause else None
+    if entry is not None:
+        return msgspec.json.decode(entry.value, type=Origin)
+    return Origin(conversation or f"event:{turn.events[0].id}")
+
+
+def _key(handle: str, cause: str) -> str:
+    return f"{handle}.origin.{digest_of(cause.encode(errors='replace'))}"

@@ -1,0 +1,52 @@
+"""Ends a turn's conversation log after its handler has returned, if the turn has opened one."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+import structlog
+
+from actors.consumer.leased_mailbox import is_leased
+from actors.delivery import Ack, Defer, FreeDefer
+from actors.fleet.lease import Fenced
+from crewlet.errors import StoreUnavailable
+from crewlet.turn import Abandon, Answered, Outcome, Suspend
+from crewlet.turns.attempt import Attempt, Settlement, Stopped, settlement_of
+
+AGAIN_S: Final = 2.0
+
+log = structlog.get_logger(__name__)
+
+
+async def end_log(attempt: Attempt, outcome: Outcome | Stopped) -> Settlement | None:
+    """Return None if the outcome stands. Raises Fenced if another node owns the seat.
+
+    If the log failed during the turn, the outcome may rest on a call that was never made. The
+    messages then go back with their attempts, whatever the handler made of the error.
+    """
+    session = attempt.context.session
+    if session is None:
+        return None
+    # A lost `end` row does no harm: the next turn folds this one as unfinished.
+    failure = session.log.failure
+    with suppress(StoreUnavailable):
+        match outcome:
+            case Ack() | Answered():
+                await session.log.end(outcome.answer or "")
+            case Abandon() | Stopped():
+                await session.log.end(None)
+            case Suspend() if failure is None:
+                try:
+                    await session.expect(attempt.turn.turn_id)
+                finally:
+                    failure = session.log.failure
+    if isinstance(failure, Fenced):
+        raise failure
+    if failure is None or isinstance(outcome, Stopped):
+        return None
+    log.warning("conversation_log_unavailable", seat=attempt.handle, error=str(failure))
+    reason = f"the conversation log is unavailable: {failure}"
+    if is_leased(attempt.work.letters[0].delivery):
+        return Settlement(FreeDefer(reason, AGAIN_S), "defer")
+    return settlement_of(Defer(reason, AGAIN_S))
