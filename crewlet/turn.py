@@ -6,19 +6,24 @@ A command handler reads the turn as JSON on stdin. `crewlet schema turn` prints 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, TypeVar
 
 from msgspec import Struct, field
 
 from actors.delivery import Ack, Defer, Nak
-from crewlet.errors import AskRefused
+from crewlet.errors import AskRefused, NodeRefused
 from crewlet.events.bodies import Basis, WorkItem
 
 if TYPE_CHECKING:
     from crewlet.agents.phases import Phase
+    from crewlet.agents.session import AgentSession
+    from crewlet.approvals.decision import Parked
+    from crewlet.tools.tool import Tool, ToolResult
+
+_T = TypeVar("_T")
 
 __all__ = [
     "Abandon",
@@ -307,6 +312,47 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         if asyncio._get_running_loop() is not None:
             raise RuntimeError("this would block the node's loop: write `await turn.ask(...)`")
         return asyncio.run_coroutine_threadsafe(desk.ask(handle, brief), desk.loop).result()
+
+    async def tools(self) -> Sequence[Tool]:
+        """Return the tools that this turn may call, sorted by name; none outside a node."""
+        session = await self._session()
+        return () if session is None else await session.tools(read_more=False)
+
+    async def call_tool(
+        self, name: str, arguments: Mapping[str, Any] | None = None
+    ) -> ToolResult | Parked:
+        """Call one of `tools`. A failure is returned: check `failed` and `unknown`.
+
+        If the turn is run again, an equal writing call returns its earlier result. `Parked` means
+        that a person must approve the call: return `Suspend(parked.run_id)`, and make the same call
+        in the resumed turn. Let exceptions propagate. Raise NodeRefused outside a node.
+        """
+        if (session := await self._session()) is None:
+            raise NodeRefused("cannot call a tool: no node runs this turn")
+        return await session.call_tool(name, {} if arguments is None else arguments)
+
+    def tools_blocking(self) -> Sequence[Tool]:
+        """`tools`, for a handler that runs in a thread."""
+        return () if self.desk is None else self._blocking(self.tools, "tools")
+
+    def call_tool_blocking(
+        self, name: str, arguments: Mapping[str, Any] | None = None
+    ) -> ToolResult | Parked:
+        """`call_tool`, for a handler that runs in a thread."""
+        return self._blocking(lambda: self.call_tool(name, arguments), "call_tool")
+
+    async def _session(self) -> AgentSession | None:
+        agents = getattr(self.desk, "agents", None)
+        opener = getattr(agents, "open_session", None)
+        session: AgentSession | None = None if opener is None else await opener(self)
+        return session
+
+    def _blocking(self, call: Callable[[], Coroutine[Any, Any, _T]], name: str) -> _T:
+        if self.desk is None:
+            raise NodeRefused("cannot call a tool: no node runs this turn")
+        if asyncio._get_running_loop() is not None:
+            raise RuntimeError(f"this would block the node's loop: write `await turn.{name}(...)`")
+        return asyncio.run_coroutine_threadsafe(call(), self.desk.loop).result()
 
     def _context(self) -> TurnContext:
         if self.desk is None:

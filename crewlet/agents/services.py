@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,8 +14,10 @@ from crewlet.company import Company
 from crewlet.coordination.store import Store
 from crewlet.queue import Publisher
 from crewlet.tools.tool import ToolSource
+from crewlet.turn import Turn
 
 if TYPE_CHECKING:
+    from crewlet.agents.session import AgentSession
     from crewlet.approvals.approvals import Approvals
 
 
@@ -29,5 +31,6 @@ class AgentServices(Struct, frozen=True, kw_only=True):
     clock: Clock
     data: Path | None = None
     tool_sources: tuple[ToolSource, ...] = ()
+    open_session: Callable[[Turn], Awaitable[AgentSession]] | None = None
     budgets: Budgets | None = None
     approvals: Approvals | None = None

@@ -34,12 +34,12 @@ from crewlet.agents.write_rules import (
     decide_write,
     idempotency_key,
 )
-from crewlet.approvals.decision import Parked
+from crewlet.approvals.decision import Parked, Refused
 from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.handlers.openai.prompt import opening
 from crewlet.handlers.openai.reply import Call, decoded
 from crewlet.handlers.outcomes import raised
-from crewlet.tools.tool import Tool, ToolResult, ToolSource, ToolsUnavailable
+from crewlet.tools.tool import Tool, ToolResult, ToolSource
 from crewlet.turn import Turn
 from crewlet.turns.context import node_context
 
@@ -148,10 +148,11 @@ class AgentSession:
             with self.log.guarded():
                 await save_origin(self._store, self._turn.seat.handle, cause, origin)
 
-    async def tools(self) -> Sequence[Tool]:
+    async def tools(self, *, read_more: bool = True) -> Sequence[Tool]:
         """The tools that this turn may call, sorted by name. Raises ToolsUnavailable."""
         tools = [_offered(tool) for tool, _ in (await self._allowed(self.insiders)).values()]
-        return sorted([*tools, READ_MORE], key=lambda tool: tool.name) if tools else []
+        tools += [READ_MORE] if tools and read_more else []
+        return sorted(tools, key=lambda tool: tool.name)
 
     async def _allowed(self, insiders: bool) -> dict[str, tuple[Tool, ToolSource]]:
         async with self._opening:
@@ -177,8 +178,7 @@ class AgentSession:
         self._turn.checkpoint()
         if self._context is not None and self._context.over:
             return ToolResult(TURN_OVER, failed=True)
-        logged = self.log.state.open_call(call.id)
-        logged = logged if logged is not None and logged.call.name == call.name else None
+        logged = self.log.state.open_call(call.id) if call.id else None
         loop = asyncio.get_running_loop()
         started = loop.time()
         with self.log.guarded():
@@ -192,6 +192,14 @@ class AgentSession:
         if logged is not None:
             await self.log.append(tool_message(call, result.text))
         return result
+
+    async def call_tool(self, name: str, arguments: Mapping[str, Any]) -> ToolResult | Parked:
+        """`call` for a Python handler, which gets the whole result."""
+        try:
+            text = json.dumps(arguments, allow_nan=False)
+        except (TypeError, ValueError) as error:
+            return ToolResult(f"The arguments of {name} are not JSON: {error}", failed=True)
+        return await self.call(Call("", name, text), whole=True)
 
     async def _dispatch(
         self, call: Call, logged: OpenCall | None, source: ToolSource | None
@@ -282,7 +290,7 @@ class AgentSession:
     async def _invoke(self, request: _Request, arguments: Mapping[str, Any]) -> ToolResult:
         try:
             return await request.source.call(self._turn, request.tool.name, arguments)
-        except (Fenced, StoreUnavailable, ToolsUnavailable, TurnStopped):
+        except (Fenced, StoreUnavailable, TurnStopped):
             raise
         except Exception as error:
             reason = raised(error).reason
@@ -293,7 +301,15 @@ class AgentSession:
         """Return None if the call may be made, else what its caller gets instead."""
         if not request.tool.approve:
             return None
-        return ToolResult("Not called: this node cannot ask for an approval.", failed=True)
+        if self._agents is None or self._agents.approvals is None:
+            return ToolResult("Not called: this node cannot ask for an approval.", failed=True)
+        # The key is the same in a rerun, until a write is begun: an approval releases one call.
+        key = f"{self.log.id}:{max(self.log.start, *self.log.state.writes, 0)}"
+        call = replace(request.call, arguments=json.dumps(request.arguments, ensure_ascii=False))
+        decision = await self._agents.approvals.decide(self._turn, call, key)
+        if isinstance(decision, Refused):
+            return ToolResult(decision.text, failed=True)
+        return decision if isinstance(decision, Parked) else None
 
 
 def events_text(turn: Turn) -> str:

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from pathlib import Path
 from typing import Final
 
 import click
 
+from crewlet.cli import stdout as sink
 from crewlet.cli.exits import REFUSED, USAGE, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import node_option, output_option
 from crewlet.cli.output import Output
 from crewlet.cli.remote_command import DONE, Args, RemoteCommand, group, handle, node_id
 from crewlet.cli.table import Column
+from crewlet.cli.terminal import visible, visible_lines
 
 EPILOG: Final = "`crewlet seats` lists all seats; `crewlet why HANDLE` explains an idle one."
 LIST_EPILOG = """\b
@@ -64,6 +67,18 @@ def _reason() -> click.Argument:
     return click.Argument(["reason"], required=False, default="operator")
 
 
+class _LogCommand(RemoteCommand):
+    """Prints one log as indented text, because its entries have several lines."""
+
+    def run(self, data: Path, out: Output, args: Args) -> None:
+        if not args["conversation"] or out.format != "table":
+            super().run(data, out, args)
+            return
+        for line in map(json.loads, ask(data, self.verb, args)):
+            text = visible_lines(line["text"]).replace("\n", "\n" + " " * 17)
+            sink.write_text(f"{line['position']:>4}  {visible(line['kind']):<9}  {text}\n")
+
+
 ACTS: Final = (
     RemoteCommand(
         words="seat show",
@@ -71,6 +86,15 @@ ACTS: Final = (
         more="Includes its owner, state, holds and message counts.",
         params=(handle(),),
         examples="seat show dev\nseat show dev -o json",
+    ),
+    _LogCommand(
+        words="seat log",
+        about="List a seat's conversation logs, or read one.",
+        more="A log has the events, model messages and writing calls of the last 30 days. A "
+        "`begun` row without a result is a call whose outcome is unknown.",
+        params=(handle(), click.Argument(["conversation"], required=False, default="")),
+        columns=(Column("conversation"), Column("last_turn")),
+        examples="seat log dev\nseat log dev 'github:acme/app#12'",
     ),
     RemoteCommand(
         words="seat hold",

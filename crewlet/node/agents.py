@@ -12,8 +12,10 @@ from crewlet.approvals.notify import Notifier
 from crewlet.approvals.reminders import Reminders
 from crewlet.budgets import Budgets
 from crewlet.tools.toolbox import Toolbox
+from crewlet.turn import Turn
 
 if TYPE_CHECKING:
+    from crewlet.agents.session import AgentSession
     from crewlet.node.node import Node
 
 
@@ -29,9 +31,16 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
         clock=node.clock,
         data=data,
         tool_sources=(_toolbox(node, closers),),
+        open_session=_open_session,
         budgets=budgets,
         approvals=_approvals(node, closers),
     )
+
+
+async def _open_session(turn: Turn) -> AgentSession:
+    from crewlet.agents.session import agent_session  # most handlers never need it
+
+    return await agent_session(turn)
 
 
 def _approvals(node: Node, closers: AsyncExitStack) -> Approvals:

@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 from msgspec import Struct
 
+from crewlet.errors import SeatBlocked
 from crewlet.turn import Turn
 
 
@@ -40,8 +41,11 @@ class ToolResult(Struct, frozen=True):
     unknown: bool = False
 
 
-class ToolsUnavailable(Exception):
+class ToolsUnavailable(SeatBlocked):
     """A source cannot list its tools. The seat is held with the reason, and its messages wait."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason, fix="check the seat's `tools:`; `crewlet tools ls` tries them")
 
 
 class ToolSource(Protocol):

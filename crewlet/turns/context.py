@@ -92,6 +92,8 @@ class NodeTurnContext:
         if self._asks is None:
             raise AskRefused("this node has nobody to ask: it runs without colleagues")
         channel = await self._asks.ask(self._asker, number, handle, brief)
+        if self.session is not None:
+            await self.session.expect(channel)
         return Ack(answer=f"asked {handle} on channel {channel}; the answer will wake this seat")
 
     def colleagues(self) -> Sequence[SeatView]:

@@ -28,6 +28,7 @@ from crewlet.turns.attempt import (
 )
 from crewlet.turns.build import build_turn, new_turn_id, timeout_of
 from crewlet.turns.context import NodeTurnContext, asker_of
+from crewlet.turns.log_end import end_log
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.role import with_role
 from crewlet.turns.running import RunningTurn, waker_of
@@ -76,7 +77,8 @@ class TurnRunner:
             reached("before_turn")
             outcome = await self._call_handler(attempt)
             reached("after_effect")
-            settlement = await self._settler.settle(attempt, outcome)
+            interrupted = await end_log(attempt, outcome)
+            settlement = interrupted or await self._settler.settle(attempt, outcome)
         except asyncio.CancelledError:
             cut = settlement_of(Defer(reason="the node stopped before the turn ended"))
             self._queue.record_soon(turn_events.completed(attempt, cut, self._clock.now()))

@@ -36,6 +36,9 @@ RUNS = {"after_run_opened"}
 FIRES = {"after_fire_claimed", "after_fire_published"}
 """Reached only when a schedule fires (tests/chaos/test_edges.py)."""
 
+WRITES = {"before_write_begun", "after_write_begun", "after_write_called", "after_write_recorded"}
+"""Reached only in a writing tool call (tests/agents/test_kills.py)."""
+
 MIGRATION = {name for name in failpoints.NAMES if name.startswith("migration_")}
 """Reached only in a migration of the storage format (tests/upgrade/test_migration.py)."""
 
@@ -107,7 +110,7 @@ def test_each_name_is_one_place_and_chaos_runs_arm_it() -> None:
     assert set(places) == set(failpoints.NAMES)
     assert {name for name, count in places.items() if count > 1} == TWO_PLACES
     assert (
-        set(NTH) | set(OF_APPLIES) | {"after_dlq_before_term"} | ASKS | RUNS | FIRES
+        set(NTH) | set(OF_APPLIES) | {"after_dlq_before_term"} | ASKS | RUNS | FIRES | WRITES
         == set(failpoints.NAMES) - MIGRATION
     )
     assert not set(failpoints.NOT_YET) & set(failpoints.NAMES)

@@ -12,6 +12,7 @@ from crewlet.mcp_server.operator_tools import OperatorTools, serve_operator
 from crewlet.node.verbs.answer import AnswerVerbs
 from crewlet.node.verbs.channel import ChannelVerbs
 from crewlet.node.verbs.company import CompanyVerbs
+from crewlet.node.verbs.conversation_log import LogVerbs
 from crewlet.node.verbs.dead_letters import DeadLetterVerbs
 from crewlet.node.verbs.dispatcher import VerbDispatcher, explained
 from crewlet.node.verbs.fleet import FleetVerbs
@@ -42,6 +43,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **RevisionVerbs(node).table(),
         **SeatVerbs(node).table(),
         **NoteVerbs(node).table(),
+        **LogVerbs(node).table(),
         **RunVerbs(node).table(),
         **FleetVerbs(node).table(),
         **InspectionVerbs(node).table(),
