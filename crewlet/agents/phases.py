@@ -142,7 +142,7 @@ class Phase:
         self._refusal = Refusal(reason_of(category), self._reason) if kind == "refusal" else None
 
     def now(self) -> datetime:
-        return datetime.now(UTC) if self._agents is None else self._agents.clock.now()
+        return now_of(self._turn)
 
     def record(self, event_type: str, body: Callable[..., Struct], **fields: object) -> None:
         """Publish an event about this phase, in a span below it. Call it on the node's loop."""
@@ -293,6 +293,13 @@ async def uninterrupted(work: Coroutine[Any, Any, None]) -> None:
     _unfinished.add(task)
     task.add_done_callback(_unfinished.discard)
     await asyncio.shield(task)
+
+
+def now_of(turn: Turn) -> datetime:
+    """The time on the clock of the turn's node."""
+    context = node_context(turn)
+    agents = None if context is None else context.agents
+    return datetime.now(UTC) if agents is None else agents.clock.now()
 
 
 def in_utc(at: datetime) -> datetime:

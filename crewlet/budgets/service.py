@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from typing import Final
@@ -132,6 +133,34 @@ class Budgets:
             if (excess := cost.of(measure) - reservation.amount.of(measure)) > 0:
                 log.warning("call_cost_more_than_reserved", by=refusals.shown(excess, measure))
         await asyncio.wait(self._correct(reservation, cost), timeout=STORE_S)
+
+    async def charge(self, turn: Turn, *, tokens: int, usd: float) -> None:
+        """Count spending that was not reserved, also past a limit. It continues like `settle`."""
+        now = self._clock.now()
+        windows = tuple(windows_at(now, self._company().timezone).values())
+        claim = Claim(amount_of(tokens, usd), windows, now, turn.seat.handle)
+        tasks = [asyncio.create_task(self._charge(one, claim)) for one in self._budgets_of(turn)]
+        for task in tasks:
+            self._corrections.add(task)
+            task.add_done_callback(self._corrections.discard)
+        if tasks:
+            await asyncio.wait(tasks, timeout=STORE_S)
+
+    async def _charge(self, budget: Budget, claim: Claim) -> None:
+        """Write a claim and settle it: unlike an addition, both steps are safe to repeat."""
+        claim_id = secrets.token_hex(8)
+
+        def add(account: Account) -> bool:
+            account.prune(self._clock.now())
+            account.claims[claim_id] = claim
+            return True
+
+        while True:
+            with suppress(StoreUnavailable):
+                await self._accounts.change(budget, add)
+                break
+            await asyncio.sleep(LONGEST_PAUSE_S)
+        await self._write_cost(budget, claim_id, claim.amount)
 
     async def remaining(self, turn: Turn) -> Remaining:
         """Raises BudgetExhausted if the store does not answer."""

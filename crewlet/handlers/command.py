@@ -17,6 +17,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
+from crewlet.agents.phase_file import PHASE_FILE, PHASES, reporting_phases
 from crewlet.errors import ConfigError
 from crewlet.handlers import process
 from crewlet.handlers.handler import OnOverdue, allowed_s, bound, ignore_overdue, tell_overdue
@@ -90,6 +91,7 @@ def environment(
     kept["CREWLET_TURN_ID"] = turn.turn_id
     kept["CREWLET_SEAT"] = turn.seat.handle
     kept[OUTCOME] = str(outcome)
+    kept[PHASES] = str(outcome.with_name(PHASE_FILE))
     if turn.desk is not None and turn.desk.data is not None:
         kept["CREWLET_DATA"] = str(turn.desk.data.absolute())
     if turn.traceparent:
@@ -224,7 +226,8 @@ class CommandHandler:
         except OSError as error:
             return self._command.not_started(error)
         try:
-            return await self._run(turn, file)
+            async with reporting_phases(turn, file):
+                return await self._run(turn, file)
         finally:
             file.close()
 

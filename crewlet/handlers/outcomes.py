@@ -281,11 +281,15 @@ class OutcomeFile:
         self._folder = Path(tempfile.mkdtemp(prefix="crewlet-turn-"))
         self.path = self._folder / "outcome"
 
-    def read(self) -> bytes | None:
-        """Return the file's content, or None if there is no file. Raises Unreadable."""
+    def read(self, name: str = "outcome") -> bytes | None:
+        """Return the content of a file in the folder, or None if it is missing.
+
+        Raises Unreadable.
+        """
+        path = self._folder / name
         try:
             # The command may have created anything here: follow no link and never block on a pipe.
-            fd = os.open(self.path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+            fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
         except FileNotFoundError:
             return None
         except OSError as error:

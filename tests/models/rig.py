@@ -1,0 +1,84 @@
+"""A node on the in-memory broker whose seat `dev` runs a test's function."""
+
+import asyncio
+import json
+from contextlib import asynccontextmanager
+
+import httpx
+
+from actors.system import LoopClock
+from crewlet import Node, topics
+from crewlet.broker.memory import MemoryBroker
+from crewlet.budgets import Budgets
+from crewlet.company import parse_company
+
+KEY = "sk-not-a-real-key-0123456789"
+HELLO = [{"role": "system", "content": "Be brief."}, {"role": "user", "content": "Hello"}]
+TOOLS = [
+    {
+        "type": "function",
+        "function": {
+            "name": "look",
+            "description": "Look it up.",
+            "parameters": {"type": "object", "properties": {"what": {"type": "string"}}},
+        },
+    }
+]
+
+
+def company_of(text):
+    return parse_company(f"name: Octo\nroles: [name: Dev]\n{text}", env={"KEY": KEY})
+
+
+def by_host(**servers):
+    """A transport that hands each request to the scripted server that its host names."""
+
+    async def answer(request):
+        return await servers[request.url.host].transport.handle_async_request(request)
+
+    return httpx.MockTransport(answer)
+
+
+class Rig:
+    def __init__(self, company):
+        self.work = None
+        self.node = Node(
+            company,
+            turn=None if company.handler else self._handle,
+            broker=MemoryBroker().client("n1"),
+            clock=LoopClock(asyncio.get_running_loop()),
+            web=False,
+            admin=False,
+        )
+
+    async def _handle(self, turn):
+        return await self.work(turn)
+
+    async def events(self, event_type):
+        await self.node.queue.flush(5.0)
+        found = await self.node.broker.recent(topics.event(event_type), 1000)
+        return [json.loads(body) for _, body in found]
+
+    async def turn(self, work=None):
+        """Run one turn and return its `agent_turn_completed`."""
+        self.work = work
+        before = len(await self.events("agent_turn_completed"))
+        await self.node.send("dev", "go")
+        async with asyncio.timeout(600):
+            while len(found := await self.events("agent_turn_completed")) == before:
+                await asyncio.sleep(0.02)
+        return found[before]
+
+    async def usage(self):
+        """Return what is spent and what is reserved of the first limit, in its stored unit."""
+        company = self.node.current.get()
+        budgets = Budgets(lambda: company, self.node.broker.store, self.node.queue, self.node.clock)
+        first = (await budgets.usages(company.budgets))[0]
+        return first.spent, first.reserved
+
+
+@asynccontextmanager
+async def running(company):
+    rig = Rig(company)
+    async with rig.node:
+        yield rig
