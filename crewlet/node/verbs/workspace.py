@@ -1,0 +1,62 @@
+"""`workspace ls`: the checkouts on one node, and the work that exists only in them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
+from actors.admin import Caller
+from crewlet.node.verbs.budget import OfAnySeat
+from crewlet.node.verbs.operation import AnyOperation, Operation, Rows
+
+if TYPE_CHECKING:
+    from crewlet.node.node import Node
+
+
+class WorkspaceRow(Struct, frozen=True, kw_only=True):
+    """One checkout. `state` is `in use`, `clean` or `unpushed`; `unpushed` describes that work."""
+
+    seat: str
+    conversation: str
+    repo: str
+    branch: str
+    state: str
+    unpushed: str
+    used_at: datetime
+    expires_at: datetime
+    path: str
+
+
+class WorkspaceVerbs:
+    """Implements `workspace ls`."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+
+    def table(self) -> Mapping[str, AnyOperation]:
+        return {"workspace.ls": Operation(OfAnySeat, self.workspaces)}
+
+    async def workspaces(self, args: OfAnySeat, caller: Caller) -> Rows:
+        """The handle is not checked, because a removed seat may have left work behind."""
+        service = self._node.agents.workspaces
+        if service is None:
+            return
+        for path, record in (await asyncio.to_thread(service.records)).items():
+            if args.handle not in ("", record.seat) or not path.exists():
+                continue
+            work = await service.unpushed(path, record)
+            yield WorkspaceRow(
+                seat=record.seat,
+                conversation=record.conversation,
+                repo=record.origin.url,
+                branch=record.origin.branch,
+                state="in use" if work is None else "unpushed" if work else "clean",
+                unpushed=work or "",
+                used_at=record.used,
+                expires_at=record.expires,
+                path=str(path),
+            )
