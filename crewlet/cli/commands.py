@@ -10,6 +10,7 @@ import click
 
 from crewlet.cli import groups
 from crewlet.cli.apply import apply
+from crewlet.cli.budget import budget
 from crewlet.cli.channel import ask, channel
 from crewlet.cli.dlq import dlq
 from crewlet.cli.events import events
@@ -26,6 +27,7 @@ from crewlet.cli.send import send
 from crewlet.cli.tools import tools
 from crewlet.cli.top import top
 from crewlet.cli.webhook import webhook
+from crewlet.cli.workspace import workspace
 
 OPERATING: Final = (
     send,
@@ -48,6 +50,8 @@ OPERATING: Final = (
     node,
     lease,
     schedule,
+    budget,
+    workspace,
     status,
     drain,
 )

@@ -22,7 +22,7 @@ from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import decode, types
 from crewlet.node.dead_letters import by_seat
 from crewlet.node.removed_seats import RemovedSeat, removed_seats
-from crewlet.turns.outage import SETUP, Outage
+from crewlet.turns.outage import BUDGET, SETUP, Outage
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -188,6 +188,8 @@ async def _state(node: Node, seat: Seat) -> str:
 
 def outage_text(outage: Outage) -> str:
     """Describe an outage: its start, its reason and the next try, in UTC."""
+    if outage.hold == BUDGET:
+        return outage.reason
     same_day = outage.since.date() == outage.next_at.date()
     next_at = f"{outage.next_at:%H:%M:%S}" if same_day else f"{outage.next_at:%Y-%m-%d %H:%M:%S}"
     state = "misconfigured" if outage.hold == SETUP else "unavailable"

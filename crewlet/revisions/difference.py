@@ -109,11 +109,21 @@ def _settings(old: Company, new: Company) -> tuple[str, ...]:
     found = [name.removesuffix("_to") for name in changed]
     if [*map(_content, old.units)] != [*map(_content, new.units)]:
         found.append("units")
+    found += _lines(_budgets(old), _budgets(new))
+    found += _lines(_workspaces(old), _workspaces(new))
     for name in _IN_FULL:
         before, after = getattr(old, name), getattr(new, name)
         if before != after:
             found.append(f"{name}: {before:g} -> {after:g}")
     return tuple(found)
+
+
+def _budgets(company: Company) -> Mapping[str, object]:
+    return {f"budget of {one.scope}": one.limits for one in company.budgets}
+
+
+def _workspaces(company: Company) -> Mapping[str, object]:
+    return {f"workspace of {handle}": spec for handle, spec in company.workspaces.items()}
 
 
 def _content(unit: Unit) -> tuple[object, ...]:

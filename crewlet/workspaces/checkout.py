@@ -90,13 +90,23 @@ class Checkout:
         status = ("status", "--porcelain", "--untracked-files=normal", "--ignore-submodules=dirty")
         files = len((await self._git(*status)).splitlines())
         only_here = ("rev-list", "--count", "--all", "--not", "--remotes", f"--glob={PUSHED}*")
-        known = (await git(self._bare, "for-each-ref", "--format=%(objectname)", "refs/tags")).split()
+        known = (
+            await git(self._bare, "for-each-ref", "--format=%(objectname)", "refs/tags")
+        ).split()
         commits = int(await self._git(*only_here, *known[:10_000]))
         entries = (await self._git("ls-files", "--stage", "-z")).split("\0")
         links = (one.partition("\t")[2] for one in entries if one.startswith("160000"))
         nested = sum((self.path / link / ".git").exists() for link in links)
         found = ((files, "changed file"), (commits, "commit"), (nested, "submodule"))
         return ", ".join(counted(number, noun) for number, noun in found if number)
+
+    def delete(self) -> None:
+        """Rename first, so that a half-deleted folder never passes for a checkout."""
+        doomed = self.path.with_suffix(".new")
+        remove_tree(doomed)
+        with suppress(FileNotFoundError):
+            self.path.rename(doomed)
+        remove_tree(doomed)
 
     async def _fetch(self) -> None:
         branches = "+refs/heads/*:refs/remotes/origin/*"

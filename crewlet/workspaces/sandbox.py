@@ -16,6 +16,8 @@ import structlog
 
 from crewlet.errors import SeatBlocked
 
+_TMP: Final = "/tmp"  # noqa: S108 - the mount point of a private folder
+
 _ISOLATION: Final = (
     *("--ro-bind", "/", "/", "--dev", "/dev", "--proc", "/proc"),
     *("--unshare-pid", "--unshare-ipc", "--cap-drop", "ALL", "--die-with-parent"),
@@ -47,14 +49,14 @@ def confined(
             raise SeatBlocked(f"the sandbox is required, but {problem}", fix=fix)
         return list(argv)
     assert bwrap is not None
-    private = _existing([Path("/tmp"), Path(tempfile.gettempdir())])
+    private = _existing([Path(_TMP), Path(tempfile.gettempdir())])
     empty = _existing(hidden) - private
     installed = {path for path in _installation() if any(map(path.is_relative_to, private))}
     shown = _existing(readable) | {p for p in installed if not any(map(p.is_relative_to, empty))}
     mounts: dict[Path, tuple[str, ...]] = {path: ("--ro-bind", str(path)) for path in shown}
     mounts |= {path: ("--bind", str(path)) for path in _existing(writable)}
     mounts |= dict.fromkeys(private | empty, ("--tmpfs",))
-    words = [bwrap, *_ISOLATION, "--setenv", "TMPDIR", "/tmp"]
+    words = [bwrap, *_ISOLATION, "--setenv", "TMPDIR", _TMP]
     for path in sorted(mounts):  # a folder sorts before its contents
         words += [*mounts[path], str(path)]
     for path in sorted(empty):
@@ -66,7 +68,8 @@ def confined(
 
 
 def _existing(paths: Iterable[Path]) -> set[Path]:
-    return {Path(path).resolve() for path in paths if os.path.exists(path)} - {Path("/")}
+    found = filter(os.path.exists, paths)  # unlike `Path.exists`, it accepts a closed folder
+    return {Path(path).resolve() for path in found} - {Path("/")}
 
 
 def _installation() -> set[Path]:
@@ -94,7 +97,7 @@ def _env_sets_signals() -> bool:
 
 def _error_of(argv: Sequence[str]) -> str:
     try:
-        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=5)
+        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=5, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
         # Not cached as "no sandbox": a busy machine must not switch it off.
         raise SeatBlocked(f"cannot try the sandbox: {type(error).__name__}") from error

@@ -134,17 +134,14 @@ class Workspaces:
             fix = "push the work or delete the folder"
             log.warning("workspace_kept", seat=record.seat, path=str(path), unpushed=work, fix=fix)
             return
-        doomed = path.with_suffix(".new")  # a half-deleted folder must not pass for a checkout
-        await asyncio.to_thread(remove_tree, doomed)
-        with suppress(FileNotFoundError):
-            path.rename(doomed)
-        await asyncio.to_thread(remove_tree, doomed)
+        await asyncio.to_thread(self._checkout(path, record).delete)
         file.unlink()
         log.info("workspace_deleted", seat=record.seat, branch=record.origin.branch)
 
     async def _unpushed(self, path: Path, record: Record) -> str:
+        checkout = self._checkout(path, record)
         try:
-            return await self._checkout(path, record).unpushed() if path.exists() else ""
+            return await checkout.unpushed() if checkout.path.exists() else ""
         except (GitFailed, Damaged, SeatBlocked, OSError) as error:
             return f"unknown ({error})"
 
@@ -162,12 +159,13 @@ class Workspaces:
         async with clone.lock:
             clone.path.mkdir(parents=True, exist_ok=True)
             await clone.fetch(url, env)
-        if path.exists():
+        if checkout.path.exists():
             try:
-                return await checkout.update()
+                await checkout.update()
+                return
             except Damaged as error:
                 aside = path.with_suffix(f".damaged-{self._clock.now():%Y%m%dT%H%M%S%f}")
-                path.rename(aside)
+                checkout.path.rename(aside)
                 log.warning("workspace_damaged", error=str(error), moved_to=str(aside))
         await checkout.create(await clone.start_of(record.origin.branch, spec.base, url, env))
         log.info("workspace_created", seat=record.seat, branch=record.origin.branch, path=str(path))

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from actors.admin import Caller, Endpoint, Verb
 from crewlet.mcp_server.operator_tools import OperatorTools, serve_operator
 from crewlet.node.verbs.answer import AnswerVerbs
+from crewlet.node.verbs.budget import BudgetVerbs
 from crewlet.node.verbs.channel import ChannelVerbs
 from crewlet.node.verbs.company import CompanyVerbs
 from crewlet.node.verbs.conversation_log import LogVerbs
@@ -28,6 +29,7 @@ from crewlet.node.verbs.top import TopVerbs
 from crewlet.node.verbs.tracing import TraceVerbs
 from crewlet.node.verbs.webhook import WebhookVerbs
 from crewlet.node.verbs.why import WhyVerbs
+from crewlet.node.verbs.workspace import WorkspaceVerbs
 
 if TYPE_CHECKING:
     from crewlet.node.node import Node
@@ -50,6 +52,8 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **TraceVerbs(node).table(),
         **WhyVerbs(node).table(),
         **ScheduleVerbs(node).table(),
+        **BudgetVerbs(node).table(),
+        **WorkspaceVerbs(node).table(),
         **WebhookVerbs(node).table(),
         **ToolVerbs(node).table(),
         **TopVerbs(node).table(),

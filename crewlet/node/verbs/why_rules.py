@@ -19,7 +19,7 @@ from crewlet.node.seats import outage_text
 from crewlet.revisions.retirement import SeatRecord, delete_at
 from crewlet.runs.active import RUN
 from crewlet.runs.state_machine import Run, RunState
-from crewlet.turns.outage import PROVIDER, SETUP, Outage
+from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.turns.running import RunningTurn, Waker
 from crewlet.turns.steps import NO_HANDLER
 from crewlet.wording import counted
@@ -187,6 +187,9 @@ def _hold(facts: Facts, hold: str) -> Reason:
         case _ if hold == SETUP and facts.outage is not None:
             text = f"it is {outage_text(facts.outage)}"
             return Reason("setup", f"{text}; to try now: `crewlet seat release {handle} {hold}`")
+        case _ if hold == BUDGET and facts.outage is not None:
+            hint = f"`crewlet budget ls {handle}`; to go on sooner, `crewlet apply` a higher limit"
+            return Reason("budget", f"{facts.outage.reason}: {hint}")
         case _ if hold == PROVIDER and facts.outage is not None:
             text = f"its provider is {outage_text(facts.outage)}"
             return Reason("provider", f"{text}; to try now: `crewlet seat release {handle} {hold}`")
