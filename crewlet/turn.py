@@ -243,6 +243,12 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         """The text to work on: the digest, or the body of the only event."""
         return self.digest or "\n\n".join(event.body for event in self.events if event.body)
 
+    @property
+    def workspace(self) -> Path | None:
+        """The folder of the turn's git checkout; None if the seat has no `workspace`."""
+        opened = self.__dict__.get("workspace")
+        return None if opened is None else Path(opened.path)
+
     def at(self, desk: TurnContext) -> Self:
         """Attach the node's context and return this turn. The context is not in the JSON."""
         self.__dict__["desk"] = desk

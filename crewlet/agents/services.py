@@ -15,6 +15,7 @@ from crewlet.coordination.store import Store
 from crewlet.queue import Publisher
 from crewlet.tools.tool import ToolSource
 from crewlet.turn import Turn
+from crewlet.workspaces.service import Workspaces
 
 if TYPE_CHECKING:
     from crewlet.agents.session import AgentSession
@@ -33,4 +34,5 @@ class AgentServices(Struct, frozen=True, kw_only=True):
     tool_sources: tuple[ToolSource, ...] = ()
     open_session: Callable[[Turn], Awaitable[AgentSession]] | None = None
     budgets: Budgets | None = None
+    workspaces: Workspaces | None = None
     approvals: Approvals | None = None

@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 import structlog
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from crewlet.agents.phase_file import PHASE_FILE, PHASES, reporting_phases
 from crewlet.errors import ConfigError
@@ -34,10 +34,11 @@ from crewlet.handlers.outcomes import (
     written,
 )
 from crewlet.handlers.outcomes import VARIABLE as OUTCOME
-from crewlet.handlers.preflight import command_problem
+from crewlet.handlers.preflight import command_problem, script_index
 from crewlet.handlers.process import ChildProcess
 from crewlet.handlers.stderr import Lines
 from crewlet.turn import Abandon, Defer, Misconfigured, Outcome, Turn, Unavailable
+from crewlet.workspaces.turn import open_workspace, sandboxed, spec_of
 
 log = structlog.get_logger()
 
@@ -242,6 +243,7 @@ class CommandHandler:
             )
         except (ValueError, TypeError) as error:
             return command.not_started(error)
+        launch = _in_workspace(turn, launch, file.path.parent)
         child = await command.run(turn, launch, allowed_s(turn, self._timeout_s))
         if not isinstance(child, ChildProcess):
             return child
@@ -252,6 +254,26 @@ class CommandHandler:
         if len(tail := list(child.stderr.tail)[-LOGGED_TAIL:]) > 1:
             _warn(turn, "handler_failed", exit_code=child.exit_code, exception="\n".join(tail))
         return _outcome(child, file)
+
+
+def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
+    """Move a command into the turn's workspace and sandbox, if it has them.
+
+    Its script still comes from the company's folder, never from the repository.
+    """
+    workspace, spec = open_workspace(turn), spec_of(turn)
+    if workspace is None and (spec is None or spec.sandbox != "required"):
+        return launch
+    words = list(launch.argv)
+    if (at := script_index(words)) and (launch.folder / words[at]).exists():
+        words[at] = str(launch.folder / words[at])
+    files = [Path(word) for word in (words[0], words[at]) if word.startswith("/")]
+    return structs.replace(
+        launch,
+        argv=sandboxed(words, turn=turn, writable=[private], readable=files),
+        variables={**launch.variables, **(workspace.env if workspace else {})},
+        folder=workspace.path if workspace else launch.folder,
+    )
 
 
 def exit_reason(child: ChildProcess) -> str:

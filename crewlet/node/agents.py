@@ -13,6 +13,7 @@ from crewlet.approvals.reminders import Reminders
 from crewlet.budgets import Budgets
 from crewlet.tools.toolbox import Toolbox
 from crewlet.turn import Turn
+from crewlet.workspaces.service import Workspaces
 
 if TYPE_CHECKING:
     from crewlet.agents.session import AgentSession
@@ -33,6 +34,7 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
         tool_sources=(_toolbox(node, closers),),
         open_session=_open_session,
         budgets=budgets,
+        workspaces=None if data is None else _workspaces(node, data, closers),
         approvals=_approvals(node, closers),
     )
 
@@ -65,3 +67,10 @@ def _toolbox(node: Node, closers: AsyncExitStack) -> Toolbox:
     )
     closers.push_async_callback(toolbox.stop)
     return toolbox
+
+
+def _workspaces(node: Node, data: Path, closers: AsyncExitStack) -> Workspaces:
+    workspaces = Workspaces(data, node.current.folder.absolute(), node.clock)
+    closers.push_async_callback(workspaces.close)
+    workspaces.start()
+    return workspaces

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 from datetime import timedelta
 
 import structlog
@@ -34,6 +35,7 @@ from crewlet.turns.role import with_role
 from crewlet.turns.running import RunningTurn, waker_of
 from crewlet.turns.services import Services
 from crewlet.turns.settler import TurnSettler
+from crewlet.workspaces import workspace_for
 
 log = structlog.get_logger(__name__)
 
@@ -122,7 +124,8 @@ class TurnRunner:
         handler = attempt.work.handler
         assert handler is not None, "a seat without a handler is held"
         try:
-            return outcome_of(await handler(attempt.turn))
+            async with workspace_for(attempt.turn) if self._has_files(attempt) else nullcontext():
+                return outcome_of(await handler(attempt.turn))
         except TurnStopped as error:
             by = self._services.turns.stopped_by(attempt.turn.turn_id)
             return Stopped(by) if by else ended_with(error)
@@ -130,6 +133,14 @@ class TurnRunner:
             if blocked_by(error) is None:
                 log.exception("handler_raised", seat=attempt.handle, turn=attempt.turn.turn_id)
             return ended_with(error)
+
+    def _has_files(self, attempt: Attempt) -> bool:
+        """Whether the turn needs a workspace. A model cannot use one that its seat inherits."""
+        company = self._services.company()
+        if attempt.handle not in company.workspaces:
+            return False
+        spec = company.handler_of(attempt.work.seat)
+        return spec is None or not (spec.openai or spec.agent)
 
     async def _publish_result(self, attempt: Attempt, settlement: Settlement) -> None:
         """Publish the completion event and the reflection message concurrently."""

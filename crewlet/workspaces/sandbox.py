@@ -50,7 +50,9 @@ def confined(
         return list(argv)
     assert bwrap is not None
     private = _existing([Path(_TMP), Path(tempfile.gettempdir())])
-    empty = _existing(hidden) - private
+    # The session bus in the runtime folder would start programs outside the sandbox.
+    runtime = (os.environ.get("XDG_RUNTIME_DIR") or "/", f"/run/user/{os.getuid()}")
+    empty = _existing([*hidden, *map(Path, runtime)]) - private
     installed = {path for path in _installation() if any(map(path.is_relative_to, private))}
     shown = _existing(readable) | {p for p in installed if not any(map(p.is_relative_to, empty))}
     mounts: dict[Path, tuple[str, ...]] = {path: ("--ro-bind", str(path)) for path in shown}
@@ -97,7 +99,9 @@ def _env_sets_signals() -> bool:
 
 def _error_of(argv: Sequence[str]) -> str:
     try:
-        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=5, check=False)
+        done = subprocess.run(
+            argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=5, check=False
+        )
     except (OSError, subprocess.TimeoutExpired) as error:
         # Not cached as "no sandbox": a busy machine must not switch it off.
         raise SeatBlocked(f"cannot try the sandbox: {type(error).__name__}") from error

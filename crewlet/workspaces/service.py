@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -49,9 +49,9 @@ class Record(Struct, frozen=True, kw_only=True):
 
 
 class Workspaces:
-    """`folder` returns the company file's folder, where a relative `repo` starts."""
+    """`folder` is the company file's folder, where a relative `repo` starts."""
 
-    def __init__(self, data: Path, folder: Callable[[], Path], clock: Clock) -> None:
+    def __init__(self, data: Path, folder: Path, clock: Clock) -> None:
         self._root = data.resolve() / "workspaces"
         self.folder = folder
         self._clock = clock
@@ -191,7 +191,7 @@ class Workspaces:
         """Make a path absolute. As in git, a colon before the first slash marks a URL."""
         if ":" in repo.partition("/")[0]:
             return repo
-        return str((self.folder() / Path(repo).expanduser()).resolve())
+        return str((self.folder / Path(repo).expanduser()).resolve())
 
     def _clone(self, url: str) -> BareClone:
         path = self._root / "clones" / f"{_digest(url)}.git"

@@ -87,7 +87,7 @@ def sandboxed(
         if agents is not None and agents.data is not None:
             hidden = [agents.data, *(path.parent for path in socket_candidates(agents.data))]
         if agents is not None and agents.workspaces is not None:
-            readable.append(agents.workspaces.folder())
+            readable.append(agents.workspaces.folder)
     mode = (spec or WorkspaceSpec()).sandbox
     return confined(argv, mode=mode, writable=writable, readable=readable, hidden=hidden)
 
