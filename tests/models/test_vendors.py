@@ -11,7 +11,7 @@ from starlette.routing import Route
 from crewlet.models import ModelChain
 from crewlet.models.messages import for_anthropic
 from crewlet.turn import Conversation, SeatView, Turn
-from tests.handlers.model_server import Models, raw, raw_server, status, text
+from tests.handlers.model_server import Models, completion, raw, raw_server, status
 from tests.models.rig import HELLO, KEY, TOOLS, company_of
 
 NAMES = {"anthropic": "claude-sonnet-4-5", "gemini": "gemini-2.5-flash"}
@@ -163,7 +163,8 @@ def test_refusals_and_cut_answers_are_read():
 @pytest.mark.parametrize(("provider", "kind"), [("deepseek", None), ("no_such", "setup")])
 def test_any_other_provider_is_named_by_its_key(provider, kind):
     async def main():
-        async with Vendor(text("hi")).serving() as server:
+        answer = completion({"content": "hi"}, created=1, model="m")
+        async with Vendor(answer).serving() as server:
             model = f'{{provider: {provider}, model: m, key: "${{KEY}}", base_url: "{server.url}"}}'
             chain = ModelChain(company_of(f"models: {{main: {model}}}").models.values())
             async with asking(chain) as (ask, _):
