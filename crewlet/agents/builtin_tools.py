@@ -1,0 +1,94 @@
+"""The tools with which a model ends its turn, and the definition of a tool for a request."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.agents.prompt import MOST
+from crewlet.handlers.openai.reply import Json
+from crewlet.tools.tool import Tool
+from crewlet.turn import SeatView
+
+REPLY: Final = "reply"
+A2A_ASK: Final = "a2a_ask"
+ASK_PERSON: Final = "ask_person"
+
+NAMES: Final = f"{REPLY}, {A2A_ASK}"
+"""The tools that every loop knows."""
+
+
+class Reply(Struct, frozen=True, forbid_unknown_fields=True):
+    """The arguments of `reply`."""
+
+    text: str
+
+
+class Ask(Struct, frozen=True, forbid_unknown_fields=True):
+    """The arguments of `a2a_ask`."""
+
+    handle: str
+    brief: str
+
+
+class Question(Struct, frozen=True, forbid_unknown_fields=True):
+    """The arguments of `ask_person`."""
+
+    question: str
+
+
+def tools_for(colleagues: Sequence[SeatView]) -> list[Json]:
+    """Return the tool definitions; `a2a_ask` only if there are colleagues.
+
+    With more colleagues than the prompt lists, the schema allows any handle, and an unknown one is
+    refused when it is asked.
+    """
+    reply = _tool(REPLY, "Answer what came in, and end the turn.", text=_text("The answer."))
+    if not colleagues:
+        return [reply]
+    handle = _text("The colleague's handle.")
+    if len(colleagues) <= MOST:
+        handle["enum"] = [seat.handle for seat in colleagues]
+    ask = _tool(
+        A2A_ASK,
+        "Ask a colleague, and end the turn: the answer will wake you.",
+        handle=handle,
+        brief=_text("All that they need to know; they see nothing else."),
+    )
+    return [reply, ask]
+
+
+def ask_person_tool() -> Json:
+    return _tool(
+        ASK_PERSON,
+        "Ask a person of the company and wait for the answer, which may take hours.",
+        question=_text("The question, with all that is needed to answer it."),
+    )
+
+
+def definition_of(tool: Tool) -> Json:
+    """Describe a tool of the seat in the shape of chat completions."""
+    return _definition(tool.name, tool.description, dict(tool.parameters))
+
+
+def _text(about: str) -> Json:
+    return {"type": "string", "description": about}
+
+
+def _tool(name: str, about: str, **parameters: Json) -> Json:
+    schema = {
+        "type": "object",
+        "properties": parameters,
+        "required": list(parameters),
+        "additionalProperties": False,
+    }
+    return _definition(name, about, schema)
+
+
+def _definition(name: str, about: str, schema: Json) -> Json:
+    return {
+        "type": "function",
+        "function": {"name": name, "description": about, "parameters": schema},
+    }
