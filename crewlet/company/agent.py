@@ -14,12 +14,12 @@ ROUNDS: Final = 40
 class AgentSpec(Struct, frozen=True, kw_only=True):
     """The models of an agent, in the order of fallback, and the limits of one turn.
 
-    `models` holds names from the company's `models`. A limit of 0 means no limit.
+    `models` holds names from the company's `models`. A limit of 0 is not set.
     """
 
     models: tuple[str, ...]
     system: str = ""
-    rounds: int = ROUNDS
+    rounds: int = 0
     max_tokens: int = 0
     max_cost_usd: float = 0.0
 
@@ -38,7 +38,7 @@ AGENT: Final = {
     ),
     "rounds": Key(
         shape="integer",
-        default=str(ROUNDS),
+        default=f"the first model's, or {ROUNDS}",
         minimum=1,
         maximum=1000,
         example="20",

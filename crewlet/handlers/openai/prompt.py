@@ -26,5 +26,5 @@ def opening(
     how = HOW if tools else HOW_WITHOUT_TOOLS
     return [
         {"role": "system", "content": system_text(turn, system, colleagues if tools else (), how)},
-        {"role": "user", "content": mail_text(turn, turn.events)},
+        {"role": "user", "content": mail_text(turn)},
     ]

@@ -1,0 +1,204 @@
+"""Makes the tool calls of one answer: reads side by side, the others in order, then `reply`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.agents.builtin_tools import A2A_ASK, ASK_PERSON, NAMES, REPLY, Ask, Question, Reply
+from crewlet.agents.limits import Progress
+from crewlet.agents.log_state import calls_of, tool_message
+from crewlet.agents.session import AgentSession
+from crewlet.approvals.approvals import Approvals
+from crewlet.approvals.decision import Parked
+from crewlet.errors import AskRefused
+from crewlet.handlers.openai.errors import cut
+from crewlet.handlers.openai.reply import Call, Json
+from crewlet.tools.tool import Tool, ToolResult
+from crewlet.turn import Turn
+from crewlet.turns.context import node_context
+
+MAX_PARALLEL: Final = 8
+MAX_EQUAL_FAILURES: Final = 3
+
+ONLY_REPLY: Final = "not made, because the turn has reached its limit"
+ASKED: Final = "asked "
+"""How the result of a question to a colleague starts."""
+
+_QUESTION_NOTE: Final = "open question"
+
+_A = TypeVar("_A", bound=Struct)
+
+
+class Done(Struct, frozen=True):
+    """All calls but valid replies have a result. `replies` maps those to their texts."""
+
+    replies: dict[Call, str]
+    failed: bool
+    asked: bool
+
+
+class _CallFailed(Exception):
+    """The text tells the model what was wrong with its call."""
+
+
+class CallRunner:
+    """Runs the open calls of a turn's log. With `people`, the model may call `ask_person`."""
+
+    def __init__(
+        self, turn: Turn, session: AgentSession, tools: Sequence[Tool], people: Approvals | None
+    ) -> None:
+        self._turn = turn
+        self._session = session
+        self._log = session.log
+        self._tools = {tool.name: tool for tool in tools}
+        self._people = people
+        self._failures: Counter[tuple[str, str, str]] = Counter()
+        self._failed_now: set[tuple[str, str, str]] = set()
+        self.asked: dict[Ask, str] = {}
+        self._recall_asks()
+
+    @property
+    def stuck(self) -> str:
+        """Describe a call that has failed in the same way too often, or return ''."""
+        for (name, _, result), count in self._failures.items():
+            if count >= MAX_EQUAL_FAILURES:
+                return f"the model's call of {cut(name)} failed {count} times: {cut(result)}"
+        return ""
+
+    async def run(self, answer: Json, progress: Progress) -> Done | Parked:
+        """Make the open calls of `answer`. After Parked, the remaining ones stay open."""
+        state = self._log.state
+        position = state.open_calls[0].position
+        calls = [call for call in self._log.open_calls() if call.name != REPLY]
+        reads = [call for call in calls if self._only_reads(call)]
+        self._failed_now = set()
+        slots = asyncio.Semaphore(MAX_PARALLEL)
+
+        async def read(call: Call) -> None:
+            async with slots:
+                await self._make(call, progress)
+
+        # Every read ends before an error is raised, so that none outlives the turn.
+        for error in await asyncio.gather(*map(read, reads), return_exceptions=True):
+            if error is not None:
+                raise error
+        for call in calls:
+            if call not in reads and (parked := await self._make(call, progress)) is not None:
+                return parked
+        replies = await self._replies(answer, progress)
+        # The log also knows the writes that an earlier attempt made for this answer.
+        writes = [one.status for one in state.writes.values() if one.position > position]
+        if "succeeded" in writes:  # the same call may now have another result
+            self._failures.clear()
+        self._failures.update(self._failed_now)
+        failed = bool(self._failed_now) or any(status != "succeeded" for status in writes)
+        return Done(replies, failed, any(call.name == A2A_ASK for call in calls_of(answer)))
+
+    def _only_reads(self, call: Call) -> bool:
+        tool = self._tools.get(call.name)
+        return tool is not None and not tool.writes and not tool.approve
+
+    async def _replies(self, answer: Json, progress: Progress) -> dict[Call, str]:
+        replies = {}
+        for call in (one for one in calls_of(answer) if one.name == REPLY):
+            try:
+                if not (text := _arguments(call, Reply, progress).text.strip()):
+                    raise _CallFailed("the text of a reply is never empty")
+                replies[call] = text
+            except _CallFailed as error:
+                await self._settle(call, ToolResult(str(error), failed=True))
+        return replies
+
+    async def _make(self, call: Call, progress: Progress) -> Parked | None:
+        try:
+            result = await self._result(call, progress)
+        except _CallFailed as error:
+            result = ToolResult(str(error), failed=True)
+        if isinstance(result, Parked):
+            return result
+        await self._settle(call, result)
+        return None
+
+    async def _settle(self, call: Call, result: ToolResult) -> None:
+        """Log the result, unless the session has done so."""
+        await self._log.append(tool_message(call, result.text))
+        if result.failed:
+            self._failed_now.add((call.name, call.arguments, result.text))
+
+    async def _result(self, call: Call, progress: Progress) -> ToolResult | Parked:
+        if progress.last:
+            raise _CallFailed(ONLY_REPLY)
+        if call.name == A2A_ASK:
+            return await self._ask_colleague(_arguments(call, Ask, progress))
+        if call.name == ASK_PERSON and self._people is not None:
+            question = _arguments(call, Question, progress).question.strip()
+            return await self._ask_person(self._people, call, question)
+        logged = self._log.state.open_call(call.id)
+        # A call keeps the tools of its round, also if an outsider has written since.
+        had_more = logged is not None and logged.insiders and not self._session.insiders
+        if call.name not in self._tools and not had_more:
+            names = cut(", ".join([NAMES, *self._tools]))
+            raise _CallFailed(f"there is no tool {cut(call.name)!r}; there are: {names}")
+        _check_readable(call, progress)
+        return await self._session.call(call)
+
+    async def _ask_colleague(self, ask: Ask) -> ToolResult:
+        """Ask once, also if the model repeats the question in a later round."""
+        if ask not in self.asked:
+            try:
+                self.asked[ask] = (await self._turn.ask(ask.handle, ask.brief)).answer or ""
+            except AskRefused as error:
+                raise _CallFailed(f"refused: {error}") from None
+        return ToolResult(self.asked[ask])
+
+    def _recall_asks(self) -> None:
+        """Count the questions of earlier attempts, so that a new one gets a new number."""
+        context = node_context(self._turn)
+        calls: dict[str, Call] = {}
+        for message in self._log.messages[self._log.turn_index :]:
+            calls |= {call.id: call for call in calls_of(message)}
+            call = calls.get(message.get("tool_call_id", ""))
+            if call is None or call.name != A2A_ASK:
+                continue
+            if message["content"].startswith((ASKED, "refused: ")):
+                ask = msgspec.json.decode(call.arguments, type=Ask)
+                if context is not None and ask not in self.asked:
+                    context.count_ask(ask.handle)
+                if message["content"].startswith(ASKED):
+                    self.asked[ask] = message["content"]
+
+    async def _ask_person(
+        self, people: Approvals, call: Call, question: str
+    ) -> ToolResult | Parked:
+        """Ask, or return the answer if this call has asked before."""
+        if not question:
+            raise _CallFailed("a question is never empty")
+        this_call = f"{self._log.state.open_calls[0].position} {call.id}"
+        asked_by, _, run_id = self._log.note(_QUESTION_NOTE).rpartition(" ")
+        if asked_by == this_call:
+            answer = await people.answer_of(self._turn, run_id)
+            return Parked(run_id) if answer is None else ToolResult(answer)
+        self._turn.checkpoint()
+        parked = await people.ask_person(self._turn, question)
+        await self._log.set_note(_QUESTION_NOTE, f"{this_call} {parked.run_id}")
+        return parked
+
+
+def _check_readable(call: Call, progress: Progress) -> None:
+    """The log holds `{}` in place of such arguments, and the tool must not be called with that."""
+    if call.id in progress.unreadable:
+        raise _CallFailed(f"the arguments of {cut(call.name)} do not fit: they are no JSON object")
+
+
+def _arguments(call: Call, kind: type[_A], progress: Progress) -> _A:
+    _check_readable(call, progress)
+    try:
+        return msgspec.json.decode(call.arguments, type=kind)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise _CallFailed(f"the arguments of {call.name} do not fit: {cut(str(error))}") from None

@@ -1,0 +1,89 @@
+"""The `agent` handler, and the part that it shares with the `openai` handler."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from crewlet.agents.briefing import briefing_for
+from crewlet.agents.limits import Limits
+from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop
+from crewlet.agents.prompt import mail_text
+from crewlet.agents.session import AgentSession, agent_session
+from crewlet.company.agent import ROUNDS, AgentSpec
+from crewlet.company.models import ModelSpec
+from crewlet.errors import ConfigError
+from crewlet.events.phases import Round
+from crewlet.models import ModelChain
+from crewlet.models.prices import price_list
+from crewlet.tools.tool import ToolsUnavailable
+from crewlet.turn import Abandon, Ack, Misconfigured, Nak, Outcome, Turn, Unavailable
+
+if TYPE_CHECKING:
+    import httpx
+
+
+class LoopHandler:
+    """Runs turns with a chain of models. CallableHandler wraps it and enforces the timeout."""
+
+    def __init__(self, chain: ModelChain, settings: LoopSettings) -> None:
+        self.provider = chain.provider
+        self._chain = chain
+        self._settings = settings
+
+    async def __call__(self, turn: Turn) -> Outcome:
+        session = await agent_session(turn, render=mail_text)
+        if (answer := session.log.answer) is not None:
+            return Ack(answer or None)
+        try:
+            return await self._run(turn, session)
+        except ToolsUnavailable as error:
+            # Not Unavailable: the node would blame the message once the model serves other seats.
+            fix = f"check the server; `crewlet tools ls {turn.seat.handle}` tries it"
+            return Misconfigured(str(error), fix)
+
+    async def _run(self, turn: Turn, session: AgentSession) -> Outcome:
+        settings = self._settings
+        briefing = await briefing_for(
+            turn, session, settings.system, tools=settings.tools, asks_people=settings.asks_people
+        )
+        async with self._chain.connected(), turn.phase(PHASE) as phase:
+            outcome = await ModelLoop(turn, session, self._chain, settings, briefing).run()
+            if isinstance(outcome, Nak | Abandon) and not phase.failed:
+                phase.fail("no_reply", outcome.reason)
+        return outcome
+
+    async def available(self) -> Unavailable | None:
+        """Check without a turn whether a model answers."""
+        error = await self._chain.available()
+        return None if error is None else Unavailable(error.reason, error.retry_after_s)
+
+
+class Agent(LoopHandler):
+    """The handler `agent`. Raises ConfigError if it names a model that `models` lacks."""
+
+    def __init__(
+        self,
+        spec: AgentSpec,
+        models: Mapping[str, ModelSpec],
+        transport: httpx.AsyncBaseTransport | None = None,
+    ) -> None:
+        if not spec.models or any(name not in models for name in spec.models):
+            raise ConfigError("`agent.models` must name entries of the company's `models`")
+        self._models = [models[name] for name in spec.models]
+        chain = ModelChain(self._models, transport)
+        rounds = spec.rounds or chain.rounds or ROUNDS
+        settings = LoopSettings(
+            system=spec.system,
+            limits=Limits(rounds=rounds, tokens=spec.max_tokens, usd=spec.max_cost_usd),
+            tools=self._models[0].endpoint.tools,
+            asks_people=True,
+        )
+        super().__init__(chain, settings)
+
+    async def __call__(self, turn: Turn) -> Outcome:
+        for model in self._models if self._settings.limits.usd else ():
+            if (await price_list(model)).cost_usd(Round(input_tokens=1)) is None:
+                reason = f"`max_cost_usd` needs the price of the model {model.name}"
+                return Misconfigured(reason, f"set `models.{model.name}.price`")
+        return await super().__call__(turn)

@@ -1,0 +1,73 @@
+"""The loop's marks on logged messages, and the request that is made of them. No I/O.
+
+A mark is stored under a key of its own in the message and is never sent. A user message without a
+mark comes from outside, so the request presents it as data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, Literal
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.agents.limits import Progress
+from crewlet.agents.prompt import fenced
+from crewlet.handlers.openai.reply import Json
+
+MARK: Final = "crewlet"
+
+
+class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """`kind` says who wrote a user message: an operator (`note`), the loop (`hint`), or a model
+    (`summary`). `answer` is set on the tool result with which the turn ends."""
+
+    kind: Literal["", "note", "hint", "summary"] = ""
+    progress: Progress | None = None
+    answer: str | None = None
+
+
+def marked(message: Json, mark: Mark) -> Json:
+    return {**message, MARK: msgspec.to_builtins(mark)}
+
+
+def mark_of(message: Json) -> Mark:
+    return msgspec.convert(message.get(MARK, {}), Mark)
+
+
+def user_message(text: str, mark: Mark) -> Json:
+    return marked({"role": "user", "content": text}, mark)
+
+
+def hint(text: str, progress: Progress | None = None) -> Json:
+    """Return a message in which the loop tells the model what to do next."""
+    return user_message(text, Mark(kind="hint", progress=progress))
+
+
+def progress_in(messages: Sequence[Json]) -> Progress | None:
+    """Return the latest progress that these messages record."""
+    found = (mark_of(message).progress for message in reversed(messages))
+    return next((one for one in found if one is not None), None)
+
+
+def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
+    """Return what is sent to the model.
+
+    Adjacent user messages are joined, and a hint joins the tool result before it, because some
+    servers need roles to alternate. Empty answers are left out, because some refuse them.
+    """
+    sent: list[Json] = [{"role": "system", "content": system}]
+    for message in messages:
+        if message["role"] != "user":
+            if message["role"] == "tool" or message.get("content") or message.get("tool_calls"):
+                sent.append({key: value for key, value in message.items() if key != MARK})
+            continue
+        kind, text, before = mark_of(message).kind, message["content"], sent[-1]
+        if kind not in ("note", "hint"):
+            text = fenced(text)
+        if before["role"] == "user" or (before["role"] == "tool" and kind == "hint"):
+            before["content"] += f"\n\n{text}"
+        else:
+            sent.append({"role": "user", "content": text})
+    return sent

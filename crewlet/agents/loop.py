@@ -1,0 +1,253 @@
+"""Runs a turn with a model: rounds of one answer and its tool calls, until the model replies.
+
+Each answer is logged before anything is done, and the next step is read from the log. A turn that
+is run again therefore goes on where it stopped, and no answer is paid for twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from actors.failpoints import reached
+from crewlet.agents import prompt
+from crewlet.agents.briefing import Briefing
+from crewlet.agents.calls import CallRunner, Done
+from crewlet.agents.compaction import Compactor
+from crewlet.agents.history import (
+    Mark,
+    hint,
+    mark_of,
+    marked,
+    progress_in,
+    request_messages,
+    user_message,
+)
+from crewlet.agents.limits import Limits, Progress
+from crewlet.agents.log_state import tool_message
+from crewlet.agents.phases import spend_of
+from crewlet.agents.session import AgentSession
+from crewlet.approvals.decision import Parked
+from crewlet.handlers.openai.markup import is_call_markup
+from crewlet.handlers.openai.reply import Json, ModelError, ModelReply, decoded
+from crewlet.models.messages import RequestSize
+from crewlet.turn import Abandon, Ack, Misconfigured, Nak, Outcome, Suspend, Turn, Unavailable
+
+if TYPE_CHECKING:
+    from crewlet.models import ModelChain
+
+PHASE: Final = "execute"
+
+CUT_OFF: Final = (
+    "the model's answer was cut off at its length limit twice; "
+    "raise `max_completion_tokens` or the server's context size"
+)
+
+
+class LoopSettings(Struct, frozen=True, kw_only=True):
+    """`tools`: the model can call tools. `asks_people`: it gets `ask_person`. `retry_at_limit`: a
+    turn that ends at a limit without a write is retried, and is no dead letter at once."""
+
+    system: str
+    limits: Limits
+    tools: bool = True
+    asks_people: bool = False
+    retry_at_limit: bool = False
+
+
+class ModelLoop:
+    """One attempt of a turn."""
+
+    def __init__(
+        self,
+        turn: Turn,
+        session: AgentSession,
+        chain: ModelChain,
+        settings: LoopSettings,
+        briefing: Briefing,
+    ) -> None:
+        self._turn = turn
+        self._session = session
+        self._log = session.log
+        self._chain = chain
+        self._settings = settings
+        self._briefing = briefing
+        self._calls = CallRunner(turn, session, briefing.tools, briefing.people)
+        self._compactor = Compactor(turn, session.log, chain, self._request_bytes)
+        earlier = progress_in(self._log.messages[self._log.turn_index :])
+        self._progress = self._before = earlier or Progress(remind=briefing.expects_write)
+
+    async def run(self) -> Outcome:
+        while True:
+            outcome = await self._act() or await self._ask_model()
+            if outcome is not None:
+                return outcome
+
+    # -- asking the model ---------------------------------------------------------------
+
+    async def _ask_model(self) -> Outcome | None:
+        """Get the next answer into the log. Returns an outcome if the turn ends instead."""
+        self._turn.checkpoint()
+        limits = self._settings.limits
+        if reason := limits.reached(self._progress) or self._calls.stuck:
+            return await self._give_up(reason, at_limit=True)
+        for note in self._turn.notes(PHASE, self._progress.rounds + 1):
+            await self._log.append(user_message(prompt.note_text(note), Mark(kind="note")))
+        error = await self._compactor.if_nearly_full(self._progress)
+        while error is None:
+            self._turn.checkpoint()
+            used = self._with_spend(self._progress)
+            # Without the seat's tools, the last round has nothing to take away.
+            last = limits.nearly_spent(used) or (
+                bool(self._briefing.tools) and limits.in_last_round(used)
+            )
+            found = await self._chain.complete(self._turn, *self._request(self._log.messages, last))
+            if isinstance(found, ModelReply):
+                return await self._log_answer(found, used, last)
+            if found.kind != "too_long":
+                return outcome_for(found)
+            error = await self._compactor.after_refusal(found, self._progress)
+        return outcome_for(error)
+
+    def _request(self, messages: Sequence[Json], last: bool) -> tuple[list[Json], list[Json]]:
+        briefing = self._briefing
+        closing = [hint(prompt.LAST_ANSWER)] if last else []
+        sent = request_messages(briefing.system, [*briefing.preface, *messages, *closing])
+        return sent, briefing.definitions[:1] if last else briefing.definitions
+
+    def _request_bytes(self, messages: Sequence[Json]) -> int:
+        return RequestSize.of(*self._request(messages, False)).total
+
+    def _with_spend(self, progress: Progress) -> Progress:
+        """Add what this attempt has spent, also on summaries, to what the earlier ones did."""
+        if (spend := spend_of(self._turn)) is None:
+            return progress
+        before = self._before
+        return replace(
+            progress, tokens=before.tokens + spend.tokens, usd=before.usd + spend.cost_usd
+        )
+
+    async def _log_answer(self, reply: ModelReply, before: Progress, last: bool) -> Outcome | None:
+        self._compactor.measured(reply.usage.input_tokens)
+        now = self._with_spend(before)
+        self._progress = replace(
+            now,
+            rounds=before.rounds + 1,
+            round_tokens=now.tokens - before.tokens,
+            round_usd=now.usd - before.usd,
+            events=len(self._log.state.event_ids),
+            last=last,
+            unreadable=tuple(
+                call.id for call in reply.calls if not isinstance(decoded(call.arguments), dict)
+            ),
+        )
+        if reply.finish_reason != "length":
+            await self._log.append(marked(reply.message, Mark(progress=self._progress)))
+            reached("after_answer_logged")
+        elif self._progress.was_cut:
+            await self._allow_retry()
+            return Nak(CUT_OFF, retry=False)
+        else:
+            await self._tell(prompt.SHORTER, replace(self._progress, was_cut=True))
+        return None
+
+    async def _tell(self, text: str, progress: Progress) -> None:
+        self._progress = progress
+        await self._log.append(hint(text, progress))
+
+    # -- acting on an answer ------------------------------------------------------------
+
+    async def _act(self) -> Outcome | None:
+        """Act on the model's latest answer, if that is still to do. None asks the model."""
+        messages = self._log.messages
+        if self._log.open_calls():
+            answer = next(one for one in reversed(messages) if one["role"] == "assistant")
+            done = await self._calls.run(answer, self._progress)
+            return Suspend(done.run_id) if isinstance(done, Parked) else await self._reply(done)
+        if len(messages) <= self._log.turn_index:
+            return None
+        if messages[-1]["role"] == "assistant":
+            return await self._on_text(messages[-1].get("content") or "")
+        recorded = mark_of(messages[-1]).answer
+        return None if recorded is None else await self._finish(recorded)
+
+    async def _on_text(self, text: str) -> Outcome | None:
+        if is_call_markup(text):
+            await self._tell(prompt.UNREADABLE_CALL, self._progress)
+        elif not text and not self._session.wrote:
+            return await self._give_up("the model said nothing", at_limit=False)
+        elif self._must_remind():
+            await self._remind()
+        else:
+            return await self._finish(text)
+        return None
+
+    async def _reply(self, done: Done) -> Outcome | None:
+        """End the turn if the answer has replies or questions, and nothing speaks against it."""
+        if not done.replies and not done.asked:
+            return None
+        refusal, remind = "", False
+        if done.failed and not self._progress.last:
+            refusal = prompt.NOT_SENT
+        elif len(self._log.state.event_ids) > self._progress.events:
+            refusal = prompt.NEW_MAIL
+        elif remind := self._must_remind():
+            refusal = prompt.NOT_YET_SENT
+        text = "\n\n".join(dict.fromkeys(done.replies.values()) or self._calls.asked.values())
+        for call in done.replies:
+            result = tool_message(call, refusal or prompt.RECORDED)
+            await self._log.append(result if refusal else marked(result, Mark(answer=text)))
+        if remind:
+            await self._remind()
+        return None if refusal or not text else await self._finish(text)
+
+    def _must_remind(self) -> bool:
+        """Whether the people who addressed the seat would see nothing, and a round is left."""
+        used, limits = self._progress, self._settings.limits
+        if not used.remind or self._calls.asked or self._briefing.wrote_outside(self._session):
+            return False
+        return used.rounds + 1 < limits.rounds and not used.last and not limits.nearly_spent(used)
+
+    async def _remind(self) -> None:
+        await self._tell(prompt.NOTHING_WRITTEN, replace(self._progress, remind=False))
+
+    # -- ending -------------------------------------------------------------------------
+
+    async def _finish(self, text: str) -> Ack:
+        await self._log.end(text)
+        return Ack(text or None)
+
+    async def _give_up(self, reason: str, *, at_limit: bool) -> Outcome:
+        """End without a reply. That is no failure if a question went out: its answer will come."""
+        if self._calls.asked:
+            return await self._finish("\n".join(self._calls.asked.values()))
+        if self._progress.was_cut:
+            reason += "; its answer was cut off at the length limit"
+        if self._session.wrote:
+            await self._log.end(None)
+            return Abandon(reason)
+        await self._allow_retry()
+        return Nak(reason, retry=self._settings.retry_at_limit or not at_limit)
+
+    async def _allow_retry(self) -> None:
+        """Let a retry or a replay go on from the logged rounds, with its limits renewed."""
+        renewed = Progress(remind=self._progress.remind)
+        await self._tell(prompt.GO_ON, renewed)
+
+
+def outcome_for(error: ModelError) -> Outcome:
+    """Return the outcome of a turn whose model request failed."""
+    reason = f"{error.reason}; {error.fix}" if error.fix else error.reason
+    match error.kind:
+        case "outage":
+            return Unavailable(reason, error.retry_after_s)
+        case "setup":
+            return Misconfigured(error.reason, error.fix)
+        case "declined":
+            return Abandon(reason)  # every retry would be declined too
+        case "too_long":
+            return Nak(reason, retry=False)
+    return Nak(reason)
