@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Sequence
 from typing import Final, TypeVar
 
 import msgspec
 from msgspec import Struct
 
+from crewlet.agents.briefing import Briefing
 from crewlet.agents.builtin_tools import A2A_ASK, ASK_PERSON, NAMES, REPLY, Ask, Question, Reply
 from crewlet.agents.limits import Progress
 from crewlet.agents.log_state import calls_of, tool_message
@@ -19,7 +19,7 @@ from crewlet.approvals.decision import Parked
 from crewlet.errors import AskRefused
 from crewlet.handlers.openai.errors import cut
 from crewlet.handlers.openai.reply import Call, Json
-from crewlet.tools.tool import Tool, ToolResult
+from crewlet.tools.tool import ToolResult
 from crewlet.turn import Turn
 from crewlet.turns.context import node_context
 
@@ -48,16 +48,15 @@ class _CallFailed(Exception):
 
 
 class CallRunner:
-    """Runs the open calls of a turn's log. With `people`, the model may call `ask_person`."""
+    """Runs the open calls of a turn's log."""
 
-    def __init__(
-        self, turn: Turn, session: AgentSession, tools: Sequence[Tool], people: Approvals | None
-    ) -> None:
+    def __init__(self, turn: Turn, session: AgentSession, briefing: Briefing) -> None:
         self._turn = turn
         self._session = session
         self._log = session.log
-        self._tools = {tool.name: tool for tool in tools}
-        self._people = people
+        self._tools = {tool.name: tool for tool in briefing.tools}
+        self._people = briefing.people
+        self._may_be_silent = briefing.posts
         self._failures: Counter[tuple[str, str, str]] = Counter()
         self._failed_now: set[tuple[str, str, str]] = set()
         self.asked: dict[Ask, str] = {}
@@ -108,7 +107,8 @@ class CallRunner:
         replies = {}
         for call in (one for one in calls_of(answer) if one.name == REPLY):
             try:
-                if not (text := _arguments(call, Reply, progress).text.strip()):
+                text = _arguments(call, Reply, progress).text.strip()
+                if not text and not self._may_be_silent:
                     raise _CallFailed("the text of a reply is never empty")
                 replies[call] = text
             except _CallFailed as error:

@@ -9,15 +9,14 @@ from crewlet.agents.briefing import briefing_for
 from crewlet.agents.limits import Limits
 from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop
 from crewlet.agents.prompt import mail_text
-from crewlet.agents.session import AgentSession, agent_session
+from crewlet.agents.session import agent_session
 from crewlet.company.agent import ROUNDS, AgentSpec
 from crewlet.company.models import ModelSpec
 from crewlet.errors import ConfigError
 from crewlet.events.phases import Round
 from crewlet.models import ModelChain
 from crewlet.models.prices import price_list
-from crewlet.tools.tool import ToolsUnavailable
-from crewlet.turn import Abandon, Ack, Misconfigured, Nak, Outcome, Turn, Unavailable
+from crewlet.turn import Ack, Misconfigured, Outcome, Turn, Unavailable
 
 if TYPE_CHECKING:
     import httpx
@@ -35,23 +34,12 @@ class LoopHandler:
         session = await agent_session(turn, render=mail_text)
         if (answer := session.log.answer) is not None:
             return Ack(answer or None)
-        try:
-            return await self._run(turn, session)
-        except ToolsUnavailable as error:
-            # Not Unavailable: the node would blame the message once the model serves other seats.
-            fix = f"check the server; `crewlet tools ls {turn.seat.handle}` tries it"
-            return Misconfigured(str(error), fix)
-
-    async def _run(self, turn: Turn, session: AgentSession) -> Outcome:
         settings = self._settings
         briefing = await briefing_for(
             turn, session, settings.system, tools=settings.tools, asks_people=settings.asks_people
         )
-        async with self._chain.connected(), turn.phase(PHASE) as phase:
-            outcome = await ModelLoop(turn, session, self._chain, settings, briefing).run()
-            if isinstance(outcome, Nak | Abandon) and not phase.failed:
-                phase.fail("no_reply", outcome.reason)
-        return outcome
+        async with self._chain.connected(), turn.phase(PHASE):
+            return await ModelLoop(turn, session, self._chain, settings, briefing).run()
 
     async def available(self) -> Unavailable | None:
         """Check without a turn whether a model answers."""

@@ -6,13 +6,15 @@ mark comes from outside, so the request presents it as data.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import groupby
 from typing import Final, Literal
 
 import msgspec
 from msgspec import Struct
 
 from crewlet.agents.limits import Progress
+from crewlet.agents.log_state import calls_of
 from crewlet.agents.prompt import fenced
 from crewlet.handlers.openai.reply import Json
 
@@ -58,7 +60,7 @@ def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
     servers need roles to alternate. Empty answers are left out, because some refuse them.
     """
     sent: list[Json] = [{"role": "system", "content": system}]
-    for message in messages:
+    for message in _in_call_order(messages):
         if message["role"] != "user":
             if message["role"] == "tool" or message.get("content") or message.get("tool_calls"):
                 sent.append({key: value for key, value in message.items() if key != MARK})
@@ -71,3 +73,15 @@ def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
         else:
             sent.append({"role": "user", "content": text})
     return sent
+
+
+def _in_call_order(messages: Sequence[Json]) -> Iterator[Json]:
+    """Results are logged as they arrive, but some servers match them to calls by position."""
+    order: dict[str, int] = {}
+    for are_results, group in groupby(messages, lambda one: one["role"] == "tool"):
+        if are_results:
+            yield from sorted(group, key=lambda one: order.get(one["tool_call_id"], 0))
+            continue
+        for message in group:
+            order |= {call.id: n for n, call in enumerate(calls_of(message))}
+            yield message

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from actors.failpoints import reached
 from crewlet.agents import prompt
 from crewlet.agents.briefing import Briefing
 from crewlet.agents.calls import CallRunner, Done
@@ -28,7 +27,7 @@ from crewlet.agents.history import (
 )
 from crewlet.agents.limits import Limits, Progress
 from crewlet.agents.log_state import tool_message
-from crewlet.agents.phases import spend_of
+from crewlet.agents.phases import current_phase, spend_of
 from crewlet.agents.session import AgentSession
 from crewlet.approvals.decision import Parked
 from crewlet.handlers.openai.markup import is_call_markup
@@ -75,7 +74,7 @@ class ModelLoop:
         self._chain = chain
         self._settings = settings
         self._briefing = briefing
-        self._calls = CallRunner(turn, session, briefing.tools, briefing.people)
+        self._calls = CallRunner(turn, session, briefing)
         self._compactor = Compactor(turn, session.log, chain, self._request_bytes)
         earlier = progress_in(self._log.messages[self._log.turn_index :])
         self._progress = self._before = earlier or Progress(remind=briefing.expects_write)
@@ -146,7 +145,6 @@ class ModelLoop:
         )
         if reply.finish_reason != "length":
             await self._log.append(marked(reply.message, Mark(progress=self._progress)))
-            reached("after_answer_logged")
         elif self._progress.was_cut:
             await self._allow_retry()
             return Nak(CUT_OFF, retry=False)
@@ -177,7 +175,7 @@ class ModelLoop:
     async def _on_text(self, text: str) -> Outcome | None:
         if is_call_markup(text):
             await self._tell(prompt.UNREADABLE_CALL, self._progress)
-        elif not text and not self._session.wrote:
+        elif not text and not self._session.wrote and not self._briefing.posts:
             return await self._give_up("the model said nothing", at_limit=False)
         elif self._must_remind():
             await self._remind()
@@ -202,7 +200,7 @@ class ModelLoop:
             await self._log.append(result if refusal else marked(result, Mark(answer=text)))
         if remind:
             await self._remind()
-        return None if refusal or not text else await self._finish(text)
+        return None if refusal or not (text or done.replies) else await self._finish(text)
 
     def _must_remind(self) -> bool:
         """Whether the people who addressed the seat would see nothing, and a round is left."""
@@ -226,6 +224,8 @@ class ModelLoop:
             return await self._finish("\n".join(self._calls.asked.values()))
         if self._progress.was_cut:
             reason += "; its answer was cut off at the length limit"
+        if (phase := current_phase(self._turn)) is not None:
+            phase.fail("no_reply", reason)
         if self._session.wrote:
             await self._log.end(None)
             return Abandon(reason)

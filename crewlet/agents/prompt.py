@@ -30,7 +30,9 @@ NOT_POSTED: Final = """\
 The text of `reply` is recorded, and sent to a colleague who asked you. People outside see only \
 what you write with a tool."""
 
-POSTED: Final = "The text of `reply` is posted to the conversation that woke you."
+POSTED: Final = (
+    "Your answer is posted to the conversation that woke you; an empty one posts nothing."
+)
 
 ASKING: Final = """\
 To have a colleague do something first, call `a2a_ask` with their handle and all that they need to \

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -17,7 +18,7 @@ from crewlet.company.endpoint import (
     ModelEndpoint,
 )
 from crewlet.company.model import HandlerSpec
-from crewlet.company.problems import Report
+from crewlet.company.problems import Report, nearest, shown
 from crewlet.company.read_integrations import url_fault
 from crewlet.company.reader import SectionValues
 
@@ -56,6 +57,22 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     )
 
 
+def check_agent_models(
+    company: SectionValues, roles: Iterable[SectionValues], report: Report
+) -> None:
+    """Report each name in an `agent.models` that the company's `models` lacks."""
+    known = company.named("models")
+    for record in (company, *roles):
+        handler = record.record("handler")
+        agent = None if handler is None else handler.record("agent")
+        if agent is None:
+            continue
+        for name in agent.lines("models"):
+            if name not in known:
+                hint = nearest(name, known) or "; define it under `models:`"
+                report.add(*agent.at("models"), f"no model is called {shown(name)}{hint}")
+
+
 def _agent(record: SectionValues, report: Report) -> AgentSpec:
     models = record.lines("models")
     if not models and "models" in record.values:
@@ -63,7 +80,7 @@ def _agent(record: SectionValues, report: Report) -> AgentSpec:
     return AgentSpec(
         models=tuple(dict.fromkeys(models)),
         system=record.line("system").strip(),
-        rounds=int(record.number("rounds", AgentSpec(models=()).rounds)),
+        rounds=int(record.number("rounds", 0)),
         max_tokens=int(record.number("max_tokens", 0)),
         max_cost_usd=float(record.number("max_cost_usd", 0)),
     )

@@ -15,7 +15,7 @@ from msgspec import Struct, structs
 from crewlet.company.approvals import read_approvals
 from crewlet.company.budget import read_budgets
 from crewlet.company.doubts import warn_of_accounts, warn_of_route
-from crewlet.company.handlers import read_handler
+from crewlet.company.handlers import check_agent_models, read_handler
 from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.model import Company, Route
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, nearest
@@ -141,6 +141,7 @@ def _build(record: SectionValues, directory: Directory) -> Company:
     integrations = read_integrations(record, report)
     sources = record.record("integrations") or SectionValues(Mark(), "")
     warn_of_accounts(directory)
+    check_agent_models(record, (one.record for one in directory.placed), report)
     timezone = read_timezone(record, report)
     window_s = record.number("notification_coalesce_window_seconds", 0.0)
     return Company(

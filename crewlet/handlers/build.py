@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any
 
+from crewlet.company.models import ModelSpec
 from crewlet.errors import ConfigError
 from crewlet.handlers.callable import CallableHandler
 from crewlet.handlers.command import CommandHandler, checked_program
@@ -21,15 +22,24 @@ def build_handler(
     folder: Path | None = None,
     secrets: Collection[str] = (),
     strays: OverdueCalls | None = None,
+    models: Mapping[str, ModelSpec] | None = None,
 ) -> Handler:
     """Build the handler that `spec` describes. Raise ConfigError if it is invalid.
 
     `folder` is the company file's folder: it is searched for modules, and commands run in it (by
     default in the node's working directory). `secrets` are values to remove from a command's
-    environment. `strays` is the node's registry of calls that outlived their turns.
+    environment. `strays` is the node's registry of calls that outlived their turns. `models` are
+    the company's, for an `agent`.
     """
-    if sum(map(bool, (spec.python, spec.command, spec.openai))) != 1:
-        raise ConfigError("a handler needs exactly one of 'python', 'command' and 'openai'")
+    agent = getattr(spec, "agent", None)  # not in the released protocol
+    if sum(map(bool, (spec.python, spec.command, spec.openai, agent))) != 1:
+        raise ConfigError(
+            "a handler needs exactly one of 'python', 'command', 'openai' and 'agent'"
+        )
+    if agent:
+        from crewlet.agents.handler import Agent
+
+        return CallableHandler(Agent(agent, models or {}), spec.timeout_s, on_overdue, strays)
     if spec.openai:
         # Imported late, because the HTTP client is slow to import.
         from crewlet.handlers.openai import OpenAi

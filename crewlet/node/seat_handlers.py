@@ -61,7 +61,7 @@ class SeatHandlers:
             log.warning("seat_without_handler", seat=seat.handle)
             return None
         # Building a function or command reads files, so seats with the same one share it.
-        key = (spec.python, spec.command, spec.timeout_s)
+        key = (spec.python, spec.command, spec.agent, spec.timeout_s)
         if spec.openai is None and key in self._shared:
             return self._shared[key]
         try:
@@ -71,6 +71,7 @@ class SeatHandlers:
                 folder=self._folder,
                 secrets=self._secrets,
                 strays=self._overdue_calls,
+                models=self._company.models,
             )
         except ConfigError as error:
             line = f" (line {seat.line})" if seat.line else ""

@@ -96,6 +96,10 @@ class NodeTurnContext:
             await self.session.expect(channel)
         return Ack(answer=f"asked {handle} on channel {channel}; the answer will wake this seat")
 
+    def count_ask(self, handle: str) -> None:
+        """Skip the number of a question that an earlier attempt asked and this one does not."""
+        self._asked[handle] += 1
+
     def colleagues(self) -> Sequence[SeatView]:
         return () if self._asks is None else self._asks.colleagues(self._asker)
 
