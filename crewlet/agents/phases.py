@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 import msgspec
 from msgspec import UNSET, Struct, structs
@@ -24,15 +24,17 @@ from crewlet.events.phases import (
     Spend,
     ToolUse,
 )
-from crewlet.handlers.outcomes import raised, reason_of
-from crewlet.models.charges import charge, priced
-from crewlet.turn import Turn
-from crewlet.turns.context import node_context
+from crewlet.models.charges import agents_of, charge, priced
+from crewlet.redaction import redacted
+
+if TYPE_CHECKING:
+    from crewlet.turn import Turn
 
 MAX_LISTED: Final = 1000
 """An event lists this many rounds and tool calls, so that it fits the broker. Totals count all."""
 
 MAX_NAME: Final = 200
+MAX_REASON: Final = 500
 
 _S = TypeVar("_S", Round, ToolUse)
 _entered: ContextVar[Phase | None] = ContextVar("phase", default=None)
@@ -56,8 +58,8 @@ class Phase:
         self.trace = Trace.joined(turn.traceparent)
         self.is_open = False
         self._turn = turn
-        self._context = node_context(turn)
-        self._agents = None if self._context is None else self._context.agents
+        self._context = turn.desk
+        self._agents = agents_of(turn)
         self._started_at = self.now()
         self._uncharged: list[int] = []
         self._lock = threading.Lock()
@@ -138,8 +140,8 @@ class Phase:
 
         The kind `refusal` means that the model declined; `category` is the vendor's word for why.
         """
-        self._error_kind, self._reason = reason_of(kind), reason_of(reason)
-        self._refusal = Refusal(reason_of(category), self._reason) if kind == "refusal" else None
+        self._error_kind, self._reason = _shown(kind), _shown(reason)
+        self._refusal = Refusal(_shown(category), self._reason) if kind == "refusal" else None
 
     def now(self) -> datetime:
         return now_of(self._turn)
@@ -297,8 +299,7 @@ async def uninterrupted(work: Coroutine[Any, Any, None]) -> None:
 
 def now_of(turn: Turn) -> datetime:
     """The time on the clock of the turn's node."""
-    context = node_context(turn)
-    agents = None if context is None else context.agents
+    agents = agents_of(turn)
     return datetime.now(UTC) if agents is None else agents.clock.now()
 
 
@@ -321,4 +322,9 @@ def _failure(error: BaseException) -> tuple[str, str]:
         return "stopped", str(error)
     if isinstance(error, BudgetExhausted):
         return "budget_exhausted", str(error)
-    return "exception", raised(error).reason
+    return "exception", f"{type(error).__name__}: {error}"
+
+
+def _shown(text: str) -> str:
+    """Make a text fit for an event: short, without known secrets and without surrogates."""
+    return redacted(text).encode("utf-8", "replace").decode()[:MAX_REASON]

@@ -10,17 +10,21 @@ from msgspec import structs
 from crewlet.company.models import ModelSpec
 from crewlet.events.phases import Round, Spend
 from crewlet.models.prices import price_list, price_list_by_name
-from crewlet.turn import Turn
-from crewlet.turns.context import node_context
 
 if TYPE_CHECKING:
+    from crewlet.agents.services import AgentServices
     from crewlet.budgets import Budgets
+    from crewlet.turn import Turn
+
+
+def agents_of(turn: Turn) -> AgentServices | None:
+    """Return the services of the turn's node. `node_context` would close an import cycle here."""
+    return getattr(turn.desk, "agents", None)
 
 
 def budgets_for(turn: Turn) -> Budgets | None:
     """Return the node's budgets if one of them covers the turn's seat."""
-    context = node_context(turn)
-    budgets = None if context is None or context.agents is None else context.agents.budgets
+    budgets = None if (agents := agents_of(turn)) is None else agents.budgets
     return budgets if budgets is not None and budgets.applies(turn) else None
 
 

@@ -74,7 +74,7 @@ def test_a_request_is_priced_and_recorded_below_its_turn():
         [one] = phase["rounds"]
         assert (one["model"], one["provider_key"], one["stop_reason"]) == ("big", "main", "end")
         assert (one["input_tokens"], one["cached_tokens"], one["output_tokens"]) == (100, 40, 10)
-        assert one["started_at"] >= phase["started_at"] and not one["estimated"]
+        assert one["started_at"] == phase["started_at"] and not one["estimated"]
         assert phase["spend"]["cost_usd"] == pytest.approx(COST)
         assert rig.last["spend"] == phase["spend"]
         assert rig.last["summary"] == "dev: turn ack (1 round, 110 tokens, 0.0016 USD)"

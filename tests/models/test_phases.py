@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from datetime import datetime
 
 import pytest
 from structlog.testing import capture_logs
@@ -22,6 +23,10 @@ def play(test, more="", run=run_virtual):
             await test(rig)
 
     run(main)
+
+
+def start_of(item):
+    return datetime.fromisoformat(item["started_at"])
 
 
 def in_real_time(main):
@@ -46,7 +51,7 @@ def test_reported_spend_is_priced_totalled_and_charged_even_past_the_limit():
         assert await rig.usage() == (2_020_000, 0)
         [phase] = await rig.events("agent_phase_completed")
         [one], [call] = phase["rounds"], phase["tool_calls"]
-        assert phase["started_at"] < one["started_at"] < call["started_at"]
+        assert start_of(phase) < start_of(one) < start_of(call)
         assert (call["name"], call["failed"], call["round"]) == ("grep", True, 1)
         [spent] = await rig.events("auxiliary_spend")
         assert spent["summary"] == "dev: summary used 1 round, 5 tokens, 2.0000 USD"
@@ -118,7 +123,7 @@ def test_a_command_reports_its_phases_however_it_ends(tmp_path, end):
         assert ended["outcome"] == ("ack" if end == "exit 0" else "nak")
         assert ended["spend"]["cost_usd"] == 0.51 and await rig.usage() == (510_000, 0)
         fix, tested = await rig.events("agent_phase_completed")
-        assert fix["rounds"][0]["started_at"] < fix["rounds"][1]["started_at"]
+        assert start_of(fix["rounds"][0]) < start_of(fix["rounds"][1])
         assert tested["summary"] == "dev: phase test failed (red) after 1.5 s, 2 tests fail"
 
     with capture_logs() as logs:
