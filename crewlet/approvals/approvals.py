@@ -16,6 +16,7 @@ from crewlet.approvals import wording
 from crewlet.approvals.decision import Approved, Decision, Parked, Refused
 from crewlet.company import Company
 from crewlet.company.approvals import approvers_of
+from crewlet.events import types
 from crewlet.runs.events import ENDS
 from crewlet.runs.request import Request
 from crewlet.runs.runs import KEPT, Runs
@@ -50,7 +51,7 @@ class Approvals:
         arguments = wording.canonical(call.arguments)
         if len(arguments) > LARGEST_QUESTION:
             return Refused(f"the arguments are too long to be approved: {LARGEST_QUESTION} at most")
-        run_id = run_id_of("approval", _scope(turn), call.name, arguments)
+        run_id = run_id_of("approval", turn.seat.handle, _scope(turn), call.name, arguments)
         run = await self._runs.find(turn.seat.handle, run_id)
         if run is not None and not _is_about(run, call.name, arguments, turn):
             return Refused(f"another run has the id {run_id}; the call was not made")
@@ -88,7 +89,7 @@ class Approvals:
     async def ask_person(self, turn: Turn, question: str) -> Parked:
         """Ask the seat's approvers. The answer is the body of the event that resumes the turn."""
         question = question.encode("utf-8", "replace").decode()[:LARGEST_QUESTION]
-        run_id = run_id_of("question", _scope(turn), question)
+        run_id = run_id_of("question", turn.seat.handle, _scope(turn), question)
         run = await self._runs.find(turn.seat.handle, run_id)
         if run is not None and (not run.over or turn.events[-1].id in run.origin.triggers):
             return Parked(run_id)
@@ -109,8 +110,8 @@ class Approvals:
             node=self._node_id,
             epoch=0 if fence is None else fence.epoch,
             agent_id="" if seat is None else seat.agent_id,
-            partition_key=turn.conversation.partition_key,
-            conversation_identity=turn.conversation.conversation_identity,
+            partition_key=turn.conversation.partition_key or _conversation(turn),
+            conversation_identity=_conversation(turn),
             triggers=_triggers(turn),
             traceparent=turn.traceparent,
             depth=turn.delegation_depth,
@@ -137,7 +138,7 @@ def run_id_of(kind: str, *parts: str) -> str:
 
 def _is_about(run: Run, tool: str, arguments: str, turn: Turn) -> bool:
     """Compare the call itself: a run id is too short to rule out a crafted collision."""
-    request, conversation = run.request, turn.conversation.conversation_identity
+    request, conversation = run.request, _conversation(turn)
     return (
         request is not None
         and (request.tool, request.arguments) == (tool, arguments)
@@ -154,4 +155,11 @@ def _triggers(turn: Turn) -> tuple[str, ...]:
 
 def _scope(turn: Turn) -> str:
     """The conversation, or the first trigger of work that has none."""
-    return turn.conversation.conversation_identity or _triggers(turn)[0]
+    return _conversation(turn) or _triggers(turn)[0]
+
+
+def _conversation(turn: Turn) -> str:
+    """A colleague's answer belongs to the conversation in which the question was asked."""
+    first = turn.events[0]
+    asked_in = first.metadata.get("asked_in", "") if first.type == types.A2A_MESSAGE else ""
+    return turn.conversation.conversation_identity or str(asked_in)

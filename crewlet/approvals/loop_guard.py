@@ -107,7 +107,7 @@ class LoopGuard:
         if not wakes:
             return None
         conversation = next(iter(wakes.values())).conversation
-        run_id = run_id_of("loop", conversation)
+        run_id = run_id_of("loop", work.seat.handle, conversation)
         waiting = (run for run in self._runs.of(work.seat.handle) if not run.over)
         run = next((run for run in waiting if run.run_id == run_id), None)
         if run is None and await self._admits(conversation, list(wakes.values()), company):
@@ -178,7 +178,8 @@ class LoopGuard:
             f"without a person's act or a change of state, so {seat.handle} is held there. "
             "Yes resumes it; no drops the messages that wait."
         )
-        run_id, of = run_id_of("loop", conversation), approvers_of(company, seat.handle)
+        run_id = run_id_of("loop", seat.handle, conversation)
+        of = approvers_of(company, seat.handle)
         return await self._runs.ask_person(
             seat.handle, run_id, origin, text, Request(kind="loop"), of=of
         )

@@ -33,6 +33,9 @@ RESEND_S: Final = 60.0
 LOOK_S: Final = 60.0
 """The longest sleep, because a revision may change the time between reminders."""
 
+LOOKS_ELSEWHERE: Final = 12
+"""A seat is loaded a moment before this node sees its own lease, so one look is not enough."""
+
 DOUBLINGS: Final = 5
 
 log = structlog.get_logger(__name__)
@@ -49,7 +52,7 @@ def notice_due(run: Run, request: Request, remind_s: float) -> datetime | None:
 
 
 class Reminders:
-    """`owns` tells whether this node owns a seat."""
+    """`owner_of` returns the node that owns a seat, as far as this node knows."""
 
     def __init__(
         self,
@@ -57,13 +60,15 @@ class Reminders:
         notifier: Notifier,
         company: Callable[[], Company],
         clock: Clock,
-        owns: Callable[[str], bool],
+        node_id: str,
+        owner_of: Callable[[str], str | None],
     ) -> None:
         self._runs = runs
         self._notifier = notifier
         self._company = company
         self._clock = clock
-        self._owns = owns
+        self._node_id = node_id
+        self._owner_of = owner_of
         self._tasks: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
         self._stopped = False
 
@@ -83,11 +88,16 @@ class Reminders:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _watch(self, handle: str, changed: asyncio.Event) -> None:
+        elsewhere = 0
         try:
             while runs := [run for run in self._runs.of(handle) if run.request is not None]:
                 changed.clear()
+                owner = self._owner_of(handle)
+                elsewhere = 0 if owner in (None, self._node_id) else elsewhere + 1
+                if elsewhere > LOOKS_ELSEWHERE:
+                    return  # `watch` is called again if the seat returns
                 try:
-                    waits = [await self._tend(run) for run in runs if self._owns(handle)]
+                    waits = [await self._tend(run) for run in runs if owner == self._node_id]
                 except (BrokerError, CrewletError, TimeoutError) as error:
                     log.warning("request_not_tended", seat=handle, error=str(error))
                     await asyncio.sleep(AGAIN_S)

@@ -51,7 +51,8 @@ def _approvals(node: Node, closers: AsyncExitStack) -> Approvals:
         Notifier(node.current.get, node.current.folder.absolute(), None),
         node.current.get,
         node.clock,
-        owns=lambda handle: node.fleet.owner_of(handle) == node.node_id,
+        node.node_id,
+        node.fleet.owner_of,
     )
     node.runs.on_request(reminders.watch)
     closers.push_async_callback(reminders.stop)

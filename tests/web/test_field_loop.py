@@ -1,4 +1,4 @@
-"""Two agents that thank each other through a tracker, where no delegation depth is counted."""
+"""Two agents that thank each other through a tracker, with the loop guard turned off."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from tests.web.scene import Scene, play
 COMPANY = """
 name: Company T
 notification_rate_limit: %d
+loop_guard: 0
 roles:
   - {name: Boss, handle: boss, kind: human, contact: {github_login: octo-boss}}
   - {name: Dev, handle: dev, contact: {github_login: octo-dev}}

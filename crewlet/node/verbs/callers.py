@@ -12,7 +12,18 @@ from typing import Final
 
 import psutil
 
+from crewlet.company import Company
+
 TURN_VARIABLE: Final = "CREWLET_TURN_ID"
+
+
+def restricts_agents(company: Company) -> bool:
+    """Whether the company has rules that a turn could get round with `apply` or `webhook test`.
+
+    In any other company turns may use these verbs, as they could in release 0.1.0.
+    """
+    has_tools = any(seat.tools for seat in company.seats)
+    return has_tools or bool(company.approvals.approvers or company.budgets)
 
 
 def started_by_turn(pid: int, *, turn_running: bool) -> bool:

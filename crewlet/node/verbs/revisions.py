@@ -12,6 +12,7 @@ from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.coordination.store import Conflict
 from crewlet.errors import ConfigError
+from crewlet.node.verbs.callers import restricts_agents
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows
 from crewlet.revisions.difference import Difference, difference, listed
 from crewlet.revisions.revision import SHORT, Revision, digest_of
@@ -52,8 +53,10 @@ class RevisionVerbs:
 
     def table(self) -> Mapping[str, AnyOperation]:
         return {
-            "apply": Operation(File, self.apply, target=lambda _: self._node.node_id),
-            "revision.try": Operation(File, self.tried),
+            "apply": Operation(
+                File, self.apply, target=lambda _: self._node.node_id, people_only=restricts_agents
+            ),
+            "revision.try": Operation(File, self.tried, people_only=restricts_agents),
             "revision.ls": Operation(Nothing, self.list),
             "revision.show": Operation(Which, self.show),
             "revision.diff": Operation(Between, self.diff),

@@ -23,6 +23,7 @@ from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import InboundDelivery, NotificationSkipped
 from crewlet.inbound.explain import why_not_woken
 from crewlet.inbound.recipients import recipients
+from crewlet.node.verbs.callers import restricts_agents
 from crewlet.node.verbs.operation import SHOWN, AnyOperation, Operation, Rows
 from crewlet.sources import Notification, sample_headers, samples
 from crewlet.sources.generic_rule import ANYBODY, PREFIX
@@ -76,7 +77,10 @@ class WebhookVerbs:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:
-        return {"webhook.test": Operation(Test, self.test, target=lambda args: args.source)}
+        test = Operation(
+            Test, self.test, target=lambda args: args.source, people_only=restricts_agents
+        )
+        return {"webhook.test": test}
 
     async def test(self, args: Test, caller: Caller) -> Rows:
         node, company = self._node, self._node.company

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.catalogue import (
     a2a,
+    approvals,
     batch,
     budget,
     consumer,
@@ -49,6 +50,7 @@ TIERS = (
     reading,
     a2a,
     runs,
+    approvals,
     schedule,
     revisions,
     twin,

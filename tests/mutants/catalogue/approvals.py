@@ -1,0 +1,48 @@
+"""Faults of approvals and of the loop guard."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from crewlet.approvals import answers, loop_guard
+from crewlet.approvals.acts import act_of
+from crewlet.approvals.approvals import Approvals
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("approvals")
+
+APPROVALS = "tests/approvals/test_approvals.py::test_"
+LOOPS = "tests/approvals/test_loop_guard.py::test_"
+
+
+@TIER.fault(
+    f"{APPROVALS}only_a_clear_yes_of_an_approver_in_the_conversation_approves", lines=(292,)
+)
+def a_strangers_yes_approves(patch: Patches) -> None:
+    """The sender of a "yes" is not checked."""
+
+    def by_ada(event: Any, company: Any) -> Any:
+        act = act_of(event, company)
+        return act and replace(act, person="ada")
+
+    patch.set(answers, "act_of", by_ada)
+
+
+@TIER.fault(
+    f"{APPROVALS}the_rerun_of_a_turn_keeps_the_approval_and_a_later_turn_does_not", lines=(293,)
+)
+def an_approval_is_never_used_up(patch: Patches) -> None:
+    """The use of an approval is not stored, so a later turn makes the call again."""
+
+    async def unrecorded(*_: Any) -> bool:
+        return True
+
+    patch.set(Approvals, "_mark", unrecorded)
+
+
+@TIER.fault(f"{LOOPS}a_loop_over_two_nodes_is_held_in_its_conversation_only", lines=(296,))
+def the_loop_guard_counts_nothing(patch: Patches) -> None:
+    """Wakes by agents are not counted, so two agents answer each other for ever."""
+    patch.set(loop_guard, "counted", lambda causes, wakes, limit: ([], True))
