@@ -19,6 +19,7 @@ from crewlet.agents.prompt import fenced
 from crewlet.handlers.openai.reply import Json
 
 MARK: Final = "crewlet"
+HAS_RESULTS: Final = "I have these results."
 
 
 class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -56,22 +57,25 @@ def progress_in(messages: Sequence[Json]) -> Progress | None:
 def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
     """Return what is sent to the model.
 
-    Adjacent user messages are joined, and a hint joins the tool result before it, because some
-    servers need roles to alternate. Empty answers are left out, because some refuse them.
+    Some servers refuse an empty answer, and a user message after anything but an answer. So a hint
+    joins the message before it, and an answer is put between a tool result and a user message.
     """
     sent: list[Json] = [{"role": "system", "content": system}]
+    answer = None
     for message in _in_call_order(messages):
+        mark, before = mark_of(message), sent[-1]
         if message["role"] != "user":
+            answer = mark.answer or (answer if message["role"] == "tool" else None)
             if message["role"] == "tool" or message.get("content") or message.get("tool_calls"):
                 sent.append({key: value for key, value in message.items() if key != MARK})
             continue
-        kind, text, before = mark_of(message).kind, message["content"], sent[-1]
-        if kind not in ("note", "hint"):
-            text = fenced(text)
-        if before["role"] == "user" or (before["role"] == "tool" and kind == "hint"):
+        text = message["content"] if mark.kind in ("note", "hint") else fenced(message["content"])
+        if before["role"] == "user" or (before["role"] == "tool" and mark.kind == "hint"):
             before["content"] += f"\n\n{text}"
-        else:
-            sent.append({"role": "user", "content": text})
+            continue
+        if before["role"] == "tool":
+            sent.append({"role": "assistant", "content": answer or HAS_RESULTS})
+        sent.append({"role": "user", "content": text})
     return sent
 
 

@@ -1,0 +1,135 @@
+"""The `agent` handler on a node in virtual time, with a scripted model and scripted tools."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+from msgspec import structs
+
+from crewlet.agents.handler import Agent
+from crewlet.company import parse_company
+from crewlet.events import types
+from crewlet.handlers.callable import CallableHandler
+from crewlet.tools.tool import Tool, ToolResult
+from crewlet.tools.toolbox import Toolbox
+from crewlet.turn import Conversation
+from tests.handlers.model_server import Models, raw
+from tests.node.operated import on_nodes
+from tests.node.test_stop_running import flat
+
+COMPANY = """
+name: T
+models:
+  main: {{openai: m, base_url: "http://models.test/v1", context_tokens: {context},
+         price: {{input: 1000, output: 1000}}}}
+roles:
+  - {{name: Ann, kind: human}}
+  - {{name: Dev}}
+  - {{name: Ops}}
+"""
+
+TOOLS = [
+    Tool(name=name, description=name, parameters={"type": "object"}, **more)
+    for name, more in (
+        ("comment", {"writes": True}),
+        ("look", {}),
+        ("merge", {"writes": True, "approve": True}),
+    )
+]
+
+
+def costing(answer, tokens: int):
+    """The answer with a usage of `tokens` input tokens."""
+    return raw(json.loads(answer.body) | {"usage": {"prompt_tokens": tokens}})
+
+
+class Rig:
+    """`made` lists the tool calls of `dev`. A call takes a second, and fails if told to `fail`.
+
+    `die_at` is the number of a log write after which the attempt ends like a crash.
+    """
+
+    def __init__(self, monkeypatch, *answers, context=100_000, tools=TOOLS, **settings) -> None:
+        self.models = Models(*answers)
+        self.text = COMPANY.format(context=context)
+        block = json.dumps({"agent": {"models": ["main"], **settings}})
+        company = parse_company(f"{self.text}handler: {block}\n")
+        agent = Agent(company.handler.agent, company.models, self.models.transport)
+        self._handler = CallableHandler(agent, 0)
+        self.tools, self.made, self.outcomes = tools, [], []
+        self.running = self.most_running = self.die_at = self.writes = 0
+        self.source = self.conversation = ""
+        monkeypatch.setattr(Toolbox, "tools", self._list)
+        monkeypatch.setattr(Toolbox, "call", self._call)
+
+    async def _list(self, turn):
+        if isinstance(self.tools, Exception):
+            raise self.tools
+        return self.tools
+
+    async def _call(self, turn, name, arguments):
+        self.made.append((name, dict(arguments), self.running))
+        self.running += 1
+        self.most_running = max(self.most_running, self.running)
+        await asyncio.sleep(1)
+        self.running -= 1
+        text = f"{name} done" + "x" * arguments.get("size", 0)
+        return ToolResult(text, failed=bool(arguments.get("fail")))
+
+    async def _turn(self, turn):
+        if turn.seat.handle != "dev":
+            await asyncio.sleep(1000)
+            return "ok"
+        if self.source:
+            outside = {"type": types.EXTERNAL_NOTIFICATION, "source": self.source}
+            events = tuple(structs.replace(event, **outside) for event in turn.events)
+            turn = structs.replace(turn, events=events).at(turn.desk)
+        if self.conversation:
+            inside = Conversation(conversation_identity=self.conversation)
+            turn = structs.replace(turn, conversation=inside).at(turn.desk)
+        if self.die_at:
+            await self._arm(turn)
+        outcome = await self._handler(turn)
+        self.outcomes.append(outcome)
+        return outcome
+
+    async def _arm(self, turn) -> None:
+        log = (await turn.desk.agents.open_session(turn)).log
+        write = log.write
+
+        async def dying(row):
+            position = await write(row)
+            self.writes += 1
+            if self.writes == self.die_at:
+                raise RuntimeError("died")
+            return position
+
+        log.write = dying
+
+    def run(self, then=None, *, text="work", wait_s=100.0):
+        """Send `dev` a message and run `then(node)`. Returns the outcome of the last attempt."""
+
+        async def test(node) -> None:
+            await node.node.send("dev", text)
+            if then is not None:
+                await then(node)
+            await asyncio.sleep(wait_s)
+
+        on_nodes(test, turn=self._turn, company=self.text)
+        return self.outcomes[-1] if self.outcomes else None
+
+    @property
+    def names(self) -> list[str]:
+        return [name for name, _, _ in self.made]
+
+    def read(self, request: int = -1) -> str:
+        """All that the model read in a request, after the system message."""
+        return "\n".join(one["content"] for one in self.models.seen[request]["messages"][1:])
+
+    def offered(self, request: int = -1) -> list[str]:
+        return [tool["function"]["name"] for tool in self.models.seen[request].get("tools", ())]
+
+
+async def events(node, type: str) -> list[dict]:
+    return [flat(event) for event in await node.recorded(type)]
