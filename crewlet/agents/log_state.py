@@ -154,6 +154,10 @@ class LogState:
     def open_call(self, call_id: object) -> OpenCall | None:
         return next((one for one in self.open_calls if one.call.id == call_id), None)
 
+    def was_answered(self, event_id: str) -> bool:
+        """Whether an earlier turn has answered the event."""
+        return any(event_id in one.event_ids for one in self.earlier if one.answer is not None)
+
     def continues(self, turn_id: str, event_ids: Collection[str]) -> bool:
         """Whether a turn with these events carries on the current one instead of starting anew."""
         if self.start is None:

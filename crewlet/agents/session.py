@@ -129,15 +129,16 @@ class AgentSession:
             self._opened = True
 
     def _events_row(self, turn: Turn, render: Callable[[Turn], str]) -> Events:
-        if len(turn.events) < len(self._turn.events):  # the digest also covers the known events
-            turn = replace(turn, digest="")
+        shown = tuple(one for one in turn.events if not self.log.state.was_answered(one.id))
+        shown = shown or turn.events
+        digest = turn.digest if len(shown) == len(self._turn.events) else ""  # it covers all events
         insiders = self._agents is not None and from_insiders(
             turn.events, self._agents.company(), origin_was=self._origin.insiders
         )
         return Events(
             turn_id=turn.turn_id,
             ids=tuple(event.id for event in turn.events),
-            text=render(turn),
+            text=render(replace(turn, events=shown, digest=digest)),
             insiders=insiders,
         )
 
