@@ -84,7 +84,6 @@ class LogState:
             case Said():
                 self._add_message(position, row.message)
             case Begun():
-                self.writes.pop(row.repeats, None)
                 self.writes[position] = Write(
                     position=position,
                     tool=row.tool,

@@ -73,13 +73,12 @@ class Said(_Row, frozen=True, kw_only=True, tag="message"):
 
 
 class Begun(_Row, frozen=True, kw_only=True, tag="begun"):
-    """Written before a writing call. `repeats` is the position of a `begun` row that it redoes."""
+    """Written before a writing call. `key` is its idempotency key."""
 
     tool: str
     digest: str
     arguments: str
     key: str
-    repeats: int = 0
 
 
 class Result(_Row, frozen=True, kw_only=True, tag="result"):

@@ -258,16 +258,16 @@ class AgentSession:
                 # The `begun` row of a repeated call shows that it was approved.
                 if not repeats and (withheld := await self._approval(request)) is not None:
                     return withheld
-                return await self._make(request, digest, key, repeats)
+                return await self._make(request, digest, key)
 
-    async def _make(self, request: _Request, digest: str, key: str, repeats: int) -> ToolResult:
+    async def _make(self, request: _Request, digest: str, key: str) -> ToolResult:
         tool, arguments = request.tool, request.arguments
         self._turn.checkpoint()
         key = key or idempotency_key(self.log.id, self.log.last + 1, tool.name)
         shown = shortened(json.dumps(arguments, ensure_ascii=False), ARGUMENT_CHARS)
         reached("before_write_begun")
         position = await self.log.write(
-            Begun(tool=tool.name, digest=digest, arguments=shown, key=key, repeats=repeats)
+            Begun(tool=tool.name, digest=digest, arguments=shown, key=key)
         )
         reached("after_write_begun")
         if tool.key_argument:

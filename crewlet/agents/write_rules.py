@@ -20,11 +20,11 @@ MAX_WRITES: Final = 20
 class Make(Struct, frozen=True):
     """Make the call. `key` is that of an earlier equal call with an unknown outcome, or empty.
 
-    `repeats` is that call's position if the tool is idempotent, so that both count as one.
+    `repeats` means that the tool is idempotent, so that both are one call with one approval.
     """
 
     key: str = ""
-    repeats: int = 0
+    repeats: bool = False
 
 
 class Replay(Struct, frozen=True):
@@ -59,7 +59,7 @@ def decide_write(
         return Replay(succeeded[-1])
     unknown = [one for one in equal if one.status != "failed"]
     if unknown and tool.idempotent:
-        return Make(unknown[-1].key, unknown[-1].position)
+        return Make(unknown[-1].key, repeats=True)
     if unknown and not was_told(unknown[-1]):
         return ReportUnknown(unknown[-1])
     if max_writes is not None and len(writes) >= max_writes:

@@ -147,7 +147,7 @@ async def test_a_crash_before_the_head_has_moved_loses_nothing(seat):
     with pytest.raises(StoreUnavailable):
         await seat.open("b")
     seat.store.update = update
-    assert shown(await seat.open("b")).count("first") == 1
+    assert shown(await seat.open("b")).count("Your answer: first") == 1
     (head,) = await log_store.heads_of(seat.store, "dev")
     assert head.start == 4
 

@@ -65,13 +65,15 @@ async def test_a_timeout_or_an_error_of_the_source_is_unknown_only_for_a_write(s
 async def test_an_idempotent_call_is_repeated_with_its_key(seat):
     await seat.die_in(await seat.open("a"), call("charge", text="x", key="the model's"))
     session = await seat.open("a")
+    seat.board.then.append(ToolResult("busy", failed=True))
+    assert (await session.call(call("charge", text="x"))).failed and session.wrote
     assert not (await session.call(call("charge", text="x"))).failed
     await session.call(call("charge", text="y"))
     await session.log.end("done")
     await (await seat.open("b")).call(call("charge", text="x"))
     await (await seat.open("a", conversation="c2")).call(call("charge", text="x"))
     keys = [arguments["key"] for _, arguments in seat.board.effects]
-    assert keys[0] == keys[1] != "the model's" and len(set(keys)) == 4
+    assert keys[0] == keys[1] == keys[2] != "the model's" and len(set(keys)) == 4
     (charge,) = (tool for tool in await session.tools() if tool.name == "charge")
     assert charge.parameters == {"type": "object", "properties": {"text": {}}, "required": []}
 

@@ -72,7 +72,8 @@ def test_a_conversation_goes_on_at_another_node_with_its_memory_and_tools(board)
         assert "plum" in seen[1][1] and "Your answer: effect 1" in seen[1][1]
         assert [row["conversation"] for row in await owner.ask("seat.log", handle="dev")] == [CHAT]
         lines = await owner.ask("seat.log", handle="dev", conversation=CHAT)
-        assert [line["kind"] for line in lines] == "start events begun succeeded end".split() * 2
+        kinds = [line["kind"] for line in lines]
+        assert kinds == ["start", "events", "begun", "succeeded", "end"] * 2
         assert CHAT in (await owner.refused("seat.log", handle="dev", conversation="x")).message
         calls = await values(owner, types.AGENT_PHASE_COMPLETED, "tool_calls")
         assert [[one["name"] for one in phase] for phase in calls] == [["comment"]] * 2
@@ -84,7 +85,7 @@ def test_a_turn_without_tools_writes_no_log():
     async def test(node):
         await say(node, "hello")
         await asyncio.sleep(5)
-        assert await values(node, types.AGENT_TURN_COMPLETED, "outcome") == ["finished"]
+        assert await values(node, types.AGENT_TURN_COMPLETED, "outcome") == ["ack"]
         assert not await node.node.broker.store.list(CONVERSATIONS)
 
     on_nodes(test)
@@ -161,7 +162,7 @@ def test_an_approved_call_of_a_task_is_made_once_in_the_resumed_turn(board):
         await asyncio.sleep(5)
         assert board.effects == [("merge", {})]
         (run,) = await node.ask("run.ls")
-        await node.ask("run.answer", handle="dev", run=run["run_id"], text="yes")
+        await node.ask("run.answer", handle="dev", run_id=run["run_id"], text="yes")
         await asyncio.sleep(10)
         assert board.effects == [("merge", {}), ("deploy", {"to": "prod"})]
         assert len(await node.ask("seat.log", handle="dev")) == 1
@@ -276,7 +277,9 @@ def test_fifty_crashes_never_double_an_effect_unless_the_model_was_told(board, h
                 killer.watch(killer.client.store, verb, lambda bucket, *_: bucket is CONVERSATIONS)
             async with AsyncExitStack() as stack:
                 killer.left = rng.randint(1, 18) if life < 50 else 0
-                node = await stack.enter_async_context(make_node(killer.client, f"n{life}", handler))
+                node = await stack.enter_async_context(
+                    make_node(killer.client, f"n{life}", handler)
+                )
                 while killer.left > 0:
                     sent += 1
                     await node.send("dev", f"task {sent}")
