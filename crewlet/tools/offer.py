@@ -68,14 +68,16 @@ def by_name(offers: Iterable[Sequence[Offered]]) -> dict[str, Offered]:
         if offer and len(offer) > (server := offer[0].server).max_tools:
             raise ToolsUnavailable(
                 f"`read` and `write` match {len(offer)} tools of the server {server.name}, and "
-                f"the limit is {server.max_tools}; name fewer tools or raise `max_tools`"
+                f"the limit is {server.max_tools}",
+                fix="name fewer tools or raise `max_tools`",
             )
         for each in offer:
             if (first := found.setdefault(each.tool.name, each)) is not each:
                 raise ToolsUnavailable(
                     f"the tools {first.listed.name[:80]!r} of {first.server.name} and "
                     f"{each.listed.name[:80]!r} of {each.server.name} would both be named "
-                    f"{each.tool.name}; leave one of them out of `read` and `write`"
+                    f"{each.tool.name}",
+                    fix="leave one of them out of `read` and `write`",
                 )
     return dict(sorted(found.items()))
 

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
+from types import ModuleType
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 import structlog
@@ -76,7 +77,7 @@ class ServerPool:
         self._admission = asyncio.Lock()
         self._changed = asyncio.Event()
         self._sweeper: asyncio.TimerHandle | None = None
-        self._loading: asyncio.Future[object] | None = None
+        self._loading: asyncio.Future[ModuleType] | None = None
         self._stopped = False
 
     @asynccontextmanager
@@ -100,7 +101,8 @@ class ServerPool:
             server.users -= 1
             server.used_at = asyncio.get_running_loop().time()
             self._changed.set()
-            if self._current.get(key) is not server:
+            abandoned = server.users == 0 and not server.ready.is_set()
+            if abandoned or self._current.get(key) is not server:
                 self.retire(server)
 
     def retire(self, server: Server) -> None:

@@ -44,8 +44,9 @@ class ToolResult(Struct, frozen=True):
 class ToolsUnavailable(SeatBlocked):
     """A source cannot list its tools. The seat is held with the reason, and its messages wait."""
 
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason, fix="check the seat's `tools:`; `crewlet tools ls` tries them")
+    def __init__(self, reason: str, *, fix: str = "") -> None:
+        fix = fix or "check the seat's `tools:`; `crewlet tools ls` tries them"
+        super().__init__(reason, fix=fix)
 
 
 class ToolSource(Protocol):

@@ -81,7 +81,8 @@ class Toolbox:
             except CallLost:  # the connection may have broken while it was idle
                 return await self._list(handle, spec)
         except (StartFailed, CallLost) as error:
-            raise ToolsUnavailable(f"the tool server {spec.name} {error}") from None
+            fix = f"correct `tools.{spec.name}` or the server; `crewlet tools ls {handle}` tries it"
+            raise ToolsUnavailable(f"the tool server {spec.name} {error}", fix=fix) from None
 
     async def call_offered(
         self, handle: str, offered: Offered, arguments: Mapping[str, Any]

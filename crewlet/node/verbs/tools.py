@@ -97,7 +97,7 @@ class ToolVerbs:
         try:
             by_name(offers)
         except ToolsUnavailable as error:
-            yield _problem("", "error", str(error))
+            yield _problem("", "error", _with_fix(error))
 
     async def show(self, args: OneTool, caller: Caller) -> Rows:
         offered = await self._find(args.handle, args.tool)
@@ -132,7 +132,7 @@ class ToolVerbs:
                 return found
             offered = await self._toolbox.offered(handle)
         except ToolsUnavailable as error:
-            raise Refused("tools_unavailable", str(error), exit=1) from None
+            raise Refused("tools_unavailable", _with_fix(error), exit=1) from None
         named = [each for each in offered.values() if each.listed.name == name]
         if len(named) == 1:
             return named[0]
@@ -174,3 +174,7 @@ def _rules(tool: Tool) -> list[str]:
 
 def _problem(server: str, level: str, text: str) -> dict[str, str]:
     return {"server": server, "level": level, "problem": text}
+
+
+def _with_fix(error: ToolsUnavailable) -> str:
+    return f"{error}; {error.fix}"

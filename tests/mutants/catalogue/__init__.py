@@ -32,6 +32,7 @@ from tests.mutants.catalogue import (
     schedule,
     seat_stream,
     teeth,
+    toolbox,
     twin,
 )
 from tests.mutants.mutant import Mutant
@@ -53,6 +54,7 @@ TIERS = (
     approvals,
     schedule,
     revisions,
+    toolbox,
     twin,
     jetstream,
     seat_stream,

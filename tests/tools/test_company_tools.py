@@ -1,0 +1,126 @@
+"""The `tools` key of the company file, and the tools that it offers."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from crewlet.company import check_text, parse_company
+from crewlet.company.tools import ToolServerSpec
+from crewlet.tools.offer import ListedTool, by_name, doubts, full_name, offered_by
+from crewlet.tools.tool import ToolsUnavailable
+
+INHERITED = """
+name: Acme
+tools:
+  github:
+    url: https://tools.example/mcp
+    headers: {Authorization: "Bearer ${SHARED}", X-Set: issues}
+    read: [get_*]
+    max_calls: {comment: 2}
+  files: {command: serve files, env: {HOME: "${HOME}", LEVEL: "${LEVEL}"}, read: ["*"]}
+units:
+  - name: Platform
+    tools: {github: {write: [comment], timeout_s: 5}, files: none}
+    roles:
+      - name: Dev
+        tools: {github: {headers: {authorization: "Bearer ${OWN}"}, write: [merge, comment]}}
+roles: [name: Triage, {name: Ada, kind: human}]
+"""
+ENV = {"SHARED": "shared-token", "OWN": "own-token", "HOME": "/home/crewlet", "LEVEL": "1"}
+
+
+def test_a_seat_inherits_servers_and_adds_to_them():
+    company = parse_company(INHERITED, env=ENV)
+    [github] = company.seat("dev").tools
+    assert (github.read, github.write) == (("get_*",), ("comment", "merge"))
+    assert (github.timeout_s, github.max_calls) == (5, {"comment": 2})
+    headers = {name: value.reveal() for name, value in github.address.headers}
+    assert headers == {"authorization": "Bearer own-token", "x-set": "issues"}
+    files, github = company.seat("triage").tools
+    assert files.address.command == ("serve", "files") and github.write == ()
+    assert company.seat("ada").tools == ()
+
+
+def test_the_variables_of_headers_and_env_are_secrets():
+    company = parse_company(INHERITED, env=ENV)
+    assert sorted(company.secrets()) == ["own-token", "shared-token"]
+    assert "-token" not in repr(company.seats)
+
+
+@pytest.mark.parametrize(
+    ("tools", "problem"),
+    [
+        ("{a: {read: [x]}}", "`command` or `url` is needed"),
+        ("{a: {command: x, url: 'http://h'}}", "either `command` or `url`"),
+        ("{a: {command: []}}", "the command is empty"),
+        ("{a: {url: 'ftp://h'}}", "not a valid URL"),
+        ("{a: none}", "no server 'a' is inherited"),
+        ("{a: off}", "a mapping of keys or `none` is needed"),
+        ("{a__b: {command: x}}", "no '__'"),
+        ("{a: {command: x, headers: {A: b}}}", "has no `headers`"),
+        ("{a: {url: 'http://h', env: {A: b}}}", "has no `env`"),
+        ("{a: {command: x, env: {A=: b}}}", "not a valid name"),
+        ("{a: {command: x, env: [A]}}", "a mapping of names is needed"),
+        ("{a: {command: x, env: {GH_TOKEN: abc}}}", "a secret must not be written"),
+        ("{a: {command: x, env: {A: '${UNSET}'}}}", "UNSET is not set"),
+        ("{a: {url: 'http://h', headers: {A: é}}}", "printable ASCII"),
+        ("{a: {command: x, max_calls: {t: 0}}}", "from 1 to"),
+    ],
+)
+def test_a_wrong_server_is_refused(tools, problem):
+    [found] = check_text(f"name: A\nroles: [name: Dev]\ntools: {tools}", env={})
+    assert problem in str(found)
+
+
+def test_the_company_in_the_guide_loads():
+    guide = (Path(__file__).parents[2] / "docs/guide/tools.md").read_text()
+    [text] = re.findall(r"```yaml\n(.*?)```", guide, re.DOTALL)
+    company = parse_company(text, env={"GH_TOKEN": "a", "REVIEWER_GH_TOKEN": "b"})
+    assert [len(seat.tools) for seat in company.seats] == [2, 1]
+
+
+def listing(*names, **facts):
+    return [ListedTool(name=name, **facts) for name in names]
+
+
+@pytest.mark.certifies(315)
+def test_only_named_tools_are_offered_and_write_wins():
+    spec = ToolServerSpec(
+        name="s",
+        read=("get_*",),
+        write=("get_lock", "pay"),
+        insiders=("pay",),
+        approve=("p*",),
+        idempotent=("get_lock",),
+        keys={"pay": "key"},
+        max_calls={"*": 5, "pay": 1},
+    )
+    offered = by_name([offered_by(spec, listing("pay", "get_lock", "drop", "get_x"))])
+    assert list(offered) == ["s__get_lock", "s__get_x", "s__pay"]
+    lock, get, pay = (each.tool for each in offered.values())
+    assert lock.writes and lock.idempotent and not get.writes and get.max_calls == 5
+    assert pay.insiders and pay.approve and (pay.key_argument, pay.max_calls) == ("key", 1)
+    assert not (get.insiders or get.approve or pay.idempotent)
+
+
+def test_long_names_stay_distinct_and_colliding_names_are_refused():
+    first, second = (full_name("s", "x" * 70 + end) for end in "ab")
+    assert first != second and len(first) == 64
+    with pytest.raises(ToolsUnavailable, match="would both be named s__a_b"):
+        by_name([offered_by(ToolServerSpec(name="s", read=("*",)), listing("a.b", "a_b"))])
+
+
+def test_doubts_name_what_disagrees_with_the_server():
+    spec = ToolServerSpec(
+        name="s", read=("drop", "typo", "huge"), approve=("merge",), keys={"drop": "key"}
+    )
+    tools = [*listing("drop", "merge", read_only=False), *listing("huge", schema_bytes=10**6)]
+    assert [each.listed.name for each in offered_by(spec, tools)] == ["drop"]
+    assert list(doubts(spec, tools)) == [
+        "`read` has 'typo', which matches no tool of the server",
+        "`approve` has 'merge', which matches no tool in `read` or `write`",
+        "huge cannot be offered: its schema has over 32768 bytes",
+        "drop is in `read`, but the server's readOnlyHint says that it writes",
+        "`keys` names the argument 'key', which drop does not have",
+    ]

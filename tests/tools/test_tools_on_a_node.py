@@ -1,0 +1,86 @@
+"""The toolbox inside a node: turns, holds, and the `tools` verbs."""
+
+import asyncio
+import json
+
+import pytest
+
+from crewlet.agents.session import agent_session
+from crewlet.broker.memory import MemoryBroker
+from crewlet.handlers.openai.reply import Call
+from crewlet.node.verbs import dispatcher
+from tests.tools.servers import company_text, running, starts, tiny, until
+
+
+async def use_tool(turn):
+    session = await agent_session(turn)
+    await session.tools()
+    return (await session.call(Call("1", "t__comment", '{"text": "hi"}'))).text
+
+
+@pytest.mark.certifies(316)
+def test_a_server_that_does_not_start_holds_the_seat_until_it_does(tmp_path):
+    script = tmp_path / "server.sh"
+    script.write_text("echo 'Error: no licence' >&2; exit 3")
+    server = tiny(tmp_path)
+    text = company_text({"t": {**server, "command": ["sh", str(script), *server["command"]]}})
+
+    async def main():
+        async with running(text, use_tool) as operated:
+            node, answers = operated.node, []
+            node.on_answer(lambda seat, answer: answers.append(answer))
+            await node.send("dev", "comment")
+            await until(lambda: node.outages.holding("dev"))
+            why = json.dumps(await operated.ask("why", handle="dev"))
+            assert "exited with code 3; its stderr ends with: Error: no licence" in why
+            script.write_text('exec "$@"')
+            await operated.ask("seat.release", handle="dev", reason="setup")
+            await until(lambda: answers)
+            assert answers == ["comment 1 added"]
+
+    asyncio.run(main())
+
+
+def test_an_operator_lists_shows_and_calls_tools(tmp_path, monkeypatch):
+    server = tiny(tmp_path, read=["comments", "typo"], approve=["comment"])
+
+    async def main():
+        async with running(company_text({"t": server}), use_tool) as operated:
+            assert starts(tmp_path) == []
+            comment, comments, warning = await operated.ask("tools.ls", handle="dev")
+            assert (comment["access"], comment["rules"]) == ("write", ["approve"])
+            assert comments["tool"] == "t__comments" and "'typo'" in warning["problem"]
+            shown = await operated.one("tools.show", handle="dev", tool="comments")
+            assert shown["parameters"]["type"] == "object"
+
+            call = {"handle": "dev", "tool": "t__comment", "arguments": {"text": "a"}}
+            assert (await operated.refused("tools.call", **call)).code == "needs_yes"
+            hidden = await operated.refused("tools.call", handle="dev", tool="t__die")
+            assert hidden.code == "unknown_tool"
+            assert not (await operated.one("tools.call", **call, yes=True))["failed"]
+            monkeypatch.setattr(dispatcher, "started_by_turn", lambda pid, **_: True)
+            assert (await operated.refused("tools.call", **call, yes=True)).code == "people_only"
+            acts = await operated.recorded("operator_acted")
+            outcomes = [act.value("outcome", str, "") for act in acts]
+            assert outcomes == ["refused", "refused", "done", "refused"]
+
+    asyncio.run(main())
+    assert (tmp_path / "comments").read_text() == "a\n"
+
+
+@pytest.mark.long
+def test_a_call_runs_on_the_owner_and_may_outlast_a_forwarded_request(tmp_path):
+    text = company_text({"t": tiny(tmp_path, env={"AFTER_WRITE_S": "16"})}, seats=["dev"])
+
+    async def main():
+        broker = MemoryBroker()
+        async with (
+            running(text, use_tool, broker=broker),
+            running(text, use_tool, broker=broker, id="n2") as other,
+        ):
+            row = await other.one(
+                "tools.call", handle="dev", tool="comment", arguments={"text": "a"}
+            )
+            assert (row["node"], row["text"]) == ("n1", "comment 1 added")
+
+    asyncio.run(main())
