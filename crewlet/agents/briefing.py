@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
@@ -11,13 +11,15 @@ from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import ask_person_tool, definition_of, tools_for
 from crewlet.agents.history import hint
 from crewlet.agents.session import AgentSession
-from crewlet.approvals.approvals import Approvals
 from crewlet.company.load import SOURCES
 from crewlet.events import types
 from crewlet.handlers.openai.reply import Json
 from crewlet.tools.tool import Tool
 from crewlet.turn import Turn
 from crewlet.turns.context import node_context
+
+if TYPE_CHECKING:
+    from crewlet.approvals.approvals import Approvals
 
 TOOL_NAMES = ("remember", "forget")
 _VENDORS: Final = frozenset(SOURCES) - {"generic"}

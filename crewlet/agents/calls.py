@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -14,7 +14,6 @@ from crewlet.agents.builtin_tools import A2A_ASK, ASK_PERSON, NAMES, REPLY, Ask,
 from crewlet.agents.limits import Progress
 from crewlet.agents.log_state import calls_of, tool_message
 from crewlet.agents.session import AgentSession
-from crewlet.approvals.approvals import Approvals
 from crewlet.approvals.decision import Parked
 from crewlet.errors import AskRefused
 from crewlet.handlers.openai.errors import cut
@@ -22,6 +21,9 @@ from crewlet.handlers.openai.reply import Call, Json
 from crewlet.tools.tool import ToolResult
 from crewlet.turn import Turn
 from crewlet.turns.context import node_context
+
+if TYPE_CHECKING:
+    from crewlet.approvals.approvals import Approvals
 
 MAX_PARALLEL: Final = 8
 MAX_EQUAL_FAILURES: Final = 3
