@@ -13,7 +13,7 @@ TIER = Tier("conversation-log")
 
 @TIER.fault(
     "tests/agents/test_session_on_nodes.py"
-    "::test_fifty_crashes_never_double_an_effect_unless_the_model_was_told",
+    "::test_fifty_crashes_never_double_an_effect_unless_the_model_was_told[script]",
     lines=(312,),
 )
 def an_unfinished_write_is_repeated(patch: Patches) -> None:
