@@ -1,0 +1,1 @@
+"""Agent programs as handlers: Claude Code, Codex and Gemini CLI."""

@@ -1,0 +1,77 @@
+"""A program's session for one conversation: its id is in the log, its transcript on the node."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Struct, structs
+
+from crewlet.agents.log import ConversationLog
+from crewlet.agents.log_state import KEPT_FOR
+from crewlet.handlers.openai.reply import Usage
+from crewlet.programs.preset import Preset, Report
+
+NOTE: Final = "program_session"
+
+
+class ProgramSession(Struct, frozen=True, kw_only=True):
+    """`usage` and `cost_usd` are the totals that the program last reported for the session.
+
+    `answered` means that a run has succeeded, so the transcript holds the conversation so far.
+    """
+
+    id: str
+    answered: bool = False
+    usage: Usage = Usage()
+    cost_usd: float = 0.0
+
+    @classmethod
+    def new(cls) -> ProgramSession:
+        return cls(id=str(uuid.uuid4()))
+
+    def after(self, report: Report) -> ProgramSession:
+        return ProgramSession(
+            id=report.session_id if _is_id(report.session_id) else self.id,
+            answered=self.answered or not report.error,
+            usage=report.usage if report.usage.input_tokens else self.usage,
+            cost_usd=report.cost_usd or self.cost_usd,
+        )
+
+    def own_share(self, report: Report, preset: Preset) -> Report:
+        """Subtract earlier runs. A total that has shrunk was restarted, and counts whole."""
+        usage, cost = report.usage, report.cost_usd
+        if preset.session_usage and usage.input_tokens >= self.usage.input_tokens:
+            pairs = zip(structs.astuple(usage), structs.astuple(self.usage), strict=True)
+            usage = Usage(*(max(0, now - before) for now, before in pairs))
+        if cost is not None and cost >= self.cost_usd:
+            cost = round(cost - self.cost_usd, 9)
+        return structs.replace(report, usage=usage, cost_usd=cost)
+
+    async def save(self, log: ConversationLog) -> None:
+        await log.set_note(NOTE, msgspec.json.encode(self).decode())
+
+
+def resumable(note: str, preset: Preset, home: Path) -> ProgramSession | None:
+    """Return the noted session if this node has its transcript. Deletes outdated transcripts."""
+    oldest = time.time() - KEPT_FOR.total_seconds()
+    for path in home.glob(preset.transcript("")):
+        with suppress(OSError):
+            if path.stat().st_mtime < oldest:
+                path.unlink()
+    if not note:
+        return None
+    session = msgspec.json.decode(note, type=ProgramSession)
+    return session if any(home.glob(preset.transcript(session.id))) else None
+
+
+def _is_id(text: str) -> bool:
+    """An id becomes an argument and part of a glob pattern, so only UUIDs are accepted."""
+    try:
+        return str(uuid.UUID(text)) == text
+    except ValueError:
+        return False
