@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import re
+from datetime import datetime
 from typing import Final
 
-from crewlet.handlers.openai.errors import error_inside
+import msgspec
+
+from crewlet.handlers.openai.errors import FIX_CREDIT, error_inside, trouble
 from crewlet.handlers.openai.reply import ModelError
-from crewlet.programs.preset import Report
+from crewlet.programs.preset import Preset, Report
+from crewlet.turn import Abandon, Misconfigured, Nak, Outcome, Unavailable
 
 RETRY_AFTER_S: Final = 30.0
 """Longer than for an endpoint, because each try starts the program."""
@@ -24,14 +28,34 @@ _OUTAGE: Final = re.compile(
 _NO_CREDIT: Final = re.compile(r"quota exceeded\. check your plan", re.I)
 
 
-def classified(name: str, report: Report, key_variable: str) -> ModelError:
-    """Classify the error like that of a model endpoint."""
+def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
+    """Classify the error like that of a model endpoint. Only this turn's own cost an attempt."""
     reason = f"{name}: {' '.join(report.error.split())}"
+    if report.at_limit:
+        if report.limited_by_budget:  # the next try finds the budget full, and says until when
+            return Unavailable(f"{reason}, which was the rest of a budget", 1.0)
+        return Nak(f"{reason}; raise `max_cost_usd`, then replay the dead letter", retry=False)
     if _NO_KEY.search(report.error):
-        return ModelError("setup", reason, f"set `key`, or {key_variable} for the node")
+        return Misconfigured(reason, f"set `key`, or {preset.key_variable} for the node")
     if _NO_CREDIT.search(report.error):
-        return ModelError("setup", reason, "add credit to the account")
-    error = error_inside({"message": report.error, "code": report.status or None})
+        return Misconfigured(reason, FIX_CREDIT)
+    error = _classified(report)
+    if error.kind == "setup":
+        return Misconfigured(reason, error.fix)
     if error.kind == "outage" or (not report.status and _OUTAGE.search(report.error)):
-        return ModelError("outage", reason, retry_after_s=RETRY_AFTER_S)
-    return ModelError(error.kind, reason, error.fix)
+        return Unavailable(reason, RETRY_AFTER_S)
+    if error.kind == "declined":
+        return Abandon(reason)
+    return Nak(reason, retry=error.kind != "too_long")
+
+
+def too_long(report: Report) -> bool:
+    return bool(report.error) and _classified(report).kind == "too_long"
+
+
+def _classified(report: Report) -> ModelError:
+    # A known status wins over words such as "try again", which programs add to many errors.
+    if report.status:
+        body = msgspec.json.encode({"message": report.error})
+        return trouble(report.status, {}, body, now=datetime.min)
+    return error_inside(report.error)

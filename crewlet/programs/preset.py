@@ -42,7 +42,8 @@ class Invocation(Struct, frozen=True, kw_only=True):
 class Report(Struct, frozen=True, kw_only=True):
     """What a program printed. It failed if `error` is set; `status` is the HTTP status, or 0.
 
-    `at_limit` means that it stopped at `Job.max_cost_usd`.
+    `at_limit` means that it stopped at `Job.max_cost_usd`, and `limited_by_budget` that a budget
+    had lowered that limit.
     """
 
     answer: str = ""
@@ -53,6 +54,7 @@ class Report(Struct, frozen=True, kw_only=True):
     error: str = ""
     status: int = 0
     at_limit: bool = False
+    limited_by_budget: bool = False
 
 
 class Preset(Struct, frozen=True, kw_only=True):

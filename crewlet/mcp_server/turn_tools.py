@@ -1,0 +1,130 @@
+"""The tools of one turn, as its process sees them. Every call goes through the turn's session."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+from actors.fleet.lease import Fenced
+from crewlet.agents.phases import current_phase
+from crewlet.agents.session import agent_session
+from crewlet.approvals.decision import Parked
+from crewlet.errors import StoreUnavailable, TurnStopped
+from crewlet.handlers.openai.reply import Call
+from crewlet.handlers.outcomes import reason_of
+from crewlet.mcp_server.questions import Questions
+from crewlet.runs.events import ENDS
+from crewlet.tools.tool import Tool, ToolResult, ToolsUnavailable
+from crewlet.turn import Outcome, Suspend, Turn, Unavailable
+
+ASKED: Final = (
+    "A person was asked; end your turn now. The answer will wake you. If it is an approval, "
+    "crewlet makes this call for you and tells you its result."
+)
+WAITING: Final = "Not called: a person was asked; end your turn now."
+
+NOTE: Final = "parked_calls"
+"""The log's note of the calls that wait for an approval, by the id of their run."""
+
+_Failure = Fenced | StoreUnavailable | ToolsUnavailable | TurnStopped
+
+
+class DecidedCall(Struct, frozen=True):
+    """A call that had waited for a person. If it was refused, `result` says so."""
+
+    call: Call
+    result: ToolResult
+
+
+class TurnTools:
+    """Remembers what the calls mean for the turn's outcome, because the process cannot know."""
+
+    def __init__(self, turn: Turn) -> None:
+        self._turn = turn
+        self._questions = Questions()
+        self._parked: Parked | None = None
+        self._failure: _Failure | None = None
+        self._in_order = asyncio.Lock()
+
+    @property
+    def asked_colleague(self) -> bool:
+        return self._questions.asked_colleague
+
+    async def tools(self) -> Sequence[Tool]:
+        try:
+            session = await agent_session(self._turn)
+            return [*await session.tools(), *await self._questions.tools(self._turn)]
+        except (Fenced, StoreUnavailable, ToolsUnavailable) as error:
+            self._failure = error
+            raise
+
+    async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        call = Call(f"mcp-{secrets.token_hex(8)}", name, msgspec.json.encode(arguments).decode())
+        try:
+            tool = next((tool for tool in await self.tools() if tool.name == name), None)
+            asks = self._questions.has(name)
+            if tool is not None and not (asks or tool.writes or tool.approve):
+                return await self._make(call)
+            # A turn can wait for one answer only, and no write may overtake the parked call.
+            async with self._in_order:
+                return ToolResult(WAITING, failed=True) if self._parked else await self._make(call)
+        except (Fenced, StoreUnavailable, ToolsUnavailable, TurnStopped) as error:
+            self._failure = error
+            return ToolResult(f"{reason_of(str(error))}; end your turn now", failed=True)
+
+    async def decided_calls(self) -> list[DecidedCall]:
+        """Make the parked calls whose answers woke this turn, with their original arguments."""
+        waiting = await self._waiting()
+        return [
+            DecidedCall(waiting[run_id], await self._make(waiting[run_id]))
+            for run_id in answered_runs(self._turn)
+            if run_id in waiting
+        ]
+
+    async def forget_decided(self) -> None:
+        """Call this when the process has read the results, so that a rerun still gets them."""
+        waiting = await self._waiting()
+        for run_id in answered_runs(self._turn):
+            waiting.pop(run_id, None)
+        await self._keep(waiting)
+
+    def outcome(self) -> Outcome | None:
+        """The outcome that overrides the process's own, if any. Raises the log's errors."""
+        if self._failure is not None and not isinstance(self._failure, ToolsUnavailable):
+            raise self._failure
+        if self._parked is not None:
+            return Suspend(self._parked.run_id)
+        return None if self._failure is None else Unavailable(reason_of(str(self._failure)))
+
+    async def _make(self, call: Call) -> ToolResult:
+        session, began = await agent_session(self._turn), time.monotonic()
+        source = self._questions if self._questions.has(call.name) else None
+        result = await session.call(call, source=source)
+        if isinstance(result, Parked):
+            self._parked = result
+            await self._keep({**await self._waiting(), result.run_id: call})
+            return ToolResult(ASKED)
+        self._parked = self._parked or self._questions.parked
+        if (phase := current_phase(self._turn)) is not None:
+            ms = (time.monotonic() - began) * 1000
+            phase.add_tool_call(call.name, ms=ms, failed=result.failed)
+        return result
+
+    async def _waiting(self) -> dict[str, Call]:
+        note = (await agent_session(self._turn)).log.note(NOTE)
+        return msgspec.json.decode(note or "{}", type=dict[str, Call])
+
+    async def _keep(self, waiting: Mapping[str, Call]) -> None:
+        note = msgspec.json.encode(waiting).decode() if waiting else ""
+        await (await agent_session(self._turn)).log.set_note(NOTE, note)
+
+
+def answered_runs(turn: Turn) -> list[str]:
+    """The ids of the runs whose ends are among the turn's events."""
+    return [str(event.metadata.get("run_id")) for event in turn.events if event.type in ENDS]

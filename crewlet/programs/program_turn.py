@@ -1,0 +1,131 @@
+"""One turn of an agent program: its session, its prompt and its outcome."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime
+
+import structlog
+
+from crewlet.agents.log_state import summaries_text
+from crewlet.agents.phases import Phase
+from crewlet.agents.session import AgentSession, agent_session
+from crewlet.errors import BudgetExhausted
+from crewlet.handlers.outcomes import answered, nak, outcome_of
+from crewlet.mcp_server.turn_tools import TurnTools
+from crewlet.programs import prompt
+from crewlet.programs.failures import outcome_for_error, too_long
+from crewlet.programs.launcher import Launcher, NoResult, Reported
+from crewlet.programs.sessions import NOTE, ProgramSession, resumable
+from crewlet.redaction import redacted
+from crewlet.turn import Ack, Outcome, Suspend, Turn
+from crewlet.turns.context import node_context
+
+log = structlog.get_logger(__name__)
+
+
+class ProgramTurn:
+    """Runs the program once, and again if its session is unusable or its answer was not seen."""
+
+    def __init__(self, turn: Turn, launcher: Launcher, tools: TurnTools) -> None:
+        self._turn = turn
+        self._launcher = launcher
+        self._tools = tools
+        context = node_context(turn)
+        self._agents = context.agents if context else None
+
+    async def run(self) -> Outcome:
+        session = await agent_session(self._turn)
+        if session.log.answer is not None:
+            return Ack(session.log.answer)
+        await self._tools.tools()  # no money is spent while a tool server is down
+        async with self._turn.phase("execute") as phase:
+            result = await self._work(session, phase)
+            outcome = self._outcome(result)
+            if isinstance(outcome, Ack) and isinstance(result, Reported):
+                outcome = await self._remind(session, phase, result.session, outcome)
+            if isinstance(outcome, Ack | Suspend):
+                await self._tools.forget_decided()
+            else:
+                phase.fail(type(outcome).__name__.lower(), getattr(outcome, "reason", ""))
+        if isinstance(outcome, Ack):
+            await session.log.end(outcome.answer or "")
+        return outcome
+
+    async def _work(self, session: AgentSession, phase: Phase) -> Reported | NoResult | Outcome:
+        launcher, turn = self._launcher, self._turn
+        writes = session.log.writes_text()
+        decided = await self._tools.decided_calls()
+        memory = await self._memory()
+        role = prompt.role_text(
+            turn,
+            launcher.spec.system,
+            posted=self._posts_answers(),
+            workspace=launcher.places.workspace is not None,
+        )
+
+        async def start(known: ProgramSession | None) -> Reported | NoResult | Outcome:
+            earlier = "" if known and known.answered else summaries_text(session.log.state.earlier)
+            now = self._agents.clock.now() if self._agents else datetime.now(UTC)
+            work = prompt.work_text(
+                turn, now, memory=memory, earlier=earlier, writes=writes, decided=decided
+            )
+            return await self._start(session, phase, f"{role}\n\n{work}", known)
+
+        note, home = session.log.note(NOTE), launcher.places.home
+        known = await asyncio.to_thread(resumable, note, launcher.preset, home)
+        result = await start(known)
+        if known is None or self._tools.outcome() is not None or not _is_unusable(result):
+            return result
+        log.warning("program_session_dropped", seat=turn.seat.handle, session=known.id)
+        writes = session.log.writes_text()
+        return await start(None)
+
+    async def _start(
+        self, session: AgentSession, phase: Phase, text: str, known: ProgramSession | None
+    ) -> Reported | NoResult | Outcome:
+        self._turn.checkpoint()
+        current = known or ProgramSession.new()
+        await current.save(session.log)  # first, so that the rerun after a crash resumes it
+        result = await self._launcher.run(text, current, phase, resume=known is not None)
+        if isinstance(result, Reported):
+            await result.session.save(session.log)
+        return result
+
+    async def _remind(
+        self, session: AgentSession, phase: Phase, known: ProgramSession, first: Ack
+    ) -> Outcome:
+        """Tell the program, once, that the people who addressed it have seen nothing."""
+        surface = addressed_on(self._turn)
+        if not surface or session.wrote or self._tools.asked_colleague or self._posts_answers():
+            return first
+        if not any(tool.writes for tool in await session.tools()):
+            return first
+        try:
+            result = await self._start(session, phase, prompt.UNSEEN.format(surface=surface), known)
+        except BudgetExhausted:
+            return first
+        second = self._outcome(result)
+        # The work is done, so a failure here must not run the turn again.
+        usable = isinstance(second, Suspend) or (isinstance(second, Ack) and second.answer)
+        return second if usable else first
+
+    def _outcome(self, result: Reported | NoResult | Outcome) -> Outcome:
+        if (overriding := self._tools.outcome()) is not None:
+            return overriding
+        match result:
+            case NoResult(reason):
+                return nak(reason)
+            case Reported(report) if report.error:
+                launcher = self._launcher
+                return outcome_of(outcome_for_error(launcher.spec.name, launcher.preset, report))
+            case Reported(report):
+                return answered(redacted(report.answer.strip()))
+        return result
+
+
+def _is_unusable(result: Reported | NoResult | Outcome) -> bool:
+    """Whether a resumed session may be at fault: its transcript is damaged or too long."""
+    if isinstance(result, Reported):
+        return too_long(result.report)
+    return isinstance(result, NoResult)
