@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -12,16 +11,15 @@ import msgspec
 from msgspec import Struct
 
 from actors.fleet.lease import Fenced
-from crewlet.agents.phases import current_phase
 from crewlet.agents.session import agent_session
 from crewlet.approvals.decision import Parked
 from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.handlers.openai.reply import Call
 from crewlet.handlers.outcomes import reason_of
 from crewlet.mcp_server.questions import Questions
-from crewlet.runs.events import ENDS
+from crewlet.mcp_server.turn_socket import answered_approvals
 from crewlet.tools.tool import Tool, ToolResult, ToolsUnavailable
-from crewlet.turn import Outcome, Suspend, Turn, Unavailable
+from crewlet.turn import Suspend, Turn
 
 ASKED: Final = (
     "A person was asked; end your turn now. The answer will wake you. If it is an approval, "
@@ -31,6 +29,8 @@ WAITING: Final = "Not called: a person was asked; end your turn now."
 
 NOTE: Final = "parked_calls"
 """The log's note of the calls that wait for an approval, by the id of their run."""
+
+KEPT_CALLS: Final = 16
 
 _Failure = Fenced | StoreUnavailable | ToolsUnavailable | TurnStopped
 
@@ -83,48 +83,34 @@ class TurnTools:
         waiting = await self._waiting()
         return [
             DecidedCall(waiting[run_id], await self._make(waiting[run_id]))
-            for run_id in answered_runs(self._turn)
+            for run_id in answered_approvals(self._turn)
             if run_id in waiting
         ]
 
-    async def forget_decided(self) -> None:
-        """Call this when the process has read the results, so that a rerun still gets them."""
-        waiting = await self._waiting()
-        for run_id in answered_runs(self._turn):
-            waiting.pop(run_id, None)
-        await self._keep(waiting)
-
-    def outcome(self) -> Outcome | None:
-        """The outcome that overrides the process's own, if any. Raises the log's errors."""
-        if self._failure is not None and not isinstance(self._failure, ToolsUnavailable):
+    def outcome(self) -> Suspend | None:
+        """Return Suspend if a person was asked. Raises what a call could only report as text."""
+        if self._failure is not None:
             raise self._failure
-        if self._parked is not None:
-            return Suspend(self._parked.run_id)
-        return None if self._failure is None else Unavailable(reason_of(str(self._failure)))
+        return None if self._parked is None else Suspend(self._parked.run_id)
 
     async def _make(self, call: Call) -> ToolResult:
-        session, began = await agent_session(self._turn), time.monotonic()
+        session = await agent_session(self._turn)
         source = self._questions if self._questions.has(call.name) else None
         result = await session.call(call, source=source)
         if isinstance(result, Parked):
             self._parked = result
-            await self._keep({**await self._waiting(), result.run_id: call})
+            await self._keep(result.run_id, call)
             return ToolResult(ASKED)
         self._parked = self._parked or self._questions.parked
-        if (phase := current_phase(self._turn)) is not None:
-            ms = (time.monotonic() - began) * 1000
-            phase.add_tool_call(call.name, ms=ms, failed=result.failed)
         return result
 
     async def _waiting(self) -> dict[str, Call]:
         note = (await agent_session(self._turn)).log.note(NOTE)
         return msgspec.json.decode(note or "{}", type=dict[str, Call])
 
-    async def _keep(self, waiting: Mapping[str, Call]) -> None:
-        note = msgspec.json.encode(waiting).decode() if waiting else ""
-        await (await agent_session(self._turn)).log.set_note(NOTE, note)
-
-
-def answered_runs(turn: Turn) -> list[str]:
-    """The ids of the runs whose ends are among the turn's events."""
-    return [str(event.metadata.get("run_id")) for event in turn.events if event.type in ENDS]
+    async def _keep(self, run_id: str, call: Call) -> None:
+        """Settled calls stay in the note, because a rerun needs them, until newer ones come."""
+        others = [one for one in (await self._waiting()).items() if one[0] != run_id]
+        kept = dict([*others, (run_id, call)][-KEPT_CALLS:])
+        log = (await agent_session(self._turn)).log
+        await log.set_note(NOTE, msgspec.json.encode(kept).decode())

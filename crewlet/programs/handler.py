@@ -14,7 +14,6 @@ from crewlet import redaction
 from crewlet.company.program import ProgramSpec
 from crewlet.handlers.command import Command
 from crewlet.handlers.handler import OnOverdue, ignore_overdue
-from crewlet.handlers.outcomes import reason_of
 from crewlet.mcp_server.listener import McpSocket, load_protocol
 from crewlet.mcp_server.turn_tools import TurnTools
 from crewlet.programs.claude import CLAUDE
@@ -24,8 +23,7 @@ from crewlet.programs.gemini import GEMINI
 from crewlet.programs.launcher import Launcher, Places
 from crewlet.programs.preset import Preset
 from crewlet.programs.program_turn import ProgramTurn
-from crewlet.tools.tool import ToolsUnavailable
-from crewlet.turn import Outcome, Turn, Unavailable
+from crewlet.turn import Outcome, Turn
 from crewlet.turns.context import node_context
 from crewlet.workspaces import workspace_for
 
@@ -73,10 +71,7 @@ class ProgramHandler:
             launcher = Launcher(
                 turn, self._spec, self._preset, self._command, places, variables, self._timeout_s
             )
-            try:
-                return await ProgramTurn(turn, launcher, tools).run()
-            except ToolsUnavailable as error:
-                return Unavailable(reason_of(str(error)))
+            return await ProgramTurn(turn, launcher, tools).run()
 
     def _home(self, turn: Turn, scratch: Path) -> Path:
         """Create the home folder. Without a data folder it lasts for this turn only."""

@@ -197,9 +197,7 @@ def _python_path() -> dict[str, str]:
 
 
 def _installations(program: str) -> Iterator[Path]:
-    """The folders of the program and of `crewlet mcp`, which a sandbox may otherwise hide."""
-    package = Path(crewlet.__file__).parent
-    yield from (Path(sys.prefix), Path(sys.base_prefix), package, package.parent / "actors")
+    """The program's files, which a sandbox would hide if they are below /tmp."""
     found = Path(shutil.which(program) or program).absolute()
     for path in (found, Path(os.path.realpath(found))):
         modules = [folder for folder in path.parents if folder.name == "node_modules"]

@@ -9,7 +9,7 @@ import structlog
 
 from crewlet.agents.log_state import summaries_text
 from crewlet.agents.phases import Phase
-from crewlet.agents.session import AgentSession, agent_session
+from crewlet.agents.session import AgentSession, agent_session, events_text
 from crewlet.errors import BudgetExhausted
 from crewlet.handlers.outcomes import answered, nak, outcome_of
 from crewlet.mcp_server.turn_tools import TurnTools
@@ -44,12 +44,8 @@ class ProgramTurn:
             outcome = self._outcome(result)
             if isinstance(outcome, Ack) and isinstance(result, Reported):
                 outcome = await self._remind(session, phase, result.session, outcome)
-            if isinstance(outcome, Ack | Suspend):
-                await self._tools.forget_decided()
-            else:
+            if not isinstance(outcome, Ack | Suspend):
                 phase.fail(type(outcome).__name__.lower(), getattr(outcome, "reason", ""))
-        if isinstance(outcome, Ack):
-            await session.log.end(outcome.answer or "")
         return outcome
 
     async def _work(self, session: AgentSession, phase: Phase) -> Reported | NoResult | Outcome:
@@ -65,7 +61,7 @@ class ProgramTurn:
         )
 
         async def start(known: ProgramSession | None) -> Reported | NoResult | Outcome:
-            earlier = "" if known and known.answered else summaries_text(session.log.state.earlier)
+            earlier = "" if known and known.answered else _earlier(session, turn)
             now = self._agents.clock.now() if self._agents else datetime.now(UTC)
             work = prompt.work_text(
                 turn, now, memory=memory, earlier=earlier, writes=writes, decided=decided
@@ -122,6 +118,14 @@ class ProgramTurn:
             case Reported(report):
                 return answered(redacted(report.answer.strip()))
         return result
+
+
+def _earlier(session: AgentSession, turn: Turn) -> str:
+    """The log's earlier turns, and the messages that this turn got before it was suspended."""
+    state, current = session.log.state, events_text(turn)
+    texts = [one["content"] for one in state.messages[state.turn_index :] if one["role"] == "user"]
+    before = [text for text in texts if text != current]
+    return "\n\n".join(filter(None, [summaries_text(state.earlier), *before]))
 
 
 def _is_unusable(result: Reported | NoResult | Outcome) -> bool:

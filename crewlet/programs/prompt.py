@@ -25,8 +25,8 @@ POSTED: Final = "The answer is posted to the conversation that woke you."
 IN_WORKSPACE: Final = "Your working directory is a git worktree for this conversation."
 
 RERUN: Final = """\
-This turn was interrupted and now runs again. Do not repeat a call that succeeded. If a call's \
-outcome is unknown, check with a reading tool or ask a person before you make it again."""
+This turn was interrupted after the calls below. Do not repeat a call that succeeded. If a \
+call's outcome is unknown, check with a reading tool or ask a person before you make it again."""
 
 UNSEEN: Final = """\
 You were addressed on {surface}, and you have written nothing there: the people there do not see \
