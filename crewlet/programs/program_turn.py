@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import UTC, datetime
 
 import structlog
+from msgspec import structs
 
-from crewlet.agents.log_state import summaries_text
 from crewlet.agents.phases import Phase
-from crewlet.agents.session import AgentSession, agent_session, events_text
+from crewlet.agents.prompt import user_text
+from crewlet.agents.session import AgentSession, agent_session
 from crewlet.errors import BudgetExhausted
 from crewlet.handlers.outcomes import answered, nak, outcome_of
 from crewlet.mcp_server.turn_tools import TurnTools
@@ -35,7 +35,7 @@ class ProgramTurn:
         self._agents = context.agents if context else None
 
     async def run(self) -> Outcome:
-        session = await agent_session(self._turn)
+        session = await agent_session(self._turn, render=self._mail_text)
         if session.log.answer is not None:
             return Ack(session.log.answer)
         await self._tools.tools()  # no money is spent while a tool server is down
@@ -52,7 +52,6 @@ class ProgramTurn:
         launcher, turn = self._launcher, self._turn
         writes = session.log.writes_text()
         decided = await self._tools.decided_calls()
-        memory = await self._memory()
         role = prompt.role_text(
             turn,
             launcher.spec.system,
@@ -61,11 +60,7 @@ class ProgramTurn:
         )
 
         async def start(known: ProgramSession | None) -> Reported | NoResult | Outcome:
-            earlier = "" if known and known.answered else _earlier(session, turn)
-            now = self._agents.clock.now() if self._agents else datetime.now(UTC)
-            work = prompt.work_text(
-                turn, now, memory=memory, earlier=earlier, writes=writes, decided=decided
-            )
+            work = prompt.work_text(session.log, known.read if known else None, writes, decided)
             return await self._start(session, phase, f"{role}\n\n{work}", known)
 
         note, home = session.log.note(NOTE), launcher.places.home
@@ -85,8 +80,20 @@ class ProgramTurn:
         await current.save(session.log)  # first, so that the rerun after a crash resumes it
         result = await self._launcher.run(text, current, phase, resume=known is not None)
         if isinstance(result, Reported):
-            await result.session.save(session.log)
+            current = result.session
+            if not result.report.error:
+                read = session.log.start, len(session.log.messages)
+                current = structs.replace(current, read=read)
+            await current.save(session.log)
+            return Reported(result.report, current)
         return result
+
+    def _mail_text(self, turn: Turn) -> str:
+        return user_text(turn, turn.events, self._agents.clock.now() if self._agents else None)
+
+    def _posts_answers(self) -> bool:
+        agents = self._agents
+        return agents is not None and agents.company().posts_answers(self._turn.seat.handle)
 
     async def _remind(
         self, session: AgentSession, phase: Phase, known: ProgramSession, first: Ack
@@ -118,14 +125,6 @@ class ProgramTurn:
             case Reported(report):
                 return answered(redacted(report.answer.strip()))
         return result
-
-
-def _earlier(session: AgentSession, turn: Turn) -> str:
-    """The log's earlier turns, and the messages that this turn got before it was suspended."""
-    state, current = session.log.state, events_text(turn)
-    texts = [one["content"] for one in state.messages[state.turn_index :] if one["role"] == "user"]
-    before = [text for text in texts if text != current]
-    return "\n\n".join(filter(None, [summaries_text(state.earlier), *before]))
 
 
 def _is_unusable(result: Reported | NoResult | Outcome) -> bool:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime
 from typing import Final
 
-from crewlet.agents.prompt import fenced, system_text, user_text
+from crewlet.agents.log import ConversationLog
+from crewlet.agents.log_state import summaries_text
+from crewlet.agents.prompt import fenced, system_text
 from crewlet.mcp_server.turn_tools import DecidedCall
 from crewlet.turn import Turn
 
@@ -39,17 +40,15 @@ def role_text(turn: Turn, system: str, *, posted: bool, workspace: bool) -> str:
 
 
 def work_text(
-    turn: Turn,
-    now: datetime,
-    *,
-    memory: str,
-    earlier: str,
-    writes: str,
-    decided: Sequence[DecidedCall],
+    log: ConversationLog, read: tuple[int, int] | None, writes: str, decided: Sequence[DecidedCall]
 ) -> str:
-    """`earlier` describes the conversation for a new session, `writes` an interrupted attempt."""
-    parts = [fenced("earlier", "The conversation so far", earlier)] if earlier else []
-    parts.append(user_text(turn, turn.events, now, memory))
+    """Return what the session lacks. `read` is `ProgramSession.read`, `writes` earlier calls."""
+    parts, first = [], log.state.turn_index
+    if read is None and (earlier := summaries_text(log.state.earlier)):
+        parts.append(fenced("earlier", "The conversation so far", earlier))
+    if read is not None and read[0] == log.start:
+        first = min(read[1], len(log.messages) - 1)  # a rerun gets the last message again
+    parts += [one["content"] for one in log.messages[first:] if one["role"] == "user"]
     if writes:
         parts += [RERUN, fenced("writes", "The list of its calls", writes)]
     for one in decided:

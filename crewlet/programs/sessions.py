@@ -22,11 +22,11 @@ NOTE: Final = "program_session"
 class ProgramSession(Struct, frozen=True, kw_only=True):
     """`usage` and `cost_usd` are the totals that the program last reported for the session.
 
-    `answered` means that a run has succeeded, so the transcript holds the conversation so far.
+    `read` is the position of the log's turn and its number of messages at the last successful run.
     """
 
     id: str
-    answered: bool = False
+    read: tuple[int, int] | None = None
     usage: Usage = Usage()
     cost_usd: float = 0.0
 
@@ -37,7 +37,7 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
     def after(self, report: Report) -> ProgramSession:
         return ProgramSession(
             id=report.session_id if _is_id(report.session_id) else self.id,
-            answered=self.answered or not report.error,
+            read=self.read,
             usage=report.usage if report.usage.input_tokens else self.usage,
             cost_usd=report.cost_usd or self.cost_usd,
         )
