@@ -1,4 +1,4 @@
-"""Reads and validates a `handler` block: `python`, `command`, `openai` or `agent`."""
+"""Reads and validates a `handler` block: `python`, `command`, `openai`, `agent` or `program`."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from typing import Final
 
 import msgspec
 
-from crewlet.company.agent import AgentSpec
+from crewlet.company.agent import AGENT, AgentSpec
 from crewlet.company.endpoint import (
     BASE_URL,
+    OPENAI,
     OWN_FIELDS,
     REASONING_TIMEOUT_S,
     REQUEST_TIMEOUT_S,
@@ -19,12 +20,15 @@ from crewlet.company.endpoint import (
 )
 from crewlet.company.model import HandlerSpec
 from crewlet.company.problems import Report, nearest, shown
+from crewlet.company.program import MAX_COST_USD, PROGRAM, RESERVE_TOKENS, ProgramSpec
 from crewlet.company.read_integrations import url_fault
 from crewlet.company.reader import SectionValues
+from crewlet.company.secret import Secret
 
-KINDS: Final = ("python", "command", "openai", "agent")
+KINDS: Final = ("python", "command", "openai", "agent", "program")
 
 _PYTHON: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*")
+_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _KEY: Final = re.compile(r"[!-~]+")
 
 
@@ -53,8 +57,41 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
         command=command,
         openai=None if endpoint is None else read_endpoint(endpoint, report),
         agent=None if agent is None else _agent(agent, report),
+        program=_program(handler, report),
         timeout_s=float(timeout_s),
     )
+
+
+def _program(handler: SectionValues, report: Report) -> ProgramSpec | None:
+    if not handler.has("program"):
+        for name in filter(handler.has, PROGRAM):
+            report.add(*handler.at(name), f"`{name}` belongs to `program`{_where(handler, name)}")
+        return None
+    url, key = _access(handler, report)
+    for name in handler.lines("pass_env"):
+        if _VARIABLE.fullmatch(name) is None:
+            problem = "a list of variable names is needed here, without `$` and without values"
+            report.add(*handler.at("pass_env"), problem)
+    return ProgramSpec(
+        name=handler.line("program"),
+        model=handler.line("model"),
+        key=key,
+        base_url=url,
+        system=handler.line("system").strip(),
+        executable=handler.line("executable"),
+        args=handler.lines("args"),
+        pass_env=handler.lines("pass_env"),
+        max_cost_usd=float(handler.number("max_cost_usd", MAX_COST_USD)),
+        reserve_tokens=int(handler.number("reserve_tokens", RESERVE_TOKENS)),
+    )
+
+
+def _where(handler: SectionValues, name: str) -> str:
+    """Name the section in which a misplaced key is valid, as the end of a message."""
+    for kind, keys in (("openai", OPENAI), ("agent", AGENT)):
+        if handler.has(kind) and name in keys:
+            return f"; indent it below `{kind}`"
+    return ""
 
 
 def check_agent_models(
@@ -86,12 +123,18 @@ def _agent(record: SectionValues, report: Report) -> AgentSpec:
     )
 
 
-def read_endpoint(record: SectionValues, report: Report) -> ModelEndpoint:
+def _access(record: SectionValues, report: Report) -> tuple[str, Secret | None]:
+    """Return `base_url` and `key`, and report their faults."""
     url, key = record.line("base_url"), record.secret("key")
     if url and (fault := url_fault(url, BASE_URL)):
         report.add(*record.at("base_url"), f"{record.written('base_url')} {fault}")
     if key is not None and _KEY.fullmatch(key.reveal()) is None:
         report.add(*record.at("key"), "the API key must be printable ASCII without spaces")
+    return url, key
+
+
+def read_endpoint(record: SectionValues, report: Report) -> ModelEndpoint:
+    url, key = _access(record, report)
     temperature = float(record.number("temperature", 0)) if record.has("temperature") else None
     timeout_s = REASONING_TIMEOUT_S if record.has("reasoning_effort") else REQUEST_TIMEOUT_S
     return ModelEndpoint(

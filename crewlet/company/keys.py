@@ -19,6 +19,7 @@ from crewlet.company.integrations import SLACK_API
 from crewlet.company.key import Key, Section
 from crewlet.company.model import TURN_TIMEOUT_S, Contact
 from crewlet.company.models import MODEL, PRICE
+from crewlet.company.program import PROGRAM
 from crewlet.company.retry import RETRY
 from crewlet.company.tools import TOOL_SERVER, TOOLS
 from crewlet.company.workspace import WORKSPACE, WORKSPACE_KEY
@@ -258,6 +259,7 @@ _HANDLER: Final = {
         shape="table", of="openai", about="A model behind an OpenAI-compatible endpoint."
     ),
     "agent": Key(shape="table", of="agent", about="An agent that uses the company's `models`."),
+    **PROGRAM,
     "timeout_s": Key(
         shape="number",
         default="1800",

@@ -24,6 +24,7 @@ from crewlet.company.budget import Budget
 from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.integrations import Integrations
 from crewlet.company.models import ModelSpec
+from crewlet.company.program import ProgramSpec
 from crewlet.company.tools import ToolServers
 from crewlet.company.workspace import WorkspaceSpec
 from crewlet.schedule.cron import UTC_ZONE
@@ -51,7 +52,7 @@ class Contact(Struct, frozen=True, kw_only=True):
 
 
 class HandlerSpec(Struct, frozen=True, kw_only=True):
-    """A seat's handler. Exactly one of `python`, `command`, `openai` and `agent` is set.
+    """A seat's handler. Exactly one of `python`, `command`, `openai`, `agent`, `program` is set.
 
     `python` is a `module:function`. `command` is an argument list, never a shell line. A turn fails
     if it takes longer than `timeout_s` seconds.
@@ -61,6 +62,7 @@ class HandlerSpec(Struct, frozen=True, kw_only=True):
     command: tuple[str, ...] = ()
     openai: ModelEndpoint | None = None
     agent: AgentSpec | None = None
+    program: ProgramSpec | None = None
     timeout_s: float = TURN_TIMEOUT_S
 
 
@@ -257,6 +259,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         specs = [self.handler, *(seat.handler for seat in self.seats)]
         keys = (spec.openai.key for spec in specs if spec is not None and spec.openai is not None)
         found = [*self.integrations.secrets(), *(key.reveal() for key in keys if key is not None)]
+        programs = (spec.program for spec in specs if spec is not None and spec.program)
+        found += (one.key.reveal() for one in programs if one.key)
         found += (one.token.reveal() for one in self.workspaces.values() if one.token)
         found += (one.endpoint.key.reveal() for one in self.models.values() if one.endpoint.key)
         servers = (server for seat in self.seats for server in seat.tools)

@@ -70,6 +70,9 @@ def _handler(owner: SectionValues, seats: tuple[str, ...]) -> Iterator[Reference
         yield Reference("python", (target,), *handler.at("python"), seats)
     if command := handler.lines("command"):
         yield Reference("command", command, *handler.at("command"), seats)
+    if program := handler.line("program"):
+        key = "executable" if handler.has("executable") else "program"
+        yield Reference("command", (handler.line(key) or program,), *handler.at(key), seats)
 
 
 def _lookups(company: SectionValues) -> Iterator[Reference]:

@@ -31,11 +31,17 @@ def build_handler(
     environment. `strays` is the node's registry of calls that outlived their turns. `models` are
     the company's, for an `agent`.
     """
-    agent = getattr(spec, "agent", None)  # not in the released protocol
-    if sum(map(bool, (spec.python, spec.command, spec.openai, agent))) != 1:
+    # These two are not in the released protocol.
+    agent, program = getattr(spec, "agent", None), getattr(spec, "program", None)
+    if sum(map(bool, (spec.python, spec.command, spec.openai, agent, program))) != 1:
         raise ConfigError(
-            "a handler needs exactly one of 'python', 'command', 'openai' and 'agent'"
+            "a handler needs exactly one of 'python', 'command', 'openai', 'agent' and 'program'"
         )
+    if program:
+        from crewlet.programs.handler import ProgramHandler
+
+        checked_program(program.command, folder)
+        return ProgramHandler(program, spec.timeout_s, on_overdue, folder)
     if agent:
         from crewlet.agents.handler import Agent
 

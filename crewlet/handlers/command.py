@@ -37,6 +37,9 @@ from crewlet.handlers.outcomes import VARIABLE as OUTCOME
 from crewlet.handlers.preflight import command_problem, script_index
 from crewlet.handlers.process import ChildProcess
 from crewlet.handlers.stderr import Lines
+from crewlet.mcp_server.address import NAME as SOCKET_NAME
+from crewlet.mcp_server.address import VARIABLE as MCP_SOCKET
+from crewlet.mcp_server.turn_socket import TurnSocket
 from crewlet.turn import Abandon, Defer, Misconfigured, Outcome, Turn, Unavailable
 from crewlet.workspaces.turn import open_workspace, sandboxed, spec_of
 
@@ -89,15 +92,18 @@ def environment(
         and not any(secret and secret in value for secret in secrets)
     }
     kept.pop("TRACEPARENT", None)
-    kept["CREWLET_TURN_ID"] = turn.turn_id
-    kept["CREWLET_SEAT"] = turn.seat.handle
     kept[OUTCOME] = str(outcome)
     kept[PHASES] = str(outcome.with_name(PHASE_FILE))
+    kept[MCP_SOCKET] = str(outcome.with_name(SOCKET_NAME))
     if turn.desk is not None and turn.desk.data is not None:
         kept["CREWLET_DATA"] = str(turn.desk.data.absolute())
-    if turn.traceparent:
-        kept["TRACEPARENT"] = turn.traceparent
-    return kept
+    return kept | turn_variables(turn)
+
+
+def turn_variables(turn: Turn) -> dict[str, str]:
+    """The variables that name the turn to each of its processes."""
+    traced = {"TRACEPARENT": turn.traceparent} if turn.traceparent else {}
+    return {"CREWLET_TURN_ID": turn.turn_id, "CREWLET_SEAT": turn.seat.handle, **traced}
 
 
 def _resolved(folder: Path | None, program: str) -> Path:
@@ -228,18 +234,30 @@ class CommandHandler:
             return self._command.not_started(error)
         try:
             async with reporting_phases(turn, file):
-                return await self._run(turn, file)
+                return await self._serve(turn, file)
         finally:
             file.close()
 
-    async def _run(self, turn: Turn, file: OutcomeFile) -> Outcome:
+    async def _serve(self, turn: Turn, file: OutcomeFile) -> Outcome:
+        """Run the command with the socket for `crewlet mcp`."""
+        try:
+            socket = TurnSocket(turn, file.path.parent)
+        except OSError as error:
+            return self._command.not_started(error)
+        try:
+            outcome = await self._run(turn, file, await socket.with_results())
+        finally:
+            await socket.listener.close()
+        return socket.outcome() or outcome
+
+    async def _run(self, turn: Turn, file: OutcomeFile, shown: Turn) -> Outcome:
         command = self._command
         try:
             launch = Launch(
                 argv=argv(command.words, command.folder),
                 variables=environment(turn, os.environ, file.path, self._secrets),
                 folder=command.folder,
-                stdin=msgspec.json.encode(turn),
+                stdin=msgspec.json.encode(shown),
             )
         except (ValueError, TypeError) as error:
             return command.not_started(error)

@@ -61,7 +61,7 @@ class SeatHandlers:
             log.warning("seat_without_handler", seat=seat.handle)
             return None
         # Building a function or command reads files, so seats with the same one share it.
-        key = (spec.python, spec.command, spec.agent, spec.timeout_s)
+        key = (spec.python, spec.command, spec.agent, spec.program, spec.timeout_s)
         if spec.openai is None and key in self._shared:
             return self._shared[key]
         try:

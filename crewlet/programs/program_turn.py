@@ -7,8 +7,9 @@ import asyncio
 import structlog
 from msgspec import structs
 
+from crewlet.agents.briefing import briefing_for
 from crewlet.agents.phases import Phase
-from crewlet.agents.prompt import user_text
+from crewlet.agents.prompt import NOTHING_WRITTEN, user_text
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.errors import BudgetExhausted
 from crewlet.handlers.outcomes import answered, nak, outcome_of
@@ -38,24 +39,29 @@ class ProgramTurn:
         session = await agent_session(self._turn, render=self._mail_text)
         if session.log.answer is not None:
             return Ack(session.log.answer)
-        await self._tools.tools()  # no money is spent while a tool server is down
+        # This lists the tools, so no money is spent while a tool server is down.
+        briefing = await briefing_for(self._turn, session, "", tools=True, asks_people=True)
         async with self._turn.phase("execute") as phase:
-            result = await self._work(session, phase)
+            result = await self._work(session, phase, posted=briefing.posts)
             outcome = self._outcome(result)
-            if isinstance(outcome, Ack) and isinstance(result, Reported):
+            acted = self._tools.asked_colleague or briefing.wrote_outside(session)
+            unseen = briefing.expects_write and not acted
+            if unseen and isinstance(outcome, Ack) and isinstance(result, Reported):
                 outcome = await self._remind(session, phase, result.session, outcome)
             if not isinstance(outcome, Ack | Suspend):
                 phase.fail(type(outcome).__name__.lower(), getattr(outcome, "reason", ""))
         return outcome
 
-    async def _work(self, session: AgentSession, phase: Phase) -> Reported | NoResult | Outcome:
+    async def _work(
+        self, session: AgentSession, phase: Phase, *, posted: bool
+    ) -> Reported | NoResult | Outcome:
         launcher, turn = self._launcher, self._turn
         writes = session.log.writes_text()
         decided = await self._tools.decided_calls()
         role = prompt.role_text(
             turn,
             launcher.spec.system,
-            posted=self._posts_answers(),
+            posted=posted,
             workspace=launcher.places.workspace is not None,
         )
 
@@ -91,21 +97,12 @@ class ProgramTurn:
     def _mail_text(self, turn: Turn) -> str:
         return user_text(turn, turn.events, self._agents.clock.now() if self._agents else None)
 
-    def _posts_answers(self) -> bool:
-        agents = self._agents
-        return agents is not None and agents.company().posts_answers(self._turn.seat.handle)
-
     async def _remind(
         self, session: AgentSession, phase: Phase, known: ProgramSession, first: Ack
     ) -> Outcome:
         """Tell the program, once, that the people who addressed it have seen nothing."""
-        surface = addressed_on(self._turn)
-        if not surface or session.wrote or self._tools.asked_colleague or self._posts_answers():
-            return first
-        if not any(tool.writes for tool in await session.tools()):
-            return first
         try:
-            result = await self._start(session, phase, prompt.UNSEEN.format(surface=surface), known)
+            result = await self._start(session, phase, NOTHING_WRITTEN, known)
         except BudgetExhausted:
             return first
         second = self._outcome(result)

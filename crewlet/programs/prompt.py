@@ -29,10 +29,6 @@ RERUN: Final = """\
 This turn was interrupted after the calls below. Do not repeat a call that succeeded. If a \
 call's outcome is unknown, check with a reading tool or ask a person before you make it again."""
 
-UNSEEN: Final = """\
-You were addressed on {surface}, and you have written nothing there: the people there do not see \
-your answer. If they need it, write it with a tool now. Then give your answer again."""
-
 
 def role_text(turn: Turn, system: str, *, posted: bool, workspace: bool) -> str:
     how = [HOW, POSTED if posted else NOT_POSTED, *([IN_WORKSPACE] if workspace else [])]
