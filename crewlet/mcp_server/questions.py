@@ -39,10 +39,8 @@ class Questions:
         return name in (A2A_ASK, ASK_PERSON)
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
-        definitions = [
-            one["function"] for one in (*tools_for(turn.colleagues()), ask_person_tool())
-        ]
-        return [Tool(**one) for one in definitions if self.has(one["name"])]
+        built_in = [*tools_for(turn.colleagues()), ask_person_tool()]
+        return [Tool(**one["function"]) for one in built_in if self.has(one["function"]["name"])]
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         try:

@@ -7,9 +7,9 @@ import asyncio
 import structlog
 from msgspec import structs
 
-from crewlet.agents.briefing import briefing_for
+from crewlet.agents.briefing import Briefing, briefing_for
 from crewlet.agents.phases import Phase
-from crewlet.agents.prompt import NOTHING_WRITTEN, user_text
+from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.errors import BudgetExhausted
 from crewlet.handlers.outcomes import answered, nak, outcome_of
@@ -20,7 +20,6 @@ from crewlet.programs.launcher import Launcher, NoResult, Reported
 from crewlet.programs.sessions import NOTE, ProgramSession, resumable
 from crewlet.redaction import redacted
 from crewlet.turn import Ack, Outcome, Suspend, Turn
-from crewlet.turns.context import node_context
 
 log = structlog.get_logger(__name__)
 
@@ -32,17 +31,15 @@ class ProgramTurn:
         self._turn = turn
         self._launcher = launcher
         self._tools = tools
-        context = node_context(turn)
-        self._agents = context.agents if context else None
 
     async def run(self) -> Outcome:
-        session = await agent_session(self._turn, render=self._mail_text)
+        session = await agent_session(self._turn, render=mail_text)
         if session.log.answer is not None:
             return Ack(session.log.answer)
         # This lists the tools, so no money is spent while a tool server is down.
         briefing = await briefing_for(self._turn, session, "", tools=True, asks_people=True)
         async with self._turn.phase("execute") as phase:
-            result = await self._work(session, phase, posted=briefing.posts)
+            result = await self._work(session, phase, briefing)
             outcome = self._outcome(result)
             acted = self._tools.asked_colleague or briefing.wrote_outside(session)
             unseen = briefing.expects_write and not acted
@@ -53,7 +50,7 @@ class ProgramTurn:
         return outcome
 
     async def _work(
-        self, session: AgentSession, phase: Phase, *, posted: bool
+        self, session: AgentSession, phase: Phase, briefing: Briefing
     ) -> Reported | NoResult | Outcome:
         launcher, turn = self._launcher, self._turn
         writes = session.log.writes_text()
@@ -61,13 +58,14 @@ class ProgramTurn:
         role = prompt.role_text(
             turn,
             launcher.spec.system,
-            posted=posted,
+            posted=briefing.posts,
             workspace=launcher.places.workspace is not None,
         )
 
         async def start(known: ProgramSession | None) -> Reported | NoResult | Outcome:
             work = prompt.work_text(session.log, known.read if known else None, writes, decided)
-            return await self._start(session, phase, f"{role}\n\n{work}", known)
+            text = "\n\n".join([role, *(one["content"] for one in briefing.preface), work])
+            return await self._start(session, phase, text, known)
 
         note, home = session.log.note(NOTE), launcher.places.home
         known = await asyncio.to_thread(resumable, note, launcher.preset, home)
@@ -93,9 +91,6 @@ class ProgramTurn:
             await current.save(session.log)
             return Reported(result.report, current)
         return result
-
-    def _mail_text(self, turn: Turn) -> str:
-        return user_text(turn, turn.events, self._agents.clock.now() if self._agents else None)
 
     async def _remind(
         self, session: AgentSession, phase: Phase, known: ProgramSession, first: Ack

@@ -41,14 +41,14 @@ def work_text(
     """Return what the session lacks. `read` is `ProgramSession.read`, `writes` earlier calls."""
     parts, first = [], log.state.turn_index
     if read is None and (earlier := summaries_text(log.state.earlier)):
-        parts.append(fenced("earlier", "The conversation so far", earlier))
+        parts.append(fenced(earlier))
     if read is not None and read[0] == log.start:
         first = min(read[1], len(log.messages) - 1)  # a rerun gets the last message again
-    parts += [one["content"] for one in log.messages[first:] if one["role"] == "user"]
+    parts += [fenced(one["content"]) for one in log.messages[first:] if one["role"] == "user"]
     if writes:
-        parts += [RERUN, fenced("writes", "The list of its calls", writes)]
+        parts += [RERUN, fenced(writes)]
     for one in decided:
         text = f"{one.call.name} {one.call.arguments}\n\n{one.result.text}"
-        parts.append("The call that waited for a person is settled; do not make it again.")
-        parts.append(fenced("result", "The call with its result", text))
+        parts.append("The call that waited for a person is settled, with this result:")
+        parts.append(fenced(text))
     return "\n\n".join(parts)

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from actors.delivery import Outcome, PartialOutcome, Partition
 from crewlet.company import Seat
-from crewlet.handlers import Handler
+from crewlet.handlers.handler import Handler
 from crewlet.turns.coalesce import Trigger
 
 

@@ -13,6 +13,7 @@ import pytest
 from crewlet.company import check_text, company_schema, load_company, node_schema, parse_company
 from crewlet.company.keys import COMPANY_SECTIONS, VENDORS
 from crewlet.company.node_file import NODE_SECTIONS
+from crewlet.company.program import PROGRAM
 from tests.company.reference import table
 
 ROOT = Path(__file__).parents[2]
@@ -59,7 +60,7 @@ def test_every_whole_company_in_the_guide_loads() -> None:
     parse_company(f"name: Octo\nroles: [name: Triage]\n{route}", env={})
 
 
-EXCLUDED = {"handler": ["command"]}
+EXCLUDED = {"handler": ["command", *PROGRAM]}
 
 
 def example(name: str) -> str:

@@ -170,7 +170,8 @@ def test_a_role_repeated_by_an_alias_is_a_duplicate_handle() -> None:
         (
             "name: Octo\nroles: [name: A]\nhandler: {timeout_s: 5}",
             "handler",
-            "exactly one of `python`, `command`, `openai` and `agent` is needed; found none",
+            "exactly one of `python`, `command`, `openai`, `agent` and `program` is needed; "
+            "found none",
         ),
         (
             "name: Octo\nroles: [name: A]\nhandler: {command: []}",

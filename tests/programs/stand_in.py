@@ -1,0 +1,72 @@
+"""A stand-in for Claude Code, or a `command:` handler, that follows a plan.
+
+Each run takes the first step from `plan.json` and appends what it saw to `runs.jsonl`. Both are in
+the folder STAND_IN. A step has `calls`, and `result` (fields of the output), `exit` or `hang`.
+"""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+FOLDER = Path(os.environ["STAND_IN"])
+RUN_USD, RUN_TOKENS = 0.25, 1000
+
+
+def option(name):
+    return sys.argv[sys.argv.index(name) + 1] if name in sys.argv else None
+
+
+def use_tools(calls):
+    """Return the names of the offered tools, and the text of each call's result."""
+    argv, variables = [sys.executable, "-m", "crewlet", "mcp"], os.environ
+    if config := option("--mcp-config"):
+        server = json.loads(config)["mcpServers"]["crewlet"]
+        argv, variables = [server["command"], *server["args"]], server["env"]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(argv, env=variables, text=True, **pipes) as mcp:
+
+        def send(**message):
+            print(json.dumps({"jsonrpc": "2.0", **message}), file=mcp.stdin, flush=True)
+
+        def ask(method, **params):
+            send(id=1, method=method, params=params)
+            return json.loads(mcp.stdout.readline())["result"]
+
+        client = {"name": "stand-in", "version": "1"}
+        ask("initialize", protocolVersion="2025-06-18", capabilities={}, clientInfo=client)
+        send(method="notifications/initialized")
+        names = [tool["name"] for tool in ask("tools/list")["tools"]]
+        results = [ask("tools/call", name=name, arguments=given) for name, given in calls]
+    return names, [result["content"][0]["text"] for result in results]
+
+
+def session_output(step):
+    """Like Claude Code, report the cost and the tokens of the whole session."""
+    session = option("--resume") or option("--session-id")
+    transcript = Path.home() / ".claude/projects/any" / f"{session}.jsonl"
+    transcript.parent.mkdir(parents=True, exist_ok=True)
+    with transcript.open("a") as file:
+        file.write("x")
+    runs = len(transcript.read_text())
+    output = {"type": "result", "result": "done", "session_id": session}
+    output["total_cost_usd"] = RUN_USD * runs
+    output["modelUsage"] = {"stand-in": {"inputTokens": RUN_TOKENS * runs}}
+    return json.dumps(output | step.get("result", {}))
+
+
+step, *rest = json.loads((FOLDER / "plan.json").read_text()) or [{}]
+(FOLDER / "plan.json").write_text(json.dumps(rest))
+seen = {"argv": sys.argv[1:], "env": dict(os.environ), "stdin": sys.stdin.read()}
+output = session_output(step) if "-p" in sys.argv else "done"
+if "calls" in step:
+    seen["tools"], seen["results"] = use_tools(step["calls"])
+with (FOLDER / "runs.jsonl").open("a") as runs:
+    print(json.dumps(seen), file=runs)
+if step.get("hang"):
+    signal.pause()
+if "exit" in step:
+    sys.exit(step["exit"])
+print(output)
