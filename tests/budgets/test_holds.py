@@ -1,0 +1,114 @@
+"""What a budget does to a seat, its turn and its messages."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import datetime
+
+import pytest
+
+from crewlet import Turn
+from crewlet.turns.context import node_context
+from tests.node.operated import Operated, on_nodes
+
+
+def company(limit: str = "250 tokens") -> str:
+    return f"""
+name: Acme
+scheduling: {{timezone: Asia/Kolkata}}
+budget: {{day: {limit}}}
+retry: {{attempts: 1}}
+roles: [{{name: Dev}}, {{name: Ops}}]
+"""
+
+
+class Spender:
+    """A handler whose rounds reserve `most` tokens, take `call_s` and cost `cost`."""
+
+    def __init__(self, *, most=100, cost=100, rounds=1, call_s=0.0) -> None:
+        self.most, self.cost, self.rounds, self.call_s = most, cost, rounds, call_s
+        self.turns = self.calls = 0
+        self.worked: list[tuple[str, int]] = []
+
+    async def __call__(self, turn: Turn) -> None:
+        self.turns += 1
+        budgets = node_context(turn).agents.budgets
+        for _ in range(self.rounds):
+            made = await budgets.reserve(turn, tokens=self.most, usd=None, model="tiny")
+            self.calls += 1
+            await asyncio.sleep(self.call_s)
+            await budgets.settle(made, tokens=self.cost, usd=None)
+        self.worked.append((turn.text, turn.attempt))
+
+
+@pytest.mark.field("G6")
+def test_a_full_window_holds_the_seat_until_it_turns_over() -> None:
+    seat = Spender()
+
+    async def test(n1: Operated) -> None:
+        for n in range(4):
+            await n1.node.send("dev", f"task {n}")
+        await asyncio.sleep(200)
+        assert (seat.calls, seat.turns) == (2, 3)
+        why, row = (await n1.ask("why", handle="dev"))[0], (await n1.ask("seats"))[0]
+        assert (why["code"], row["waiting"]) == ("budget", 2)
+        for text in (why["text"], row["state"]):
+            assert "day budget of company" in text and "00:00 Asia/Kolkata" in text
+        listed = await n1.one("budget.ls")
+        assert (listed["spent"], listed["reserved"], listed["left"]) == (200, 0, 50)
+        (event,) = await n1.recorded("budget_exhausted")
+        assert (event.value("spend", float, 0), event.value("ceiling", float, 0)) == (200, 250)
+        assert event.value("window", str, "") == listed["window"]
+        clock = n1.node.clock
+        now, ahead = clock.now, datetime.fromisoformat(listed["resets_at"]) - clock.now()
+        clock.now = lambda: now() + ahead
+        await asyncio.sleep(61)
+        assert seat.worked == [(f"task {n}", 1) for n in range(4)]
+
+    on_nodes(test, turn=seat, company=company())
+
+
+def test_a_running_turn_ends_at_its_next_round_and_a_higher_limit_ends_the_hold() -> None:
+    seat = Spender(rounds=3)
+
+    async def test(n1: Operated) -> None:
+        await n1.node.send("dev", "task")
+        await asyncio.sleep(5)
+        assert (seat.calls, seat.worked) == (2, [])
+        await n1.ask("apply", text=company("500 tokens"))
+        await asyncio.sleep(5)
+        assert seat.worked == [("task", 1)]
+
+    on_nodes(test, turn=seat, company=company())
+
+
+@pytest.mark.parametrize(("call_s", "turns"), [(5, 2), (120, 3)])
+def test_a_budget_that_is_only_reserved_is_waited_for(call_s, turns) -> None:
+    seat = Spender(most=200, cost=10, call_s=call_s)
+
+    async def test(n1: Operated, n2: Operated) -> None:
+        for handle in ("dev", "ops"):
+            await n1.node.send(handle, "task")
+        await asyncio.sleep(2 * call_s + 10)
+        assert (seat.worked, seat.turns) == ([("task", 1)] * 2, turns)
+        assert not await n1.recorded("budget_exhausted")
+
+    on_nodes(test, "n1", "n2", turn=seat, company=company())
+
+
+@pytest.mark.parametrize(
+    ("limit", "said"), [("99 tokens", "raise the budget"), ("5 USD", "price of the model tiny")]
+)
+def test_a_call_that_can_never_be_admitted_is_a_setup_error(limit, said) -> None:
+    seat = Spender()
+
+    async def test(n1: Operated) -> None:
+        await n1.node.send("dev", "task")
+        await asyncio.sleep(3)
+        why = (await n1.ask("why", handle="dev"))[0]
+        assert why["code"] == "setup" and said in why["text"] and seat.calls == 0
+        await n1.ask("apply", text=company())
+        await asyncio.sleep(10)
+        assert seat.worked == [("task", 1)]
+
+    on_nodes(test, turn=seat, company=company(limit))

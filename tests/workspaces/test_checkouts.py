@@ -1,0 +1,166 @@
+"""Checkouts of real repositories in temporary folders."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import http.server
+import threading
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from structlog.testing import capture_logs
+
+from crewlet.company.secret import Secret
+from crewlet.company.workspace import WorkspaceSpec
+from crewlet.errors import SeatBlocked
+from crewlet.turn import Conversation, SeatView, Turn
+from crewlet.workspaces.service import Workspaces
+from tests.workspaces.conftest import sh
+
+COMMIT = "echo x >> fix; git add .; git commit -qm fix"
+
+
+class Machine:
+    """The workspaces of one node."""
+
+    def __init__(self, data: Path, repo: object, **keys) -> None:
+        data.mkdir(exist_ok=True)
+        self.now = datetime(2026, 1, 1, tzinfo=UTC)
+        self.spec = WorkspaceSpec(repo=str(repo), **keys)
+        self.service = Workspaces(data, data.parent, SimpleNamespace(now=lambda: self.now))
+
+    def work(self, script: str, conversation: str = "github:octo/app#1") -> str:
+        turn = Turn(
+            turn_id="t",
+            seat=SeatView(handle="dev", name='Dev "One"'),
+            company="A",
+            conversation=Conversation(conversation_identity=conversation),
+            events=(),
+        )
+
+        async def main() -> str:
+            try:
+                async with self.service.open(turn, self.spec) as workspace:
+                    self.path = workspace.path
+                    return sh(workspace.path, script)
+            finally:
+                await self.service.close()
+
+        return asyncio.run(main())
+
+    def sweep(self, days: float) -> None:
+        self.now += timedelta(days=days)
+        asyncio.run(self.service.sweep())
+
+
+def test_a_conversation_keeps_its_branch_from_node_to_node(tmp_path, origin) -> None:
+    one, two = Machine(tmp_path / "1", "origin.git"), Machine(tmp_path / "2", origin)
+    assert one.work(f"{COMMIT}; git push -q; git log -1 --format=%an") == 'Dev "One"'
+    assert one.work("ls", "github:octo/app#2") == "README"
+    two.work(f"test -f fix; {COMMIT}; git push -q")
+    assert one.work("cat fix") == "x\nx"
+    assert len(list(tmp_path.glob("1/workspaces/clones/*"))) == 1
+
+
+def test_a_seat_has_one_checkout_and_a_repository_may_be_empty(tmp_path) -> None:
+    sh(tmp_path, "git init -q --bare empty.git")
+    node = Machine(tmp_path / "1", "empty.git", per="seat")
+    node.work("touch draft", "a")
+    assert node.work("ls; git branch --show-current", "b") == "draft\ncrewlet/dev/work"
+
+
+def test_only_a_checkout_without_unpushed_work_expires(tmp_path, origin) -> None:
+    node, paths = Machine(tmp_path / "1", origin), {}
+    scripts = {
+        "merged": f"{COMMIT}; git push -q",
+        "file": "touch new",
+        "commit": COMMIT,
+        "stash": "echo x >> README; git stash -q",
+    }
+    for name, script in scripts.items():
+        node.work(script, name)
+        paths[name] = node.path
+    sh(origin, "git branch -D $(git branch --list 'crewlet/*')")
+    node.work("true", "merged")
+    node.sweep(6.9)
+    assert paths["merged"].exists()
+    with capture_logs() as logs:
+        node.sweep(0.2)
+    assert [name for name, path in paths.items() if not path.exists()] == ["merged"]
+    assert [line["event"] for line in logs].count("workspace_kept") == 3
+    assert sh(paths["commit"], "git show HEAD:README") == "hello"
+
+
+def test_the_clone_goes_with_its_last_checkout(tmp_path, origin) -> None:
+    node = Machine(tmp_path / "1", origin)
+    node.work("true")
+    node.sweep(8)
+    assert not list(tmp_path.glob("1/workspaces/*/*.git"))
+
+
+def test_the_node_runs_no_hook_or_filter_that_a_turn_wrote(tmp_path, origin) -> None:
+    one, two = Machine(tmp_path / "1", origin), Machine(tmp_path / "2", origin)
+    ran, outside = tmp_path / "ran", tmp_path / "outside"
+    outside.mkdir()
+    two.work(f"{COMMIT}; git push -q")
+    one.work(
+        f"""mkdir -p .git/hooks .git/info; cd .git
+        printf '#!/bin/sh\\ntouch {ran}\\n' > hooks/post-merge; chmod +x hooks/post-merge
+        cp hooks/post-merge hooks/reference-transaction
+        echo '* filter=mine' > info/attributes
+        git config filter.mine.smudge 'touch {ran}; cat'; git config core.fsmonitor 'touch {ran}'
+        rm -r logs; ln -s {outside} logs; touch index.lock"""
+    )
+    two.work(f"{COMMIT}; git push -q")
+    assert one.work("cat fix") == "x\nx"
+    assert not ran.exists() and not list(outside.iterdir())
+
+
+@pytest.mark.parametrize("damage", ["rm -rf .git", "rm .git/HEAD"])
+def test_a_damaged_checkout_is_moved_aside(tmp_path, origin, damage) -> None:
+    node = Machine(tmp_path / "1", origin)
+    node.work(f"touch draft; {damage}")
+    assert node.work("ls") == "README"
+    assert list(node.path.parent.glob("*.damaged-*/draft"))
+
+
+@pytest.mark.parametrize(("repo", "base"), [("nowhere", ""), ("origin.git", "main")])
+def test_a_wrong_repository_or_base_is_a_setup_error(tmp_path, origin, repo, base) -> None:
+    with pytest.raises(SeatBlocked) as caught:
+        Machine(tmp_path / "1", repo, base=base).work("true")
+    assert f"workspace.{'base' if base else 'repo'}" in caught.value.fix
+
+
+def test_the_token_reaches_the_server_and_no_file(tmp_path, origin, monkeypatch) -> None:
+    token = "tok-1234567890"
+    wanted = "Basic " + base64.b64encode(f"x-access-token:{token}".encode()).decode()
+
+    class Guarded(http.server.SimpleHTTPRequestHandler):
+        def do_GET(self) -> None:
+            if self.headers["Authorization"] == wanted:
+                super().do_GET()
+                return
+            self.send_response(401)
+            self.send_header("WWW-Authenticate", 'Basic realm="git"')
+            self.end_headers()
+
+    sh(origin, "git update-server-info")
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    with http.server.HTTPServer(("127.0.0.1", 0), partial(Guarded, directory=tmp_path)) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}/origin.git"
+        try:
+            assert Machine(tmp_path / "1", url, token=Secret(token)).work("ls") == "README"
+            with pytest.raises(SeatBlocked) as refused:
+                Machine(tmp_path / "2", url, token=Secret("wrong-token")).work("ls")
+        finally:
+            server.shutdown()
+    assert refused.value.fix and "wrong-token" not in str(refused.value)
+    assert sh(tmp_path, f"grep -rl {token} 1 || true") == ""
+    with pytest.raises(SeatBlocked) as down:
+        Machine(tmp_path / "1", url).work("ls")
+    assert not down.value.fix, "a server that is down is an outage"
