@@ -50,11 +50,12 @@ def check_setup(budgets: Sequence[Budget], amount: Amount, priced: bool, model: 
 def full(usage: Usage, amount: Amount, zone: str) -> BudgetExhausted:
     measure = usage.limit.measure
     lapsed = f" ({shown(usage.lapsed, measure)} of it by calls that never reported)"
+    needed = f", and the next call may cost {shown(amount.of(measure), measure)}"
     return BudgetExhausted(
         f"the {usage.limit.period} budget of {usage.scope} is used up until "
         f"{local_end(usage, zone)}: {shown(usage.spent, measure)} of "
-        f"{shown(usage.limit.ceiling, measure)} spent{lapsed if usage.lapsed else ''}, "
-        f"and the next call may cost {shown(amount.of(measure), measure)}",
+        f"{shown(usage.limit.ceiling, measure)} spent{lapsed if usage.lapsed else ''}"
+        f"{needed if usage.unspent else ''}",
         until=usage.window.ends,
     )
 

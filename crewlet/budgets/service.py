@@ -88,6 +88,14 @@ class Budgets:
     def applies(self, turn: Turn) -> bool:
         return bool(self._budgets_of(turn))
 
+    async def admit(self, turn: Turn) -> None:
+        """Raise BudgetExhausted if nothing is left, for a handler that reserves nothing."""
+        try:
+            usages = await self.usages(self._budgets_of(turn))
+        except (StoreUnavailable, TimeoutError) as error:
+            raise refusals.unknown(error) from error
+        self._refuse_if_full(turn, usages, Amount(1, 1))
+
     async def reserve(
         self, turn: Turn, *, tokens: int, usd: float | None, model: str = "", at_most: bool = False
     ) -> Reservation:

@@ -124,7 +124,11 @@ class TurnRunner:
         handler = attempt.work.handler
         assert handler is not None, "a seat without a handler is held"
         try:
-            async with workspace_for(attempt.turn) if self._has_files(attempt) else nullcontext():
+            if not self._needs_preparation(attempt):
+                return outcome_of(await handler(attempt.turn))
+            if (agents := self._services.agents) is not None and agents.budgets is not None:
+                await agents.budgets.admit(attempt.turn)
+            async with workspace_for(attempt.turn):
                 return outcome_of(await handler(attempt.turn))
         except TurnStopped as error:
             by = self._services.turns.stopped_by(attempt.turn.turn_id)
@@ -134,10 +138,13 @@ class TurnRunner:
                 log.exception("handler_raised", seat=attempt.handle, turn=attempt.turn.turn_id)
             return ended_with(error)
 
-    def _has_files(self, attempt: Attempt) -> bool:
-        """Whether the turn needs a workspace. A model cannot use one that its seat inherits."""
+    def _needs_preparation(self, attempt: Attempt) -> bool:
+        """Whether to check budgets and open a workspace first.
+
+        A model handler reserves each call itself, and cannot use a workspace that it inherits.
+        """
         company = self._services.company()
-        if attempt.handle not in company.workspaces:
+        if not company.budgets and attempt.handle not in company.workspaces:
             return False
         spec = company.handler_of(attempt.work.seat)
         return spec is None or not (spec.openai or spec.agent)

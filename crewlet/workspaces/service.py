@@ -68,6 +68,7 @@ class Workspaces:
         if self._sweeper is not None:
             self._sweeper.cancel()
             await asyncio.gather(self._sweeper, return_exceptions=True)
+            self._sweeper = None
 
     @asynccontextmanager
     async def open(self, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Workspace]:

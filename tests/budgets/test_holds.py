@@ -112,3 +112,21 @@ def test_a_call_that_can_never_be_admitted_is_a_setup_error(limit, said) -> None
         assert seat.worked == [("task", 1)]
 
     on_nodes(test, turn=seat, company=company(limit))
+
+
+def test_a_handler_that_only_reports_its_spending_is_held_before_its_next_turn() -> None:
+    worked = []
+
+    async def handler(turn: Turn) -> None:
+        worked.append(turn.text)
+        async with turn.phase("execute") as phase:
+            phase.add_round(model="tiny", input_tokens=150, cost_usd=0.0)
+
+    async def test(n1: Operated) -> None:
+        for n in range(3):
+            await n1.node.send("dev", f"task {n}")
+        await asyncio.sleep(5)
+        assert worked == ["task 0", "task 1"]
+        assert (await n1.ask("why", handle="dev"))[0]["code"] == "budget"
+
+    on_nodes(test, turn=handler, company=company())
