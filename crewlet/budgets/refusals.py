@@ -43,7 +43,7 @@ def check_setup(budgets: Sequence[Budget], amount: Amount, priced: bool, model: 
                 raise BudgetExhausted(
                     f"one call of {what} may cost {shown(cost, limit.measure)}, and {name} is "
                     f"only {shown(limit.ceiling, limit.measure)}",
-                    fix="raise the budget, or lower the model's `max_tokens`",
+                    fix="raise the budget, or lower the model's `max_completion_tokens`",
                 )
 
 

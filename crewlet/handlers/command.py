@@ -283,7 +283,7 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
     if workspace is None and (spec is None or spec.sandbox != "required"):
         return launch
     words = list(launch.argv)
-    if (at := script_index(words)) and (launch.folder / words[at]).exists():
+    if at := script_index(words, launch.folder):
         words[at] = str(launch.folder / words[at])
     files = [Path(word) for word in (words[0], words[at]) if word.startswith("/")]
     return structs.replace(

@@ -12,6 +12,7 @@ import re
 import shlex
 import shutil
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, Literal
 
@@ -134,18 +135,24 @@ def _interpreter(words: list[str], path: Path, folder: Path) -> CommandProblem |
     return None
 
 
-def script_index(command: Sequence[str]) -> int:
-    """Return the position of the script in a command such as `python agent.py`, or 0."""
-    at = next((at for at in range(1, len(command)) if not _FLAG.fullmatch(command[at])), 0)
-    is_interpreter = _INTERPRETER.fullmatch(Path(command[0]).name)
-    return at if is_interpreter and not command[at].startswith(("-", "+")) else 0
+def script_index(command: Sequence[str], folder: Path) -> int:
+    """Return the position of an interpreter's script, if that is a file in `folder`; else 0."""
+    if _INTERPRETER.fullmatch(Path(command[0]).name):
+        for at, word in enumerate(command[1:], 1):
+            if word in ("-c", "-m"):
+                break
+            with suppress(OSError):  # a word may be too long for a file name
+                if (folder / word).is_file():
+                    return at
+    return 0
 
 
 def _script(command: Sequence[str], folder: Path) -> CommandProblem | None:
     """Check the script in a command such as `python agent.py`."""
-    if not (at := script_index(command)):
+    name = Path(command[0]).name
+    script = next((word for word in command[1:] if not _FLAG.fullmatch(word)), "-")
+    if not _INTERPRETER.fullmatch(name) or script.startswith(("-", "+")):
         return None
-    name, script = Path(command[0]).name, command[at]
     path = folder / script
     if path.is_file() and _SHELL.fullmatch(name):
         if (_head(path) or b"").partition(b"\n")[0].endswith(b"\r"):

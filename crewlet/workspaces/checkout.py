@@ -128,6 +128,8 @@ class Checkout:
                     path.chmod(mode | stat.S_IRWXU)
                 elif not stat.S_ISREG(mode) or name.endswith(".lock"):
                     path.unlink()
+                    if name in folders:  # a link to a folder, which the walk would look for
+                        folders.remove(name)
         for name in _REDIRECTS:
             remove_tree(folder / name)
         (folder / "config").write_text(_config(self._origin), encoding="utf-8")

@@ -42,7 +42,7 @@ class Spender:
 
 
 @pytest.mark.field("G6")
-def test_a_full_window_holds_the_seat_until_it_turns_over() -> None:
+def test_a_full_window_holds_the_seat_until_it_turns_over(monkeypatch) -> None:
     seat = Spender()
 
     async def test(n1: Operated) -> None:
@@ -60,8 +60,8 @@ def test_a_full_window_holds_the_seat_until_it_turns_over() -> None:
         assert (event.value("spend", float, 0), event.value("ceiling", float, 0)) == (200, 250)
         assert event.value("window", str, "") == listed["window"]
         clock = n1.node.clock
-        now, ahead = clock.now, datetime.fromisoformat(listed["resets_at"]) - clock.now()
-        clock.now = lambda: now() + ahead
+        now, ahead = type(clock).now, datetime.fromisoformat(listed["resets_at"]) - clock.now()
+        monkeypatch.setattr(type(clock), "now", lambda self: now(self) + ahead)
         await asyncio.sleep(61)
         assert seat.worked == [(f"task {n}", 1) for n in range(4)]
 

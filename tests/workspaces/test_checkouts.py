@@ -36,7 +36,7 @@ class Machine:
     def work(self, script: str, conversation: str = "github:octo/app#1") -> str:
         turn = Turn(
             turn_id="t",
-            seat=SeatView(handle="dev", name='Dev "One"'),
+            seat=SeatView(handle="dev", name='Dev "One" B'),
             company="A",
             conversation=Conversation(conversation_identity=conversation),
             events=(),
@@ -59,7 +59,7 @@ class Machine:
 
 def test_a_conversation_keeps_its_branch_from_node_to_node(tmp_path, origin) -> None:
     one, two = Machine(tmp_path / "1", "origin.git"), Machine(tmp_path / "2", origin)
-    assert one.work(f"{COMMIT}; git push -q; git log -1 --format=%an") == 'Dev "One"'
+    assert one.work(f"{COMMIT}; git push -q; git log -1 --format=%an") == 'Dev "One" B'
     assert one.work("ls", "github:octo/app#2") == "README"
     two.work(f"test -f fix; {COMMIT}; git push -q")
     assert one.work("cat fix") == "x\nx"

@@ -23,7 +23,6 @@ needs_bwrap = pytest.mark.skipif(
 )
 
 SCRIPT = """
-set -e
 echo x > fix; git add .; git commit -qm fix; git push -q
 for folder in . {home} {home}/data {home}/data/workspaces/clones/* {home}/origin.git/hooks; do
   if touch $folder/probe 2>/dev/null; then echo writable; else echo protected; fi
@@ -38,7 +37,7 @@ def answer_of(home, keys: str, turn=None) -> tuple[str, dict]:
     text = f"""
 name: A
 workspace: {{repo: origin.git, {keys}}}
-handler: {{command: [sh, work.sh]}}
+handler: {{command: [sh, -e, work.sh]}}
 roles: [{{name: Dev}}]
 """
 
