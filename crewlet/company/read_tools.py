@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from itertools import product
 from typing import Final
 
 from msgspec import structs
@@ -27,6 +30,7 @@ _NAMES: Final = {
     "env": re.compile(r"[A-Za-z_][A-Za-z0-9_]*"),
     "headers": re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*"),
 }
+_WILDCARD: Final = re.compile(r"[*?\[]")
 _SECRET_NAME: Final = re.compile(r"(?i)(secret|token|password|authorization|api[_-]?key)$")
 _PUBLIC: Final = frozenset(
     {"HOME", "LANG", "LC_ALL", "LOGNAME", "PATH", "PWD", "SHELL", "TMPDIR", "TZ", "USER"}
@@ -46,6 +50,35 @@ def read_tools(record: SectionValues, report: Report, inherited: ToolServers) ->
             hint = nearest(name, [server.name for server in inherited])
             report.add(entry.mark, entry.path, f"no server {name!r} is inherited here{hint}")
     return tuple(servers[name] for name in sorted(servers))
+
+
+def warn_of_rules(company: SectionValues, report: Report) -> None:
+    """Warn of a name in `approve` or `insiders` that no `read` or `write` of the file matches.
+
+    A typing mistake there would leave the intended tool unguarded.
+    """
+    entries = list(_all_entries(company))
+    offered: dict[str, set[str]] = {}
+    for name, entry in entries:
+        offered.setdefault(name, set()).update(entry.lines("read"), entry.lines("write"))
+    for (name, entry), key in product(entries, ("approve", "insiders")):
+        for rule in entry.lines(key):
+            if not any(_may_overlap(rule, pattern) for pattern in offered[name]):
+                hint = nearest(rule, sorted(offered[name]))
+                problem = f"{shown(rule)} matches no tool in `read` or `write`{hint}"
+                report.warn(*entry.at(key), problem)
+
+
+def _may_overlap(first: str, second: str) -> bool:
+    if _WILDCARD.search(first) and _WILDCARD.search(second):
+        return True
+    return fnmatchcase(first, second) or fnmatchcase(second, first)
+
+
+def _all_entries(record: SectionValues) -> Iterator[tuple[str, SectionValues]]:
+    yield from record.named("tools").items()
+    for inner in (*record.records("roles"), *record.records("units")):
+        yield from _all_entries(inner)
 
 
 def _server(

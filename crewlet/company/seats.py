@@ -12,7 +12,7 @@ from actors.machines.retry_policy import RetryPolicy
 from crewlet.company.handlers import read_handler
 from crewlet.company.model import Contact, Placement, Seat, Unit, agent_id, fold
 from crewlet.company.problems import Mark, Report, nearest, shown
-from crewlet.company.read_tools import read_tools
+from crewlet.company.read_tools import read_tools, warn_of_rules
 from crewlet.company.reader import SectionValues
 from crewlet.company.retry import read_retry
 from crewlet.company.tools import ToolServers
@@ -120,6 +120,7 @@ def place_roles(record: SectionValues, company: str, directory: Directory) -> No
     for role in found:
         _place(role, company, directory)
     _check_accounts(directory)
+    warn_of_rules(record, directory.report)
 
 
 def _roles(

@@ -93,6 +93,9 @@ class _Limited(httpx2.AsyncBaseTransport):
                 body += chunk
                 if len(body) > MAX_MESSAGE_BYTES:
                     return _error(502, ANSWER_LOST, TOO_LARGE)
+            if status == 400 and "mcp-session-id" in request.headers and b"session" in body.lower():
+                # The protocol asks for 404, but many servers answer 400 after a restart.
+                return _error(404, NOT_ACCEPTED, "does not know the session")
             if status >= 400 and b'"jsonrpc"' not in body:
                 return _error(status, NOT_ACCEPTED, f"answered HTTP {status}; check `url`")
             return httpx2.Response(status, headers=headers, content=bytes(body))

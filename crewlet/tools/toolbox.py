@@ -148,7 +148,8 @@ class Toolbox:
                 return await server.connection.call(offered.listed.name, arguments, spec.timeout_s)
             except BaseException as error:
                 # Also after a cancellation, so that the server does not go on with the call.
-                if not isinstance(error, CallLost) or error.broken:
+                # A new HTTP session costs little, and the old one may be the cause.
+                if not isinstance(error, CallLost) or error.broken or spec.address.url:
                     self._pool.retire(server)
                 raise
 

@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 from crewlet.company import check_text, parse_company
+from crewlet.company.load import read_company
+from crewlet.company.problems import Report
 from crewlet.company.tools import ToolServerSpec
 from crewlet.tools.offer import ListedTool, by_name, doubts, full_name, offered_by
 from crewlet.tools.tool import ToolsUnavailable
@@ -71,6 +73,17 @@ def test_the_variables_of_headers_and_env_are_secrets():
 def test_a_wrong_server_is_refused(tools, problem):
     [found] = check_text(f"name: A\nroles: [name: Dev]\ntools: {tools}", env={})
     assert problem in str(found)
+
+
+def test_a_mistyped_rule_gets_a_warning():
+    text = """
+name: A
+tools: {a: {command: x, approve: [merge, merg_*, mergee]}}
+roles: [{name: Dev, tools: {a: {write: [merge]}}}]
+"""
+    first, second = read_company(text, Report("company.yaml"), {}).report.warnings
+    assert "'merg_*' matches no tool" in str(first) + str(second)
+    assert "'mergee' matches no tool in `read` or `write`; did you" in str(first) + str(second)
 
 
 def test_the_company_in_the_guide_loads():

@@ -95,9 +95,13 @@ def test_a_bad_answer_to_a_write_fails_only_that_call(call, sentence, unknown):
     asyncio.run(main())
 
 
-def test_a_forgotten_session_is_opened_again():
+@pytest.mark.parametrize("status", [404, 400])
+def test_a_forgotten_session_is_opened_again(status):
+    error = {"code": -32000, "message": "Bad Request: No valid session ID provided"}
+    body = json.dumps({"jsonrpc": "2.0", "error": error})
+
     async def main():
-        async with served(lambda request: (404, JSON, "")) as seats:
+        async with served(lambda request: (status, JSON, body)) as seats:
             assert (await seats.call("t__pay")).text == "xx"
 
     asyncio.run(main())

@@ -9,6 +9,7 @@ from crewlet.agents.session import agent_session
 from crewlet.broker.memory import MemoryBroker
 from crewlet.handlers.openai.reply import Call
 from crewlet.node.verbs import dispatcher
+from tests.handlers.model_server import Models, calls, text
 from tests.tools.servers import company_text, running, starts, tiny, until
 
 
@@ -23,10 +24,10 @@ def test_a_server_that_does_not_start_holds_the_seat_until_it_does(tmp_path):
     script = tmp_path / "server.sh"
     script.write_text("echo 'Error: no licence' >&2; exit 3")
     server = tiny(tmp_path)
-    text = company_text({"t": {**server, "command": ["sh", str(script), *server["command"]]}})
+    company = company_text({"t": {**server, "command": ["sh", str(script), *server["command"]]}})
 
     async def main():
-        async with running(text, use_tool) as operated:
+        async with running(company, use_tool) as operated:
             node, answers = operated.node, []
             node.on_answer(lambda seat, answer: answers.append(answer))
             await node.send("dev", "comment")
@@ -39,6 +40,35 @@ def test_a_server_that_does_not_start_holds_the_seat_until_it_does(tmp_path):
             assert answers == ["comment 1 added"]
 
     asyncio.run(main())
+
+
+@pytest.mark.certifies(316)
+def test_a_model_is_told_of_each_fault_and_its_seat_works_on(tmp_path, monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+    models = Models(
+        calls(("t__die", {})),
+        calls(("t__garbage", {"lines": 5000})),
+        calls(("t__big", {"size": 3_000_000})),
+        calls(("t__comment", {"text": "still here"})),
+        text("done"),
+    )
+    tools = {"t": tiny(tmp_path, write=["die", "comment"])}
+
+    async def main():
+        async with models.serving():
+            handler = {"openai": {"model": "m", "base_url": models.url}}
+            async with running(company_text(tools, handler=handler)) as operated:
+                answers = []
+                operated.node.on_answer(lambda seat, answer: answers.append(answer))
+                await operated.node.send("dev", "try them")
+                await until(lambda: answers)
+                assert answers == ["done"]
+
+    asyncio.run(main())
+    told = [each["content"] for each in models.seen[-1]["messages"] if each["role"] == "tool"]
+    assert "may have taken effect" in told[0] and "out of luck" in told[0]
+    assert "not MCP" in told[1] and "more than 2 MiB" in told[2]
+    assert told[3] == "comment 1 added"
 
 
 def test_an_operator_lists_shows_and_calls_tools(tmp_path, monkeypatch):
@@ -70,13 +100,13 @@ def test_an_operator_lists_shows_and_calls_tools(tmp_path, monkeypatch):
 
 @pytest.mark.long
 def test_a_call_runs_on_the_owner_and_may_outlast_a_forwarded_request(tmp_path):
-    text = company_text({"t": tiny(tmp_path, env={"AFTER_WRITE_S": "16"})}, seats=["dev"])
+    company = company_text({"t": tiny(tmp_path, env={"AFTER_WRITE_S": "16"})}, seats=["dev"])
 
     async def main():
         broker = MemoryBroker()
         async with (
-            running(text, use_tool, broker=broker),
-            running(text, use_tool, broker=broker, id="n2") as other,
+            running(company, use_tool, broker=broker),
+            running(company, use_tool, broker=broker, id="n2") as other,
         ):
             row = await other.one(
                 "tools.call", handle="dev", tool="comment", arguments={"text": "a"}
