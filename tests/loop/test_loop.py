@@ -17,7 +17,7 @@ from tests.handlers.handler_turns import a_turn
 from tests.handlers.model_server import calls, completion, status, text
 from tests.loop.rig import TOOLS, Rig, costing, events
 
-pytestmark = pytest.mark.certifies(275)
+pytestmark = pytest.mark.certifies(275, 330)
 
 COMMENT = ("comment", {"text": "hi"})
 DONE = ("reply", {"text": "done"})
@@ -229,11 +229,13 @@ def test_the_last_answer_may_reply_but_not_write(monkeypatch) -> None:
     assert rig.run() == Ack("done") and rig.names == ["look"]
 
 
+@pytest.mark.certifies(331)
 def test_a_turn_that_wrote_is_abandoned_at_its_limit(monkeypatch) -> None:
     rig = Rig(monkeypatch, calls(COMMENT), looking(), rounds=3)
     assert rig.run() == Abandon("the model made no reply in 3 rounds")
 
 
+@pytest.mark.certifies(331)
 def test_limits_count_all_attempts(monkeypatch) -> None:
     rig = Rig(monkeypatch, looking(100), looking(100), status(503), looking(100), max_tokens=500)
     assert "500 tokens" in rig.run().reason and len(rig.models.seen) == 6
@@ -272,6 +274,7 @@ def test_an_agent_must_name_models_of_the_company(names: str, problem: str) -> N
 # -- the prompt -----------------------------------------------------------------------
 
 
+@pytest.mark.certifies(332)
 def test_requests_share_system_and_tools_and_only_grow_within_a_turn(monkeypatch) -> None:
     rig = Rig(monkeypatch, calls(look(1)), calls(look(2)), text("ok"))
 
@@ -288,6 +291,7 @@ def test_requests_share_system_and_tools_and_only_grow_within_a_turn(monkeypatch
     assert not any("crewlet" in message for message in third["messages"])
 
 
+@pytest.mark.certifies(332)
 def test_mail_cannot_close_its_fence(monkeypatch) -> None:
     rig = Rig(monkeypatch, text("ok"))
     rig.run(text="hello")
@@ -298,6 +302,7 @@ def test_mail_cannot_close_its_fence(monkeypatch) -> None:
     assert inside.endswith(body) and rig.read().endswith(f"{body}\n</{tag}>")
 
 
+@pytest.mark.field("G2")
 def test_the_next_turn_of_a_conversation_reads_the_last_with_alternating_roles(monkeypatch) -> None:
     rig = Rig(monkeypatch, calls(COMMENT, DONE), text("ok"))
     rig.conversation = "github:o/r#7"
