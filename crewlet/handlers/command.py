@@ -17,7 +17,6 @@ import msgspec
 import structlog
 from msgspec import Struct, structs
 
-from crewlet.agents.phase_file import PHASE_FILE, PHASES, reporting_phases
 from crewlet.errors import ConfigError
 from crewlet.handlers import process
 from crewlet.handlers.handler import OnOverdue, allowed_s, bound, ignore_overdue, tell_overdue
@@ -34,6 +33,7 @@ from crewlet.handlers.outcomes import (
     written,
 )
 from crewlet.handlers.outcomes import VARIABLE as OUTCOME
+from crewlet.handlers.phase_file import PHASE_FILE, PHASES, reporting_phases
 from crewlet.handlers.preflight import command_problem, script_index
 from crewlet.handlers.process import ChildProcess
 from crewlet.handlers.stderr import Lines
