@@ -4,29 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final
 
 import structlog
 
 from crewlet.mcp_server.address import NAME, short_address
-from crewlet.tools.tool import Tool, ToolResult
+from crewlet.mcp_server.served import MAX_LINE_BYTES, ServedTools
 
-MAX_LINE_BYTES: Final = 8 * 1024 * 1024
 MAX_CONNECTIONS: Final = 16
 
 log = structlog.get_logger(__name__)
-
-
-class ServedTools(Protocol):
-    """The tools behind a socket."""
-
-    async def tools(self) -> Sequence[Tool]: ...
-
-    async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult: ...
 
 
 async def load_protocol() -> None:

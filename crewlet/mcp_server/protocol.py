@@ -12,7 +12,7 @@ from mcp import types
 from mcp.server.lowlevel import Server
 from mcp.server.stdio import stdio_server
 
-from crewlet.mcp_server.listener import MAX_LINE_BYTES, ServedTools
+from crewlet.mcp_server.served import MAX_LINE_BYTES, ServedTools
 from crewlet.tools.tool import Tool
 from crewlet.version import __version__
 

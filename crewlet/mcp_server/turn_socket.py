@@ -37,7 +37,7 @@ class TurnSocket:
     async def with_results(self) -> Turn:
         """Make the calls that were approved, and return the turn with an event for each result."""
         turn = self._turn
-        if not answered_approvals(turn):
+        if not (run_ids := answered_approvals(turn)):
             return turn
         results = [
             TurnEvent(
@@ -51,7 +51,7 @@ class TurnSocket:
                     "failed": one.result.failed,
                 },
             )
-            for one in await self._served().decided_calls()
+            for one in await self._served().decided_calls(run_ids)
         ]
         return structs.replace(turn, events=(*turn.events, *results))
 

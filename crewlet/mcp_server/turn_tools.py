@@ -17,7 +17,6 @@ from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.handlers.openai.reply import Call
 from crewlet.handlers.outcomes import reason_of
 from crewlet.mcp_server.questions import Questions
-from crewlet.mcp_server.turn_socket import answered_approvals
 from crewlet.tools.tool import Tool, ToolResult, ToolsUnavailable
 from crewlet.turn import Suspend, Turn
 
@@ -78,12 +77,12 @@ class TurnTools:
             self._failure = error
             return ToolResult(f"{reason_of(str(error))}; end your turn now", failed=True)
 
-    async def decided_calls(self) -> list[DecidedCall]:
-        """Make the parked calls whose answers woke this turn, with their original arguments."""
+    async def decided_calls(self, run_ids: Sequence[str]) -> list[DecidedCall]:
+        """Make the calls that these answered runs had parked, with their original arguments."""
         waiting = await self._waiting()
         return [
             DecidedCall(waiting[run_id], await self._make(waiting[run_id]))
-            for run_id in answered_approvals(self._turn)
+            for run_id in run_ids
             if run_id in waiting
         ]
 

@@ -60,11 +60,12 @@ class Report(Struct, frozen=True, kw_only=True):
 class Preset(Struct, frozen=True, kw_only=True):
     """One program.
 
-    `key_variable` receives its key. If the node has none, `other_keys` maps further variables of
-    the node to the names under which the program gets them. `transcript` returns the
-    glob pattern of a session's file below the home folder, or of all for an empty id. `report`
-    returns None if stdout and stderr hold no result. With `session_usage`, tokens are reported for
-    the whole session; cost always is.
+    - `key_variable` receives its key. If the node has none, `other_keys` maps further variables of
+      the node to the names under which the program gets them.
+    - `report` reads stdout and stderr, and returns None if they hold no result.
+    - `transcript` returns the glob pattern of a session's file below the home folder; for an empty
+      id, that of all sessions.
+    - `session_usage`: tokens are reported for the whole session. Cost always is.
     """
 
     key_variable: str

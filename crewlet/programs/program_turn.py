@@ -13,6 +13,7 @@ from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.errors import BudgetExhausted
 from crewlet.handlers.outcomes import answered, nak, outcome_of
+from crewlet.mcp_server.turn_socket import answered_approvals
 from crewlet.mcp_server.turn_tools import TurnTools
 from crewlet.programs import prompt
 from crewlet.programs.failures import outcome_for_error, too_long
@@ -54,7 +55,7 @@ class ProgramTurn:
     ) -> Reported | NoResult | Outcome:
         launcher, turn = self._launcher, self._turn
         writes = session.log.writes_text()
-        decided = await self._tools.decided_calls()
+        decided = await self._tools.decided_calls(answered_approvals(turn))
         role = prompt.role_text(
             turn,
             launcher.spec.system,

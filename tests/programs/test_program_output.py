@@ -1,0 +1,113 @@
+"""Reading a program's output and errors, and its keys in the company file.
+
+The error texts are those that the real programs printed against a scripted endpoint.
+"""
+
+import json
+
+import pytest
+
+from crewlet.company import parse_company
+from crewlet.company.load import check_text
+from crewlet.company.program import ProgramSpec
+from crewlet.handlers.openai.reply import Usage
+from crewlet.programs.environment import credentials
+from crewlet.programs.failures import outcome_for_error
+from crewlet.programs.handler import PRESETS
+from crewlet.programs.preset import Report
+from crewlet.programs.sessions import ProgramSession
+from crewlet.turn import Misconfigured, Nak, Unavailable
+
+
+def failed(name, message, status=0):
+    """Return stdout and stderr of a failed run."""
+    if name == "claude":
+        fields = {"type": "result", "is_error": True, "api_error_status": status or None}
+        return json.dumps(fields | {"result": message}), ""
+    if name == "codex":
+        return json.dumps({"type": "turn.failed", "error": {"message": message}}), ""
+    error = json.dumps({"error": {"message": message, "code": status or 1}}, indent=2)
+    return "", f"    at Turn.run (chunk.js:1:2) {{\n  status: 1\n}}\n{error}"
+
+
+@pytest.mark.parametrize(
+    ("name", "message", "status", "expected"),
+    [
+        ("claude", "Failed to authenticate. API Error: 401 invalid key", 401, Misconfigured),
+        ("claude", "Not logged in · Please run /login", 0, Misconfigured),
+        ("claude", "Credit balance is too low", 400, Misconfigured),
+        ("claude", "API Error: 503 down. This is a server-side issue", 503, Unavailable),
+        ("claude", "API Error: Connection refused (ECONNREFUSED)", 0, Unavailable),
+        ("claude", "API Error: 400 an image is invalid", 400, Nak),
+        ("codex", "unexpected status 401 Unauthorized: invalid key", 0, Misconfigured),
+        ("codex", "Missing environment variable: `CODEX_API_KEY`.", 0, Misconfigured),
+        ("codex", "unexpected status 503 Service Unavailable: down", 0, Unavailable),
+        ("codex", "exceeded retry limit, last status: 429 Too Many Requests", 0, Unavailable),
+        ("codex", "Connection failed: error sending request", 0, Unavailable),
+        ("gemini", "invalid key", 401, Misconfigured),
+        ("gemini", "When using Gemini API, you must specify the GEMINI_API_KEY", 41, Misconfigured),
+        ("gemini", "down", 503, Unavailable),
+        ("gemini", "exception TypeError: fetch failed sending request", 0, Unavailable),
+    ],
+)
+def test_only_an_error_of_the_message_costs_an_attempt(name, message, status, expected):
+    report = PRESETS[name].report(*failed(name, message, status))
+    outcome = outcome_for_error(name, PRESETS[name], report)
+    assert type(outcome) is expected and message in outcome.reason
+
+
+@pytest.mark.parametrize("name", PRESETS)
+@pytest.mark.parametrize("text", ["", "Segmentation fault", '{"type": 1}\n[2]', '{"a": ' * 9999])
+def test_output_without_a_result_is_no_report(name, text):
+    assert PRESETS[name].report(text, text) is None
+
+
+def test_codex_answers_with_its_last_message_and_earlier_runs_are_subtracted():
+    lines = [
+        {"type": "thread.started", "thread_id": "--not-an-id"},
+        {"type": "item.completed", "item": {"type": "agent_message", "text": "looking"}},
+        {"type": "item.completed", "item": {"type": "agent_message", "text": "done"}},
+        {"type": "turn.completed", "usage": {"input_tokens": 3000, "output_tokens": 60}},
+    ]
+    report = PRESETS["codex"].report("\n".join(map(json.dumps, lines)), "")
+    session = ProgramSession(id="ours", usage=Usage(2000, 40))
+    assert report.answer == "done"
+    assert session.own_share(report, PRESETS["codex"]).usage == Usage(1000, 20)
+    assert session.own_share(report, PRESETS["gemini"]).usage == Usage(3000, 60)
+    assert session.after(report).id == "ours"
+
+
+def test_a_run_that_reaches_its_own_limit_is_not_paid_again():
+    report = Report(error="Reached maximum budget ($2)", at_limit=True)
+    outcome = outcome_for_error("claude", PRESETS["claude"], report)
+    assert type(outcome) is Nak and not outcome.retry and "max_cost_usd" in outcome.reason
+
+
+def test_a_program_without_a_key_gets_only_its_vendors_variable():
+    node = {"OPENAI_API_KEY": "o", "ANTHROPIC_API_KEY": "a"}
+    found = {name: credentials(ProgramSpec(name=name), one, node) for name, one in PRESETS.items()}
+    assert found == {
+        "claude": {"ANTHROPIC_API_KEY": "a"},
+        "codex": {"CODEX_API_KEY": "o"},
+        "gemini": {},
+    }
+
+
+@pytest.mark.parametrize(
+    ("handler", "problem"),
+    [
+        ("{program: claud}", "claude or codex or gemini is needed"),
+        ("{program: claude, key: sk-1}", "a secret must not be written into the file"),
+        ("{program: claude, pass_env: [A=1]}", "a list of variable names"),
+        ("{command: x, model: m}", "`model` belongs to `program`"),
+        ("{openai: {model: m}, system: s}", "indent it below `openai`"),
+    ],
+)
+def test_a_wrong_key_is_reported(handler, problem):
+    (found,) = check_text(f"{{name: O, roles: [name: A], handler: {handler}}}", env={})
+    assert problem in found.message
+
+
+def test_the_key_is_a_secret_of_the_company():
+    text = '{name: O, roles: [name: A], handler: {program: codex, key: "${K}"}}'
+    assert parse_company(text, env={"K": "the-key-of-codex"}).secrets() == ["the-key-of-codex"]
