@@ -14,6 +14,7 @@ from tests.programs.company import Company, running
 CREWLET = [sys.executable, "-m", "crewlet"]
 
 
+@pytest.mark.certifies(353)
 def test_an_assistant_reads_the_node_with_the_official_client_and_cannot_act(tmp_path):
     from mcp import Client, StdioServerParameters
 

@@ -43,6 +43,8 @@ def after(run, flag):
     return run["argv"][run["argv"].index(flag) + 1] if flag in run["argv"] else None
 
 
+@pytest.mark.certifies(350)
+@pytest.mark.field("G9")
 @in_loop
 async def test_a_program_uses_the_seats_tools_and_gets_no_other_secret(company):
     calls = [COMMENT, COMMENT, ["board__die", {}], ["a2a_ask", {"handle": "qa", "brief": "Ok?"}]]
@@ -63,6 +65,7 @@ async def test_a_program_uses_the_seats_tools_and_gets_no_other_secret(company):
     assert ENV["DEV_KEY"] not in json.dumps(run["argv"])
 
 
+@pytest.mark.certifies(351)
 @in_loop
 async def test_a_conversation_resumes_its_session_and_another_node_starts_from_a_summary(company):
     async with company({"result": {"result": "first answer"}}, board={"write": []}) as acme:
@@ -81,6 +84,7 @@ async def test_a_conversation_resumes_its_session_and_another_node_starts_from_a
     assert all(text in moved["stdin"] for text in ("message one", "first answer", "message three"))
 
 
+@pytest.mark.certifies(352)
 @in_loop
 async def test_an_approved_call_is_made_by_the_node_and_its_result_is_told(company):
     other = ["board__comment", {"text": "something else"}]
@@ -98,6 +102,7 @@ async def test_an_approved_call_is_made_by_the_node_and_its_result_is_told(compa
     assert 'board__comment {"text":"Fixed in 1.2"}\n\ncomment 1 added' in resumed["stdin"]
 
 
+@pytest.mark.certifies(352)
 @pytest.mark.parametrize(("answer", "board"), [("yes", ["Fixed in 1.2"]), ("no", [])])
 def test_a_command_gets_the_result_of_its_parked_call_as_an_event(company, answer, board):
     async def main():
