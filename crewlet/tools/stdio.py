@@ -34,6 +34,9 @@ NICENESS: Final = 10
 GRACE_S: Final = 1.0
 """How long a server gets to exit after its stdin is closed, and again after SIGTERM."""
 
+EXIT_S: Final = 2.0
+"""How long to wait for the exit code and the rest of stderr after stdout has closed."""
+
 MAX_STRAY_LINES: Final = 1000
 """A server is stopped after this many lines in a row that are not MCP."""
 
@@ -128,8 +131,8 @@ class StdioTransport:
                         return
                     if message is not None:
                         await received.send(message)
-                await _exited(process, GRACE_S)
-                await asyncio.wait([errors], timeout=GRACE_S)
+                await _exited(process, EXIT_S)
+                await asyncio.wait([errors], timeout=EXIT_S)
                 self._fault = _exit_text(process.returncode)
             finally:
                 self.ended.set()
