@@ -26,6 +26,8 @@ DEAD_LETTERS: Final = "dlq.crewlet.>"
 ALL_DEAD_LETTERS: Final = "dlq.>"
 """Also covers what earlier versions stored for topics outside `crewlet.`."""
 INBOXES: Final = "crewlet.agent.*.inbox"
+MEMORY_PREFIX: Final = "crewlet.memory."
+"""The seats' memory: one subject for each row, `HANDLE.TABLE.DIGEST`."""
 INBOUND: Final = "crewlet.notifications.inbound"
 
 MARKERS: Final = "crewlet.MAILBOX.>"

@@ -10,6 +10,7 @@ from msgspec import Struct
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import ask_person_tool, definition_of, tools_for
 from crewlet.agents.history import hint
+from crewlet.agents.memory import TOOL_NAMES
 from crewlet.agents.session import AgentSession
 from crewlet.company.load import SOURCES
 from crewlet.events import types
@@ -21,7 +22,6 @@ from crewlet.turns.context import node_context
 if TYPE_CHECKING:
     from crewlet.approvals.approvals import Approvals
 
-TOOL_NAMES = ("remember", "forget")
 _VENDORS: Final = frozenset(SOURCES) - {"generic"}
 
 
@@ -55,14 +55,18 @@ async def briefing_for(
     offered = await session.tools() if tools else ()
     colleagues = turn.colleagues() if tools else ()
     people = agents.approvals if agents is not None and tools and asks_people else None
-    posts = False
+    posts = agents is not None and agents.company().posts_answers(turn.seat.handle)
+    preface = [] if agents is None else [hint(prompt.time_text(agents.clock.now()))]
+    with session.log.guarded():
+        memory = await agents.memory.text(turn.seat.handle) if agents and agents.memory else ""
+    preface += [hint(prompt.fenced(memory))] if memory else []
     how = prompt.HOW_WITH_TOOLS if offered else prompt.HOW if tools else prompt.HOW_WITHOUT_TOOLS
     if posts or _outward(offered):
         how += f"\n{prompt.POSTED if posts else prompt.NOT_POSTED}"
     built_in = [*tools_for(colleagues), *([ask_person_tool()] if people else [])]
     return Briefing(
         system=prompt.system_text(turn, system, colleagues, how),
-        preface=[] if agents is None else [hint(prompt.time_text(agents.clock.now()))],
+        preface=preface,
         tools=offered,
         definitions=[*built_in, *map(definition_of, offered)] if tools else [],
         people=people,

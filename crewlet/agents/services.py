@@ -18,8 +18,10 @@ from crewlet.turn import Turn
 from crewlet.workspaces.service import Workspaces
 
 if TYPE_CHECKING:
+    from crewlet.agents.memory import SeatMemory
     from crewlet.agents.session import AgentSession
     from crewlet.approvals.approvals import Approvals
+    from crewlet.outbound import Poster
 
 
 class AgentServices(Struct, frozen=True, kw_only=True):
@@ -36,3 +38,5 @@ class AgentServices(Struct, frozen=True, kw_only=True):
     budgets: Budgets | None = None
     workspaces: Workspaces | None = None
     approvals: Approvals | None = None
+    poster: Poster | None = None
+    memory: SeatMemory | None = None

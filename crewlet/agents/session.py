@@ -145,6 +145,7 @@ class AgentSession:
     async def expect(self, cause: str) -> None:
         """Have the answer on a channel, or the resumed turn with this id, continue this log."""
         if self._store is not None:
+            await self.open(events_text)
             origin = Origin(self._origin.conversation, self.insiders)
             with self.log.guarded():
                 await save_origin(self._store, self._turn.seat.handle, cause, origin)

@@ -4,55 +4,67 @@ from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from crewlet.approvals import wording
 from crewlet.company import Company, Seat
 from crewlet.handlers.command import argv
 from crewlet.handlers.process import ChildProcess
 from crewlet.handlers.stderr import Lines
+from crewlet.outbound import Poster, Receipt
 from crewlet.runs.request import Request
 from crewlet.runs.state_machine import Run
 
 COMMAND_S: Final = 30.0
 
-_MENTIONS: Final = {
-    "github": ("github_login", "@{}"),
-    "gitlab": ("gitlab_username", "@{}"),
-    "slack": ("slack_user_id", "<@{}>"),
-    "jira": ("atlassian_account_id", "[~accountid:{}]"),
-}
-
-Post: TypeAlias = Callable[[Run, str], Awaitable[str | None]]
-"""Posts a text in the run's conversation. Returns an error, '' if it is posted, or None if the
-seat cannot post there."""
-
 
 class Notifier:
     """Sends notices. `folder` is the folder of the company file."""
 
-    def __init__(self, company: Callable[[], Company], folder: Path, post: Post | None) -> None:
+    def __init__(self, company: Callable[[], Company], folder: Path, poster: Poster) -> None:
         self._company = company
         self._folder = folder
-        self._post = post
+        self._poster = poster
 
     async def send(self, run: Run, request: Request) -> list[str]:
         """Try each way that is set up, and return its error or ''."""
-        company, results = self._company(), []
+        company = self._company()
+        results: list[str] = []
         people = [seat for handle in run.of if (seat := company.seat(handle)) is not None]
-        if self._post is not None and run.origin.conversation_identity:
-            source = run.origin.conversation_identity.partition(":")[0]
-            mentions = " ".join(_mention(seat, source) for seat in people)
-            if (error := await self._post(run, wording.notice(run, request, mentions))) is not None:
-                results.append(error and f"the post failed: {error}")
+        for receipt in await self._post(run, request):
+            results.append("" if receipt.posted else f"the post failed: {receipt.reason}")
         if company.approvals.notify:
             error = await self._run_command(company, _payload(run, request, people))
             results.append(error and f"the notify command failed: {error}")
         return results
+
+    async def _post(self, run: Run, request: Request) -> list[Receipt]:
+        """Mention the approvers in the conversation, or else send each a direct message."""
+        poster, handle, origin = self._poster, run.handle, run.origin
+        text, key = wording.notice(run, request, ""), f"{run.run_id}:{request.notices}"
+        receipts = []
+        if poster.can_post(handle, conversation := origin.conversation_identity):
+            receipts.append(
+                await poster.post(
+                    handle,
+                    conversation,
+                    text,
+                    key=key,
+                    mention=run.of,
+                    partition=origin.partition_key,
+                )
+            )
+        if not any(receipt.posted for receipt in receipts):
+            # A reply to a direct message is in another conversation, and would answer nothing.
+            text = wording.notice(replace(run, of=()), request, "")
+            for person in (one for one in run.of if poster.chat_with(handle, one)):
+                receipts.append(await poster.direct(handle, person, text, key=key))
+        return receipts
 
     async def _run_command(self, company: Company, payload: dict[str, Any]) -> str:
         folder, child = self._folder, ChildProcess(0, Lines(lambda line: None))
@@ -73,11 +85,6 @@ class Notifier:
         finally:
             child.close()
         return f"exit code {child.exit_code} {child.stderr.last}".strip() if child.exit_code else ""
-
-
-def _mention(seat: Seat, source: str) -> str:
-    kind, form = _MENTIONS.get(source, ("", ""))
-    return form.format(seat.account(kind)) if kind and seat.account(kind) else seat.name
 
 
 def _payload(run: Run, request: Request, people: list[Seat]) -> dict[str, Any]:

@@ -67,6 +67,17 @@ def _reason() -> click.Argument:
     return click.Argument(["reason"], required=False, default="operator")
 
 
+class _MemoryCommand(RemoteCommand):
+    """`--forget` calls a verb of its own, which is recorded and refused to turns."""
+
+    def run(self, data: Path, out: Output, args: Args) -> None:
+        handle, key = args["handle"], args["forget"]
+        if key is None:
+            super().run(data, out, {"handle": handle})
+        else:
+            out.rows(ask(data, "seat.forget", {"handle": handle, "key": key}), DONE)
+
+
 class _LogCommand(RemoteCommand):
     """Prints one log as indented text, because its entries have several lines."""
 
@@ -163,6 +174,14 @@ ACTS: Final = (
         params=(handle(),),
         columns=DONE,
         examples="seat resume dev",
+    ),
+    _MemoryCommand(
+        words="seat memory",
+        about="List a seat's notes, or forget one.",
+        more="An agent writes its notes with the tool `remember`, and reads them in every turn.",
+        params=(handle(), click.Option(["--forget"], metavar="KEY", help="Delete this note.")),
+        columns=(Column("key"), Column("at"), Column("text", free=True)),
+        examples="seat memory dev\nseat memory dev --forget release-day",
     ),
     RemoteCommand(
         words="seat tell",

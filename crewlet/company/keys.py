@@ -12,11 +12,13 @@ from msgspec import structs
 
 from actors.delivery import MAX_BATCH, MAX_LINGER_S
 from crewlet.company.agent import AGENT
+from crewlet.company.answers import ANSWERS_KEY, API_URLS, API_URLS_KEY, TOKENS, TOKENS_KEY
 from crewlet.company.approvals import APPROVAL_KEYS, APPROVAL_SECTIONS, approvers_key
 from crewlet.company.budget import BUDGET, BUDGET_KEY
 from crewlet.company.endpoint import OPENAI
 from crewlet.company.integrations import SLACK_API
 from crewlet.company.key import Key, Section
+from crewlet.company.memory import MEMORY_KEY
 from crewlet.company.model import TURN_TIMEOUT_S, Contact
 from crewlet.company.models import MODEL, PRICE
 from crewlet.company.program import PROGRAM
@@ -115,6 +117,9 @@ _COMPANY: Final = {
     "tools": TOOLS,
     "budget": BUDGET_KEY,
     "workspace": WORKSPACE_KEY,
+    "memory": MEMORY_KEY,
+    "answers": ANSWERS_KEY,
+    "api_urls": API_URLS_KEY,
     "scheduling": Key(shape="table", of="scheduling", about="Defaults of all schedules."),
     "dead_letters": Key(
         shape="table", of="dead_letters", about="The seat that is told about dead letters."
@@ -171,6 +176,8 @@ _UNIT: Final = {
     "tools": TOOLS,
     "budget": BUDGET_KEY,
     "workspace": WORKSPACE_KEY,
+    "memory": MEMORY_KEY,
+    "answers": ANSWERS_KEY,
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the unit."),
     "roles": Key(shape="tables", of="role", about="The seats of the unit."),
     "units": Key(shape="tables", of="unit", spellings=("children",), about="Nested units."),
@@ -223,6 +230,9 @@ _ROLE: Final = {
     "tools": TOOLS,
     "budget": BUDGET_KEY,
     "workspace": WORKSPACE_KEY,
+    "memory": MEMORY_KEY,
+    "answers": ANSWERS_KEY,
+    "tokens": TOKENS_KEY,
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the role."),
     "approvers": approvers_key("the unit's or the company's"),
 }
@@ -443,6 +453,8 @@ COMPANY_SECTIONS: Final[Mapping[str, Section]] = {
     "tools": TOOL_SERVER,
     "budget": BUDGET,
     "workspace": WORKSPACE,
+    "tokens": TOKENS,
+    "api_urls": API_URLS,
     "placement": _PLACEMENT,
     "scheduling": SCHEDULING,
     "schedule": SCHEDULE,

@@ -12,14 +12,16 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+from crewlet.company.answers import read_posting
 from crewlet.company.approvals import read_approvals
 from crewlet.company.budget import read_budgets
 from crewlet.company.doubts import warn_of_accounts, warn_of_route
 from crewlet.company.handlers import check_agent_models, read_handler
 from crewlet.company.keys import COMPANY_SECTIONS
+from crewlet.company.memory import read_memory
 from crewlet.company.model import Company, Route
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, nearest
-from crewlet.company.read_integrations import read_integrations
+from crewlet.company.read_integrations import read_integrations, url_fault
 from crewlet.company.read_models import read_models
 from crewlet.company.reader import SectionReader, SectionValues
 from crewlet.company.references import Reference, references
@@ -163,6 +165,8 @@ def _build(record: SectionValues, directory: Directory) -> Company:
         workspaces=read_workspaces(record, directory),
         models=read_models(record, report),
         approvals=read_approvals(record, directory),
+        posting=read_posting(record, directory, url_fault),
+        remembering=read_memory(record, directory),
         dead_letters_to=_dead_letters_to(record, directory),
     )
 

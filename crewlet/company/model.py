@@ -19,6 +19,7 @@ from actors.delivery import MAX_BATCH, MAX_LINGER_S, BatchOptions
 from actors.machines.placement import Demand
 from actors.machines.retry_policy import RetryPolicy
 from crewlet.company.agent import AgentSpec
+from crewlet.company.answers import Posting
 from crewlet.company.approvals import ApprovalSettings
 from crewlet.company.budget import Budget
 from crewlet.company.endpoint import ModelEndpoint
@@ -186,6 +187,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     workspaces: Mapping[str, WorkspaceSpec] = field(default_factory=dict)
     models: Mapping[str, ModelSpec] = field(default_factory=dict)
     approvals: ApprovalSettings = field(default_factory=ApprovalSettings)
+    posting: Posting = field(default_factory=Posting)
+    remembering: frozenset[str] = frozenset()
     source_text: str = ""
 
     def __repr__(self) -> str:
@@ -254,6 +257,10 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         """Return the seat's own handler, or else the company's. A human has none."""
         return (seat.handler or self.handler) if seat.is_agent else None
 
+    def posts_answers(self, handle: str) -> bool:
+        """Whether the seat has `answers: post`."""
+        return handle in self.posting.seats
+
     def secrets(self) -> list[str]:
         """Return all secrets of the file, so that they can be withheld from handlers."""
         specs = [self.handler, *(seat.handler for seat in self.seats)]
@@ -265,6 +272,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         found += (one.endpoint.key.reveal() for one in self.models.values() if one.endpoint.key)
         servers = (server for seat in self.seats for server in seat.tools)
         found += (secret.reveal() for server in servers for secret in server.secrets)
+        found += self.posting.secrets()
         return list(dict.fromkeys(found))
 
     def all_units(self) -> Iterator[Unit]:

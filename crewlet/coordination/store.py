@@ -106,6 +106,10 @@ RATES: Final = Bucket("rates", age_s=60.0)
 """Each seat's notification count in the one-second rate window, and the decision for each
 notification. Rows outlast the longest backoff of a failed delivery (30 s)."""
 
+MEMORY: Final = Bucket("memory")
+"""The seats' notes. It is not among BUCKETS, which a node creates at its start: the first note
+creates it."""
+
 BUCKETS: Final = (
     LEASES,
     LEDGER,

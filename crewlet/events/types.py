@@ -34,6 +34,8 @@ AGENT_TURN_STEERED: Final = "agent_turn_steered"
 AGENT_TURN_STOPPED: Final = "agent_turn_stopped"
 AGENT_PHASE_STARTED: Final = "agent_phase_started"
 AGENT_PHASE_COMPLETED: Final = "agent_phase_completed"
+ANSWER_POSTED: Final = "answer_posted"
+ANSWER_NOT_POSTED: Final = "answer_not_posted"
 PROMPT_SIZE: Final = "prompt.size"
 AUXILIARY_SPEND: Final = "auxiliary_spend"
 PROVIDER_FALLBACK: Final = "provider_fallback"
@@ -81,6 +83,8 @@ _CATEGORY_OF: Final[dict[str, Category]] = {
     NOTIFICATION_SKIPPED: "notification",
     NOTIFICATIONS_COALESCED: "notification",
     TURN_TRIGGER_SKIPPED: "notification",
+    ANSWER_POSTED: "notification",
+    ANSWER_NOT_POSTED: "notification",
     TURN_COMPLETED: "learning",
     AGENT_TURN_STARTED: "system",
     AGENT_TURN_COMPLETED: "system",

@@ -6,11 +6,13 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from crewlet.agents.memory import SeatMemory
 from crewlet.agents.services import AgentServices
 from crewlet.approvals.approvals import Approvals
 from crewlet.approvals.notify import Notifier
 from crewlet.approvals.reminders import Reminders
 from crewlet.budgets import Budgets
+from crewlet.outbound import Poster
 from crewlet.tools.toolbox import Toolbox
 from crewlet.turn import Turn
 from crewlet.workspaces.service import Workspaces
@@ -24,6 +26,8 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
     """Build the services. Those that hold resources push their clean-up on `closers`."""
     budgets = Budgets(node.current.get, node.broker.store, node.queue, node.clock)
     closers.push_async_callback(budgets.close)
+    poster = Poster(node.current.get, node.clock)
+    memory = SeatMemory(node.current.get, node.broker.store, node.clock)
     return AgentServices(
         company=node.current.get,
         node_id=node.node_id,
@@ -31,11 +35,13 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
         queue=node.queue,
         clock=node.clock,
         data=data,
-        tool_sources=(_toolbox(node, closers),),
+        tool_sources=(_toolbox(node, closers), memory),
         open_session=_open_session,
         budgets=budgets,
         workspaces=None if data is None else _workspaces(node, data, closers),
-        approvals=_approvals(node, closers),
+        approvals=_approvals(node, poster, closers),
+        poster=poster,
+        memory=memory,
     )
 
 
@@ -45,10 +51,10 @@ async def _open_session(turn: Turn) -> AgentSession:
     return await agent_session(turn)
 
 
-def _approvals(node: Node, closers: AsyncExitStack) -> Approvals:
+def _approvals(node: Node, poster: Poster, closers: AsyncExitStack) -> Approvals:
     reminders = Reminders(
         node.runs,
-        Notifier(node.current.get, node.current.folder.absolute(), None),
+        Notifier(node.current.get, node.current.folder.absolute(), poster),
         node.current.get,
         node.clock,
         node.node_id,

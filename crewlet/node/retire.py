@@ -21,6 +21,7 @@ from actors.fleet.local_seat import claimed_lease
 from actors.machines.lease_cache import LeaseCache
 from actors.ports import BrokerError
 from crewlet import topics
+from crewlet.agents.memory import erase_memory
 from crewlet.coordination.store import Conflict
 from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
@@ -190,6 +191,7 @@ class Retirement:
                 log.warning("retirement_aborted", seat=handle)
                 return
             await self._node.broker.delete(box(handle))
+        await erase_memory(self._node.broker.store, handle)
         await self._announce(handle, marked)
         await roster.write(handle, retirement.retired(marked, now=clock.now()), mark)
         log.warning("seat_retired", seat=handle, mail=marked.mail)

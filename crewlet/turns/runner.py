@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from datetime import timedelta
+from functools import partial
 
 import structlog
 
@@ -12,11 +13,12 @@ from actors.delivery import Outcome as Settled
 from actors.failpoints import reached
 from actors.ports import BrokerError
 from crewlet import topics
-from crewlet.errors import CrewletError, TurnStopped
+from crewlet.errors import CrewletError, StoreUnavailable, TurnStopped
 from crewlet.events import Event, Trace, types
 from crewlet.handlers.outcomes import blocked_by, ended_with, outcome_of
+from crewlet.outbound.failure import PostDelayed
 from crewlet.queue.decode import event_of
-from crewlet.turn import Outcome
+from crewlet.turn import Outcome, Turn
 from crewlet.turns import turn_events
 from crewlet.turns.attempt import (
     FINISHED,
@@ -76,7 +78,7 @@ class TurnRunner:
         try:
             await self._queue.record(turn_events.started(attempt, running.woken_by))
             reached("before_turn")
-            outcome = await self._call_handler(attempt)
+            outcome = await self._answer(attempt)
             reached("after_effect")
             interrupted = await end_log(attempt, outcome)
             settlement = interrupted or await self._settler.settle(attempt, outcome)
@@ -115,7 +117,22 @@ class TurnRunner:
         )
         return Attempt(turn.at(context), work, trace, started, context)
 
-    async def _call_handler(self, attempt: Attempt) -> Outcome | Stopped:
+    async def _answer(self, attempt: Attempt) -> Outcome | Stopped:
+        """Call the handler, and post its answer if the seat has `answers: post`."""
+        agents, turn = self._services.agents, attempt.turn
+        if agents is None or not agents.company().posts_answers(attempt.handle):
+            return await self._call_handler(attempt, turn)
+        from crewlet.outbound.answers import PostingTurn  # most companies never need it
+
+        try:
+            posting = PostingTurn(turn, attempt.context, agents)
+            return await posting.run(partial(self._call_handler, attempt))
+        except TurnStopped:
+            return Stopped(self._services.turns.stopped_by(turn.turn_id))
+        except StoreUnavailable as error:
+            return PostDelayed(f"the conversation log is unavailable: {error}")
+
+    async def _call_handler(self, attempt: Attempt, turn: Turn) -> Outcome | Stopped:
         """Call the handler and normalise its outcome.
 
         An exception is a failure of the turn, unless an operator asked the turn to stop.
@@ -124,17 +141,17 @@ class TurnRunner:
         assert handler is not None, "a seat without a handler is held"
         try:
             if not self._needs_preparation(attempt):
-                return outcome_of(await handler(attempt.turn))
+                return outcome_of(await handler(turn))
             if (agents := self._services.agents) is not None and agents.budgets is not None:
-                await agents.budgets.admit(attempt.turn)
-            async with workspace_for(attempt.turn):
-                return outcome_of(await handler(attempt.turn))
+                await agents.budgets.admit(turn)
+            async with workspace_for(turn):
+                return outcome_of(await handler(turn))
         except TurnStopped as error:
-            by = self._services.turns.stopped_by(attempt.turn.turn_id)
+            by = self._services.turns.stopped_by(turn.turn_id)
             return Stopped(by) if by else ended_with(error)
         except Exception as error:
             if blocked_by(error) is None:
-                log.exception("handler_raised", seat=attempt.handle, turn=attempt.turn.turn_id)
+                log.exception("handler_raised", seat=attempt.handle, turn=turn.turn_id)
             return ended_with(error)
 
     def _needs_preparation(self, attempt: Attempt) -> bool:

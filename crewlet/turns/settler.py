@@ -22,6 +22,7 @@ from crewlet.events.bodies import (
 )
 from crewlet.handlers.outcomes import OverBudget, TimedOut, nak, raised
 from crewlet.inbound.followers import joined_by_router
+from crewlet.outbound.failure import PostDelayed
 from crewlet.turn import Abandon, Answered, Misconfigured, Outcome, Suspend, Unavailable
 from crewlet.turns import turn_events
 from crewlet.turns.attempt import (
@@ -108,7 +109,9 @@ class TurnSettler:
         assert handler is not None
         first = attempt.work.letters[0]
         word, blame = MISCONFIGURED, "provider"
-        if isinstance(outcome, Unavailable):
+        if isinstance(outcome, PostDelayed):
+            word = UNAVAILABLE
+        elif isinstance(outcome, Unavailable):
             word, blame = UNAVAILABLE, outages.classify_failure(attempt.handle, handler, first.id)
         if blame == "message":
             await outages.provider_recovered(attempt.handle)

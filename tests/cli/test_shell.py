@@ -233,6 +233,7 @@ LINES = {
     "seat attach": "seat attach dev",
     "seat pause": "seat pause dev",
     "seat resume": "seat resume dev",
+    "seat memory": "seat memory dev",
     "seat tell": "seat tell dev hurry",
     "seat move": "seat move dev n1",
     "seat delete": "seat delete dev --yes dev",

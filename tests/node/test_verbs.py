@@ -39,6 +39,8 @@ GOOD: dict[str, dict[str, object]] = {
     "seat.attach": {"handle": "dev"},
     "seat.pause": {"handle": "dev"},
     "seat.resume": {"handle": "dev"},
+    "seat.memory": {"handle": "dev"},
+    "seat.forget": {"handle": "dev", "key": "a secret thing"},
     "seat.tell": {"handle": "dev", "text": "a secret thing"},
     "seat.move": {"handle": "dev", "node": "n1"},
     "seat.delete": {"handle": "dev", "yes": "dev"},

@@ -10,7 +10,7 @@ from typing import Final
 from actors.delivery import Mailbox
 from crewlet import topics
 from crewlet.broker.subjects import is_seat_mailbox, matches, namespace_of
-from crewlet.coordination.store import Bucket
+from crewlet.coordination.store import MEMORY, Bucket
 
 READABLE: Final = 180
 """The readable part of a consumer's name is cut to this; the digest tells names apart."""
@@ -131,7 +131,7 @@ def subject_choices(stream: str) -> tuple[list[str], list[str]] | None:
 
 def bucket(name: str) -> str:
     """The stream of a bucket, or of the log that it shares."""
-    return f"KV_crewlet_{name}"
+    return "CREWLET_MEMORY" if name == MEMORY.name else f"KV_crewlet_{name}"
 
 
 def log_of(bucket: Bucket) -> str:
@@ -140,6 +140,8 @@ def log_of(bucket: Bucket) -> str:
 
 def keys_of(bucket: Bucket, key: str = ">") -> str:
     """The subject of a key in a bucket; of all keys without one."""
+    if bucket == MEMORY:
+        return topics.MEMORY_PREFIX + key
     shared = f"{bucket.log}." if bucket.log else ""
     return f"$KV.crewlet_{shared}{bucket.name}.{key}"
 
@@ -152,7 +154,7 @@ def keys_beginning(bucket: Bucket, prefix: str) -> str:
 
 def keys_in(log: str) -> str:
     """The subject that covers the whole stream of a bucket or a log."""
-    return f"$KV.crewlet_{log}.>"
+    return keys_of(MEMORY) if log == MEMORY.name else f"$KV.crewlet_{log}.>"
 
 
 def fence_of(log: str, key: str) -> str:

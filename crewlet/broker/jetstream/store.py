@@ -22,10 +22,11 @@ from crewlet.broker.jetstream.api import (
     ApiError,
     Stored,
 )
-from crewlet.broker.jetstream.batch_write import EXPECT, FencedBatchWrite, age_headers
+from crewlet.broker.jetstream.batch_write import EXPECT, TTL, FencedBatchWrite, age_headers
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.watch import JetStreamWatch
 from crewlet.coordination.store import (
+    MEMORY,
     Bucket,
     Conflict,
     Entry,
@@ -84,6 +85,8 @@ class JetStreamStore:
     async def list(self, bucket: Bucket, prefix: str = "") -> Sequence[Entry]:
         """Asks the leader for the keys and then for each value: this needs no consumer and reads no
         stale replica."""
+        if bucket == MEMORY and not await self._exists(bucket):
+            return []
         keys = sorted(key for key in await self._keys(bucket, prefix) if key.startswith(prefix))
         entries = await asyncio.gather(*(self._limited(bucket, key) for key in keys))
         return [entry for entry in entries if entry is not None]
@@ -107,6 +110,18 @@ class JetStreamStore:
             await self._reached(self._make(bucket))
             self._made.add(bucket.name)
         return names.bucket(names.log_of(bucket))
+
+    async def _exists(self, bucket: Bucket) -> bool:
+        """Whether the bucket has its stream. This does not create it."""
+        if bucket.name in self._made:
+            return True
+        try:
+            await self._reached(self._api.call(f"STREAM.INFO.{names.bucket(bucket.name)}"))
+        except StoreUnavailable as error:
+            if isinstance(cause := error.__cause__, ApiError) and cause.code == STREAM_MISSING:
+                return False
+            raise
+        return True
 
     async def _log(self, bucket: Bucket) -> tuple[str, str]:
         """The stream of a bucket and its creation time. A missing one is created on the next
@@ -157,6 +172,8 @@ class JetStreamStore:
             headers[EXPECT] = str(expect)
         if marker:
             headers[names.OPERATION] = "DEL"
+        if marker and bucket == MEMORY:  # else each key that was ever used would slow `list`
+            headers[TTL] = "60s"
         await self._ready(bucket)
         subject = names.keys_of(bucket, key)
         deadline, repeated = time.monotonic() + WAIT_S, False

@@ -17,7 +17,7 @@ from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.account import Account, ack_limit, duplicate_limit_s, read_account
 from crewlet.broker.jetstream.api import NOT_YET, STREAM_EXISTS, STREAM_MISSING, Api, ApiError
-from crewlet.coordination.store import Bucket
+from crewlet.coordination.store import MEMORY, Bucket
 from crewlet.errors import BrokerRefused
 
 log = structlog.get_logger(__name__)
@@ -208,6 +208,7 @@ class Topology:
             "allow_direct": False,
             "duplicate_window": min(DUPLICATES_S * SECOND, age or DUPLICATES_S * SECOND),
             **{ability: True for ability in ABILITIES if bucket.log},
+            **({"allow_msg_ttl": True} if bucket == MEMORY else {}),
         }
 
     async def last_sequence(self, stream: str) -> int:

@@ -18,6 +18,7 @@ from crewlet.node.verbs.dead_letters import DeadLetterVerbs
 from crewlet.node.verbs.dispatcher import VerbDispatcher, explained
 from crewlet.node.verbs.fleet import FleetVerbs
 from crewlet.node.verbs.inspection import InspectionVerbs
+from crewlet.node.verbs.memory import MemoryVerbs
 from crewlet.node.verbs.notes import NoteVerbs
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Rows
 from crewlet.node.verbs.revisions import RevisionVerbs
@@ -45,6 +46,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **RevisionVerbs(node).table(),
         **SeatVerbs(node).table(),
         **NoteVerbs(node).table(),
+        **MemoryVerbs(node).table(),
         **LogVerbs(node).table(),
         **RunVerbs(node).table(),
         **FleetVerbs(node).table(),
