@@ -19,6 +19,7 @@ from actors.delivery import Defer, Nak
 from crewlet.approvals.acts import act_of
 from crewlet.approvals.answers import decide
 from crewlet.approvals.approvals import run_id_of
+from crewlet.approvals.wording import how_to_reply
 from crewlet.company import Company
 from crewlet.company.approvals import approvers_of
 from crewlet.coordination.store import FOLLOWERS, Entry, update_row
@@ -50,7 +51,7 @@ class Wake(Struct, frozen=True, kw_only=True):
 
     `cause` is the comment or the asking turn of an agent; wakes with one cause count once.
     `resets`: a person acted or the state changed. `person` is the human seat that acted, and
-    `outsider` a user without a seat.
+    `outsider` a user without a seat. `is_notice`: it is the guard's own question.
     """
 
     conversation: str = ""
@@ -58,6 +59,7 @@ class Wake(Struct, frozen=True, kw_only=True):
     resets: bool = False
     person: str = ""
     outsider: bool = False
+    is_notice: bool = False
 
 
 def wake_of(event: Event, company: Company) -> Wake:
@@ -75,7 +77,8 @@ def wake_of(event: Event, company: Company) -> Wake:
     if act is None or (act.is_bot and act.is_talk and not act.agent):
         return Wake(conversation=conversation)
     if act.agent and act.is_talk:
-        return Wake(conversation=conversation, cause=act.id)
+        is_notice = how_to_reply(run_id_of("loop", act.agent, conversation)) in act.said
+        return Wake(conversation=conversation, cause=act.id, is_notice=is_notice)
     outsider = not (act.agent or act.person or act.is_bot)
     return Wake(conversation=conversation, resets=True, person=act.person, outsider=outsider)
 
@@ -103,7 +106,9 @@ class LoopGuard:
     async def __call__(self, work: PendingTurn) -> Defer | Nak | None:
         company = self._company()
         wakes = {one.id: wake_of(event_of(one), company) for one in work.letters}
-        wakes = {id: wake for id, wake in wakes.items() if wake.conversation}
+        # The notice of one held seat would otherwise have all other followers held too.
+        work.finish([id for id, wake in wakes.items() if wake.is_notice])
+        wakes = {id: wake for id, wake in wakes.items() if wake.conversation and not wake.is_notice}
         if not wakes:
             return None
         conversation = next(iter(wakes.values())).conversation

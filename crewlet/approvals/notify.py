@@ -1,4 +1,4 @@
-"""Tells approvers that a question waits: in its conversation, and through the `notify` command."""
+"""Tells approvers that a question waits: by a post, and through the `notify` command."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import replace
 
 from crewlet.approvals import wording
 from crewlet.company import Company, Seat
@@ -34,36 +33,39 @@ class Notifier:
     async def send(self, run: Run, request: Request) -> list[str]:
         """Try each way that is set up, and return its error or ''."""
         company = self._company()
-        results: list[str] = []
-        people = [seat for handle in run.of if (seat := company.seat(handle)) is not None]
-        for receipt in await self._post(run, request):
-            results.append("" if receipt.posted else f"the post failed: {receipt.reason}")
+        results = [
+            "" if receipt.posted else f"the post failed: {receipt.reason}"
+            for receipt in await self._post(run, request)
+        ]
         if company.approvals.notify:
+            people = [seat for handle in run.of if (seat := company.seat(handle)) is not None]
             error = await self._run_command(company, _payload(run, request, people))
             results.append(error and f"the notify command failed: {error}")
         return results
 
     async def _post(self, run: Run, request: Request) -> list[Receipt]:
-        """Mention the approvers in the conversation, or else send each a direct message."""
-        poster, handle, origin = self._poster, run.handle, run.origin
-        text, key = wording.notice(run, request, ""), f"{run.run_id}:{request.notices}"
-        receipts = []
-        if poster.can_post(handle, conversation := origin.conversation_identity):
-            receipts.append(
+        """Post in the conversation. If that is impossible, write to each approver in a chat."""
+        assert run.question is not None
+        poster, conversation = self._poster, run.origin.conversation_identity
+        key, receipts = f"{run.question.id} {request.notices}", []
+        if poster.can_post(run.handle, conversation):
+            text = wording.notice(run, request, in_conversation=True)
+            receipts = [
                 await poster.post(
-                    handle,
+                    run.handle,
                     conversation,
                     text,
                     key=key,
                     mention=run.of,
-                    partition=origin.partition_key,
+                    partition=run.origin.partition_key,
                 )
-            )
-        if not any(receipt.posted for receipt in receipts):
-            # A reply to a direct message is in another conversation, and would answer nothing.
-            text = wording.notice(replace(run, of=()), request, "")
-            for person in (one for one in run.of if poster.chat_with(handle, one)):
-                receipts.append(await poster.direct(handle, person, text, key=key))
+            ]
+            if receipts[0].posted:
+                return receipts
+        text = wording.notice(run, request, in_conversation=False)
+        for person in run.of:
+            if poster.chat_with(run.handle, person):
+                receipts.append(await poster.direct(run.handle, person, text, key=key))
         return receipts
 
     async def _run_command(self, company: Company, payload: dict[str, Any]) -> str:
@@ -97,7 +99,7 @@ def _payload(run: Run, request: Request, people: list[Seat]) -> dict[str, Any]:
             {"handle": seat.handle, "name": seat.name, "email": seat.email, "contact": seat.contact}
             for seat in people
         ],
-        "text": wording.notice(run, request, ""),
+        "text": wording.notice(run, request, in_conversation=False),
         "tool": request.tool,
         "arguments": request.arguments,
         "reminder": request.notices,

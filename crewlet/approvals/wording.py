@@ -63,10 +63,14 @@ def command_for(run: Run) -> str:
     return f"crewlet run answer {run.handle} {run.run_id} {words}"
 
 
-def notice(run: Run, request: Request, mentions: str) -> str:
-    """The message that asks the person. `mentions` addresses the approvers."""
+def how_to_reply(run_id: str, place: str = "here") -> str:
+    return f"Reply `yes {run_id}` or `no {run_id}` {place}"
+
+
+def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
+    """The message that asks the person, for the run's conversation or for another place."""
     assert run.question is not None
-    head = " ".join(filter(None, (mentions, "Reminder:" if request.notices else "")))
+    head = "Reminder:" if request.notices else ""
     if request.kind == "approval":
         shown = request.arguments[:SHOWN].replace("`", "\\u0060")
         what = f"{run.handle} asks for approval to call `{request.tool}`:\n```\n{shown}\n```"
@@ -75,8 +79,8 @@ def notice(run: Run, request: Request, mentions: str) -> str:
     else:
         asks = f"{run.handle} asks: " if request.kind == "question" else ""
         what = f"{asks}{run.question.text[:SHOWN]}"
-    words = f"`yes {run.run_id}` or `no {run.run_id}`"
-    reply = "Reply here" if request.kind == "question" else f"Reply {words}"
+    place = "here" if in_conversation else f"in {run.origin.conversation_identity}"
+    reply = f"Reply {place}" if request.kind == "question" else how_to_reply(run.run_id, place)
     can_reply = run.of and run.origin.conversation_identity
     how = f"{f'{reply}, or run' if can_reply else 'Run'} `{command_for(run)}`."
     if request.expires_at is not None:

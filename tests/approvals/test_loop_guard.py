@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from crewlet.coordination.store import FOLLOWERS
+from crewlet.outbound import Poster, Receipt
 from tests.approvals.office import Office, in_office
 
 OTHER = {"dev": "ops", "ops": "dev"}
@@ -57,6 +58,25 @@ def test_a_persons_act_resumes_a_loop_after_a_restart_and_a_strangers_does_not()
         read = [e.body for t in office.turns[9:] if t.seat.handle == "ops" for e in t.events]
         assert read == ["@ops thanks 9", "yes", "stop that"] and not await office.waiting()
 
+    in_office(test, thank)
+
+
+def test_the_guards_notice_mentions_the_approver_and_wakes_no_agent(monkeypatch) -> None:
+    posts = []
+
+    async def post(self, handle, conversation, text, *, mention, **_):
+        posts.append((handle, conversation, mention, text))
+        return Receipt(posted=True)
+
+    async def test(office: Office) -> None:
+        row = await held(office)
+        ((*where, text),) = posts
+        assert where == ["ops", "github:octo/site#7", ("ada",)]
+        await office.say("ops", f"@ada {text}")
+        assert len(office.turns) == 9 and await office.waiting() == [row]
+
+    monkeypatch.setattr(Poster, "can_post", lambda self, handle, place: place.startswith("github"))
+    monkeypatch.setattr(Poster, "post", post)
     in_office(test, thank)
 
 
