@@ -52,9 +52,9 @@ class Rig:
 
     def __init__(self, monkeypatch, *answers, context=100_000, tools=TOOLS, **settings) -> None:
         self.models = Models(*answers)
-        self.text = COMPANY.format(context=context)
         block = json.dumps({"agent": {"models": ["main"], **settings}})
-        company = parse_company(f"{self.text}handler: {block}\n")
+        self.text = f"{COMPANY.format(context=context)}handler: {block}\n"
+        company = parse_company(self.text)
         agent = Agent(company.handler.agent, company.models, self.models.transport)
         self._handler = CallableHandler(agent, 0)
         self.tools, self.made, self.outcomes = tools, [], []

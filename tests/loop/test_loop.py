@@ -9,7 +9,7 @@ import pytest
 
 from crewlet.agents import prompt
 from crewlet.agents.handler import Agent
-from crewlet.company import check_text, parse_company
+from crewlet.company import Company, check_text, parse_company
 from crewlet.events import types
 from crewlet.tools.tool import ToolsUnavailable
 from crewlet.turn import Abandon, Ack, Misconfigured, Nak, Suspend
@@ -329,3 +329,25 @@ def test_reasoning_and_signatures_survive_a_retry(monkeypatch) -> None:
     said = rig.models.seen[1]["messages"][2]
     assert said["reasoning_content"] == "hm"
     assert said["tool_calls"][0]["extra_content"] == {"signature": "s"}
+
+
+def test_the_seats_memory_is_data_in_a_user_message(monkeypatch) -> None:
+    rig = Rig(
+        monkeypatch, calls(("remember", {"key": "base", "text": "use main"}), DONE), text("ok")
+    )
+
+    async def then(node) -> None:
+        await asyncio.sleep(10)
+        await node.node.send("dev", "other")
+
+    assert rig.run(then) == Ack("ok")
+    assert re.search(r"`remember`.*\n<data-\w+>\n- base: use main\n</data", rig.read())
+    assert rig.models.seen[0]["messages"][0] == rig.models.seen[1]["messages"][0]
+
+
+def test_a_seat_that_posts_its_answers_gets_no_reminder_and_may_be_silent(monkeypatch) -> None:
+    monkeypatch.setattr(Company, "posts_answers", lambda company, handle: True)
+    rig = Rig(monkeypatch, calls(("reply", {"text": ""})))
+    rig.source = "github"
+    assert rig.run() == Ack() and len(rig.models.seen) == 1
+    assert prompt.POSTED in rig.models.seen[0]["messages"][0]["content"]
