@@ -178,7 +178,7 @@ class AgentSession:
         Raises ToolsUnavailable and TurnStopped, and the errors of the log.
         """
         self._turn.checkpoint()
-        if self._context is not None and self._context.over:
+        if self._is_over():
             return ToolResult(TURN_OVER, failed=True)
         logged = self.log.state.open_call(call.id) if call.id else None
         loop = asyncio.get_running_loop()
@@ -235,6 +235,9 @@ class AgentSession:
         async with self._writing:
             return await self._write(request)
 
+    def _is_over(self) -> bool:
+        return self._context is not None and self._context.over
+
     async def _read(self, request: _Request) -> ToolResult | Parked:
         tool = request.tool
         if 0 < tool.max_calls <= self._reads[tool.name]:
@@ -264,6 +267,8 @@ class AgentSession:
     async def _make(self, request: _Request, digest: str, key: str) -> ToolResult:
         tool, arguments = request.tool, request.arguments
         self._turn.checkpoint()
+        if self._is_over():  # the call may have waited behind another write
+            return ToolResult(TURN_OVER, failed=True)
         key = key or idempotency_key(self.log.id, self.log.last + 1, tool.name)
         shown = shortened(json.dumps(arguments, ensure_ascii=False), ARGUMENT_CHARS)
         reached("before_write_begun")

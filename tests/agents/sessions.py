@@ -128,6 +128,7 @@ class Seat:
         )
         asker = asker_of(turn, Trace.root())
         context = NodeTurnContext(asker, None, TurnRegistry(1), fence=self.fence, agents=agents)
+        self.context = context
         return await agent_session(turn.at(context))
 
     async def die_in(self, session, made):

@@ -10,9 +10,12 @@ import pytest
 from actors.fleet.lease import Fenced
 from crewlet.agents import log_store
 from crewlet.agents.log_state import KEPT_TURNS
+from crewlet.broker.jetstream.client import JetStreamBroker
+from crewlet.broker.jetstream.dial import Address
 from crewlet.coordination.store import CONVERSATIONS
 from crewlet.errors import StoreUnavailable
-from tests.agents.sessions import call, calling, on_seat
+from tests.agents.sessions import Seat, call, calling, on_seat
+from tests.end_to_end.commands import nats_server
 
 pytestmark = pytest.mark.certifies(310)
 
@@ -174,3 +177,23 @@ async def test_a_cancelled_write_does_not_break_the_log(seat):
     write.cancel()
     await log.append(said("two"))
     assert (await seat.open("a")).log.messages == log.messages and len(log.messages) == 3
+
+
+@pytest.mark.long
+def test_a_real_broker_stores_a_row_above_its_limit_and_refuses_an_old_fence(tmp_path):
+    async def main(url):
+        broker = JetStreamBroker(Address((url,), name="n1"))
+        await broker.start()
+        try:
+            seat, large = Seat(broker.store), said("x" * 12_000_000)
+            stale = await seat.open("a")
+            await stale.log.append(large)
+            await seat.take_over()
+            with pytest.raises(Fenced):
+                await stale.call(call("comment"))
+            assert (await seat.open("a")).log.messages[1:] == [large] and not seat.board.effects
+        finally:
+            await broker.stop()
+
+    with nats_server(tmp_path) as url:
+        asyncio.run(main(url))

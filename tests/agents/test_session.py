@@ -134,6 +134,17 @@ async def test_a_bad_call_is_a_result_and_has_no_effect(seat):
     assert not (await session.call(Call("c1", "comment", ""))).failed
 
 
+@on_seat
+async def test_a_write_that_still_waits_when_the_turn_ends_is_not_made(seat):
+    session = await seat.open("a")
+    both = asyncio.gather(*(session.call(call("comment", number=n)) for n in (1, 2)))
+    while not seat.board.effects:
+        await asyncio.sleep(0)
+    seat.context.close()
+    assert [result.failed for result in await both] == [False, True]
+    assert len(seat.board.effects) == 1
+
+
 @pytest.mark.certifies(311)
 @on_seat
 async def test_no_call_is_made_in_or_after_an_outage_of_the_store(seat):
