@@ -235,6 +235,7 @@ LINES = {
     "seat resume": "seat resume dev",
     "seat memory": "seat memory dev",
     "seat tell": "seat tell dev hurry",
+    "seat log": "seat log dev",
     "seat move": "seat move dev n1",
     "seat delete": "seat delete dev --yes dev",
     "seat keep": "seat keep dev",

@@ -40,6 +40,7 @@ GOOD: dict[str, dict[str, object]] = {
     "seat.pause": {"handle": "dev"},
     "seat.resume": {"handle": "dev"},
     "seat.memory": {"handle": "dev"},
+    "seat.log": {"handle": "dev"},
     "seat.forget": {"handle": "dev", "key": "a secret thing"},
     "seat.tell": {"handle": "dev", "text": "a secret thing"},
     "seat.move": {"handle": "dev", "node": "n1"},
