@@ -208,7 +208,7 @@ def ended_with(error: BaseException) -> Outcome:
 def blocked_by(error: BaseException | None) -> Unavailable | Misconfigured | None:
     """Return the outcome that holds the seat if `error` is or contains a SeatBlocked."""
     if isinstance(error, BaseExceptionGroup):
-        return next(filter(None, map(blocked_by, error.exceptions)), None)
+        return next((found for one in error.exceptions if (found := blocked_by(one))), None)
     if not isinstance(error, SeatBlocked):
         return None
     reason = reason_of(str(error))

@@ -42,6 +42,7 @@ class Spender:
 
 
 @pytest.mark.field("G6")
+@pytest.mark.certifies(171, 355)
 def test_a_full_window_holds_the_seat_until_it_turns_over(monkeypatch) -> None:
     seat = Spender()
 
@@ -83,6 +84,7 @@ def test_a_running_turn_ends_at_its_next_round_and_a_higher_limit_ends_the_hold(
 
 
 @pytest.mark.parametrize(("call_s", "turns"), [(5, 2), (120, 3)])
+@pytest.mark.certifies(355)
 def test_a_budget_that_is_only_reserved_is_waited_for(call_s, turns) -> None:
     seat = Spender(most=200, cost=10, call_s=call_s)
 

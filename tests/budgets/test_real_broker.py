@@ -14,6 +14,7 @@ from tests.budgets.spending import COMPANY, MOST, budgets_on, spend_all
 
 
 @pytest.mark.parametrize("killed", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.certifies(354)
 def test_three_nodes_never_pass_a_budget_on_a_real_server(tmp_path, killed) -> None:
     async def main() -> None:
         clock = SystemClock()
@@ -27,7 +28,7 @@ def test_three_nodes_never_pass_a_budget_on_a_real_server(tmp_path, killed) -> N
             call_s = 2.0 if killed else 0.02
             work = asyncio.create_task(spend_all(nodes, clock, random.Random(1), call_s=call_s))
             if killed:
-                while not (await nodes[0].usages(COMPANY.budgets[:1]))[0].spent:  # noqa: ASYNC110
+                while not (await nodes[0].usages(COMPANY.budgets[:1]))[0].spent:
                     await asyncio.sleep(0.01)
                 await real.restart()
             spent = await asyncio.wait_for(work, 300)

@@ -37,6 +37,7 @@ def spend_with_faults(seed: int) -> None:
     on_a_store(test)
 
 
+@pytest.mark.certifies(354)
 def test_three_nodes_never_pass_a_budget_whatever_the_store_does() -> None:
     for seed in range(6):
         spend_with_faults(seed)
@@ -48,6 +49,7 @@ def test_three_nodes_never_pass_a_budget_in_many_runs() -> None:
         spend_with_faults(seed)
 
 
+@pytest.mark.certifies(354)
 def test_a_reservation_that_is_never_settled_counts_as_spent_until_it_is_corrected() -> None:
     async def test(store, clock) -> None:
         dead, alive = budgets_on(store, clock), budgets_on(store, clock)
@@ -64,6 +66,7 @@ def test_a_reservation_that_is_never_settled_counts_as_spent_until_it_is_correct
     on_a_store(test)
 
 
+@pytest.mark.certifies(354)
 def test_a_silent_store_admits_no_call_and_loses_no_correction() -> None:
     async def test(store, clock) -> None:
         faulty = FaultyStore(store, random.Random(1), 0.0)

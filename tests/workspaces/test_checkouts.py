@@ -73,6 +73,7 @@ def test_a_seat_has_one_checkout_and_a_repository_may_be_empty(tmp_path) -> None
     assert node.work("ls; git branch --show-current", "b") == "draft\ncrewlet/dev/work"
 
 
+@pytest.mark.certifies(356)
 def test_only_a_checkout_without_unpushed_work_expires(tmp_path, origin) -> None:
     node, paths = Machine(tmp_path / "1", origin), {}
     scripts = {
@@ -102,6 +103,7 @@ def test_the_clone_goes_with_its_last_checkout(tmp_path, origin) -> None:
     assert not list(tmp_path.glob("1/workspaces/*/*.git"))
 
 
+@pytest.mark.certifies(356)
 def test_the_node_runs_no_hook_or_filter_that_a_turn_wrote(tmp_path, origin) -> None:
     one, two = Machine(tmp_path / "1", origin), Machine(tmp_path / "2", origin)
     ran, outside = tmp_path / "ran", tmp_path / "outside"

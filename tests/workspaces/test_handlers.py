@@ -56,6 +56,7 @@ roles: [{{name: Dev}}]
 
 
 @needs_bwrap
+@pytest.mark.certifies(357)
 def test_a_sandboxed_command_can_commit_and_push_and_write_nothing_else(tmp_path, origin) -> None:
     answer, row = answer_of(tmp_path, "sandbox: required")
     assert answer.split() == ["writable", *["protected"] * 4, "hidden"]

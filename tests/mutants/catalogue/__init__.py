@@ -34,6 +34,7 @@ from tests.mutants.catalogue import (
     runs,
     schedule,
     seat_stream,
+    spending,
     teeth,
     toolbox,
     twin,
@@ -75,6 +76,7 @@ TIERS = (
     promises,
     teeth,
     halves,
+    spending,
 )
 
 MUTANTS: dict[str, Mutant] = {mutant.name: mutant for tier in TIERS for mutant in tier.TIER.mutants}
