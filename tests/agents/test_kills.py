@@ -166,7 +166,7 @@ def test_a_hundred_kills_leave_one_comment_for_each_task(stage):
     last.idle(300)
     assert sorted(stage.comments()) == sorted(tasks)
     assert stage.model.told.total() >= 2 * KILLS // len(STEPS)
-    assert not last.call("dlq.ls")
+    assert not last.call("dlq.list")
     print(f"{KILLS} kills; the model was told of {stage.model.told.total()} unknown outcomes")
 
 
