@@ -30,7 +30,9 @@ from crewlet.redaction import redacted
 from crewlet.tools.limits import ANSWER_LOST, MAX_MESSAGE_BYTES, TOO_LARGE, StartFailed
 
 INHERITED: Final = ("PATH", "HOME")
-NICENESS: Final = 10
+NICENESS: Final = 5
+"""A third of the node's CPU share. With 10, a start of 1 s took 34 s on a busy machine."""
+
 GRACE_S: Final = 1.0
 """How long a server gets to exit after its stdin is closed, and again after SIGTERM."""
 

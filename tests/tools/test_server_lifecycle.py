@@ -20,7 +20,7 @@ def test_a_server_gets_its_own_environment_and_a_lower_priority(tmp_path, monkey
         async with Seats({"t": tiny(tmp_path, env={"A": "${B}"})}, env={"B": "b"}) as seats:
             about = await seats.about()
         assert set(about["env"]) - {"LC_CTYPE", "HOME"} == {"PATH", "A"}  # Python sets LC_CTYPE
-        assert about["env"]["A"] == "b" and about["nice"] == min(19, os.nice(0) + 10)
+        assert about["env"]["A"] == "b" and about["nice"] == min(19, os.nice(0) + 5)
         assert not alive(about["pid"])
 
     asyncio.run(main())
