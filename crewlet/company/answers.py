@@ -93,8 +93,8 @@ def read_posting(record: SectionValues, directory: Directory, url_fault: UrlChec
         if seat is None:
             continue
         if not seat.is_agent:
-            for key in filter(role.has, ("answers", "tokens")):
-                report.add(*role.at(key), f"a human has no `{key}`: this seat runs no turns")
+            if role.has("tokens"):
+                report.add(*role.at("tokens"), "a human has no tokens: this seat posts nothing")
             continue
         if (section := role.record("tokens")) is not None:
             tokens[seat.handle] = _tokens(section, seat, record, report)

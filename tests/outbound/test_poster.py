@@ -1,0 +1,144 @@
+"""Notices over real connections, the text of posts, and the keys of the company file."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from httpx import Response
+
+from actors.system import LoopClock
+from crewlet.company import check_text, parse_company
+from crewlet.company.answers import Posting
+from crewlet.outbound import Poster
+from crewlet.outbound.connection import server_of
+from crewlet.outbound.failure import PostFailed
+from crewlet.outbound.place import Place
+from crewlet.outbound.text import CUT, LIMITS, fitted
+
+from .scene import COMPANY, company_at
+from .vendors import LOSE, TOKENS, VENDORS, Vendors
+
+MENTIONS = {
+    "github:acme/app#7": "@ada",
+    "gitlab:acme/app!7": "@ada",
+    "slack:C9:1718.001": "<@UADA>",
+    "mattermost:town:root": "@ada",
+    "jira:APP-7": "[~accountid:acc-ada]",
+}
+
+
+@pytest.fixture(autouse=True)
+def no_proxy(monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+
+
+def with_poster(test, company=COMPANY):
+    async def main(url):
+        built = company_at(url, company)
+        await test(Poster(lambda: built, LoopClock(asyncio.get_running_loop())), vendors)
+
+    vendors = Vendors()
+    with vendors.serving() as url:
+        asyncio.run(main(url))
+
+
+def test_a_notice_mentions_its_people_and_is_posted_once_for_a_key() -> None:
+    async def test(poster, vendors) -> None:
+        for conversation in MENTIONS:
+            vendors.faults = [LOSE]
+            first = await poster.post("dev", conversation, "look", key="k", mention=["ada"])
+            again = await poster.post("dev", conversation, "look", key="k", mention=["ada"])
+            assert (first.posted, first.retry, again.posted) == (False, True, True)
+        assert [post.shown for post in vendors.posts] == [f"{m} look" for m in MENTIONS.values()]
+        assert "no github token" in (await poster.post("ops", "github:a/b#1", "x", key="k")).reason
+        vendors.refuse["/issues/"] = Response(404, json={"message": "Not Found"})
+        assert (await poster.post("dev", "github:acme/app#7", "x", key="d")).posted
+        assert vendors.posts[-1].path == "discussion"
+
+    with_poster(test)
+
+
+def test_a_direct_message_uses_a_chat_that_both_seats_have() -> None:
+    async def test(poster, vendors) -> None:
+        assert (await poster.direct("dev", "ada", "look", key="k")).posted
+        assert [(post.vendor, post.path) for post in vendors.posts] == [
+            ("mattermost", "devid__adaid")
+        ]
+        assert not (await poster.direct("dev", "ops", "look", key="k")).posted
+
+    with_poster(test, COMPANY.replace(", slack_user_id: UADA", ""))
+
+
+@pytest.mark.certifies(373)
+def test_a_token_follows_no_redirect_and_no_name_leaves_its_path() -> None:
+    async def test(poster, vendors) -> None:
+        for conversation in ("github:../..#1", "github:a/b?x=#1", "mattermost:../x", "jira:../A-1"):
+            assert "cannot post" in (await poster.post("dev", conversation, "x", key="k")).reason
+        assert not vendors.requests
+        with (other := Vendors()).serving() as url:
+            vendors.refuse[""] = Response(307, headers={"location": f"{url}/github/x"})
+            receipt = await poster.post("dev", "github:acme/app#7", "x", key="k")
+        assert "api_urls.github" in receipt.reason and not other.requests
+
+    with_poster(test)
+
+
+@pytest.mark.certifies(373)
+def test_an_event_of_a_self_hosted_server_needs_its_url_in_the_file() -> None:
+    place = Place(vendor="gitlab", item="a/b#1", site="git.octo.example")
+    with pytest.raises(PostFailed, match="names no server"):
+        server_of(Posting(), place)
+    assert server_of(Posting(urls={"gitlab": "http://127.0.0.1"}), place) == "http://127.0.0.1"
+
+
+@pytest.mark.certifies(373)
+@pytest.mark.parametrize(
+    ("vendor", "text", "sent"),
+    [
+        ("slack", "<!channel> a & <@U1>", "&lt;!channel&gt; a &amp; &lt;@U1&gt;"),
+        ("mattermost", "@Here _@all_ @allen a@all.io", "@\u200bHere _@\u200ball_ @allen a@all.io"),
+        ("gitlab", "ok\r\n/merge\n /close now\n/usr/bin", "ok\n\\/merge\n \\/close now\n/usr/bin"),
+        ("jira", "[~ann] {html} \\[x]", "\\[~ann] \\{html} &#92;\\[x]"),
+        ("github", "a\x00\ud800 <b>", "a? <b>"),
+    ],
+)
+def test_text_stays_text(vendor, text, sent) -> None:
+    assert fitted(vendor, text) == sent
+
+
+@pytest.mark.parametrize("vendor", VENDORS)
+def test_a_long_text_is_cut_after_it_is_escaped(vendor) -> None:
+    sent = fitted(vendor, "&😀" * (LIMITS[vendor] // 2))
+    assert sent.endswith(CUT) and len(sent.encode("utf-16-le")) // 2 < LIMITS[vendor] - 100
+
+
+HEAD = 'name: O\nanswers: post\nintegrations: {github: {secret: "${slack}"}}\n'
+
+
+@pytest.mark.parametrize(
+    ("rest", "told"),
+    [
+        ("roles: [{name: A, contact: {github_login: a}}]", "has no github token"),
+        ("roles: [name: A]\nroutes: [{event: github/*, to: a}]", "has no github token"),
+        ('roles: [{name: A, tokens: {github: "${github}"}}]', "contact.github_login"),
+        ("roles: [{name: A, contact: {github_login: a}, tokens: {github: x}}]", "${NAME}"),
+        (
+            'roles: [{name: A, contact: {atlassian_account_id: a}, tokens: {jira: "${jira}"}}]',
+            "api_urls",
+        ),
+        ("roles: [name: A]\napi_urls: {jira: octo.example}", "not a valid URL"),
+    ],
+)
+def test_check_finds_what_a_post_would_lack(rest, told) -> None:
+    (problem,) = check_text(HEAD + rest, env=TOKENS)
+    assert told in problem.message
+
+
+def test_the_innermost_level_decides_and_tokens_are_secrets() -> None:
+    units = "units: [{name: U, answers: record, roles: [name: B, {name: C, answers: post}]}]"
+    company = parse_company(f"{HEAD}roles: [name: A]\n{units}", env=TOKENS)
+    assert company.posting.seats == {"a", "c"}
+    company = company_at("http://127.0.0.1")
+    assert set(TOKENS.values()) <= set(company.secrets())
+    assert "token-of" not in repr(company.posting)

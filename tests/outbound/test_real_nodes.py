@@ -1,0 +1,80 @@
+"""`crewlet up` is killed at each step of a post; a model remembers and posts."""
+
+from __future__ import annotations
+
+import json
+import signal
+
+import pytest
+
+from tests.agents.test_kills import serving
+from tests.end_to_end.commands import crewlet
+from tests.end_to_end.harness import Company, until
+from tests.handlers.model_server import Models, calls, text
+
+from .scene import github
+from .vendors import TOKENS, Vendors
+
+pytestmark = pytest.mark.long
+
+COMPANY = """
+name: Company T
+answers: post
+api_urls: {github: "URL/github"}
+integrations: {github: {secret: "${T_SECRET}"}}
+handler: HANDLER
+roles:
+  - {name: Ada, kind: human, contact: {github_login: ada}}
+  - {name: Dev, contact: {github_login: octo-dev}, tokens: {github: "${GH}"}}
+"""
+RECORDER = "{command: [%(python)s, %(recorder)s, %(record)s]}"
+ENV = {"GH": TOKENS["github"], "no_proxy": "*", "CREWLET_TEST_BUILD": "1"}
+STEPS = ("before_write_begun", "after_write_begun", "after_write_called", "after_write_recorded")
+
+
+@pytest.mark.certifies(371)
+@pytest.mark.timeout(600)
+def test_a_kill_at_any_step_leaves_one_post_and_one_run_of_the_handler(tmp_path):
+    vendors = Vendors()
+    with vendors.serving() as url:
+        company = Company(tmp_path, COMPANY.replace("URL", url).replace("HANDLER", RECORDER))
+        for number, step in enumerate((*STEPS, "after_effect"), 1):
+            node = company.start(env=ENV | {"CREWLET_FAILPOINT": f"{step}:1=kill"})
+            try:
+                node.post("issue_comment", github(body=f"@octo-dev {step}")[2])
+                assert node.process.wait(60) == -signal.SIGKILL
+                node = company.start(env=ENV)
+                node.idle(90)
+            finally:
+                node.end()
+            assert (len(vendors.posts), len(company.lines("start"))) == (number, number)
+            assert vendors.posts[-1].shown == f"done: @octo-dev {step}"
+    assert TOKENS["github"] not in company.log.read_text()
+
+
+@pytest.mark.certifies(374)
+def test_a_model_remembers_across_a_restart_and_its_answers_are_posted(tmp_path):
+    vendors = Vendors()
+    note = {"key": "release-day", "text": "We release on Tuesdays."}
+    models = Models(calls(("remember", note)), text("Noted."), text("Tuesday."))
+    with vendors.serving() as url, serving(models) as model_url:
+        handler = (
+            f'{{agent: {{models: [m]}}}}\nmodels: {{m: {{openai: x, base_url: "{model_url}"}}}}'
+        )
+        company = Company(tmp_path, COMPANY.replace("URL", url).replace("HANDLER", handler))
+        for number, sender in enumerate(("ada", "stranger"), 1):
+            node = company.start(env=ENV)
+            try:
+                payload = github(by=sender)[2]
+                payload["issue"]["number"] = number
+                node.post("issue_comment", payload)
+                until(lambda number=number: len(vendors.posts) == number, 60)
+                if sender == "stranger":
+                    assert note["text"] in crewlet(company.data, "seat", "memory", "dev").stdout
+                    crewlet(company.data, "seat", "memory", "dev", "--forget", note["key"])
+                    assert not node.call("seat.memory", handle="dev")
+            finally:
+                node.end()
+    assert [post.shown for post in vendors.posts] == ["Noted.", "Tuesday."]
+    assert note["text"] in json.dumps(models.seen[-1]["messages"][1:])
+    assert "remember" not in json.dumps(models.seen[-1]["tools"])
