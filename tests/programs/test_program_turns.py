@@ -194,3 +194,12 @@ async def test_a_wrong_key_holds_the_seat_and_keeps_the_message(company):
         (phase,) = await acme.recorded(types.AGENT_PHASE_COMPLETED)
     assert "Failed to authenticate" in why and "check `key`" in why
     assert phase.value("failed", bool, False)
+
+
+@in_loop
+async def test_a_program_reads_what_it_remembered_in_another_conversation(company):
+    async with company({"calls": [["remember", {"key": "day", "text": "Ship Mondays"}]]}) as acme:
+        for count in (1, 2):
+            await acme.node.send("dev", "work")
+            await acme.ended(count)
+    assert after(acme.runs[1], "--resume") is None and "Ship Mondays" in acme.runs[1]["stdin"]
