@@ -35,7 +35,7 @@ def test_every_command_has_a_short_help_and_the_shared_options():
         assert len(command.get_short_help_str(80)) > 15, name
         assert not command.get_short_help_str(70).endswith("..."), name
         options = {option for parameter in command.params for option in parameter.opts}
-        if name in ("help", "completion"):
+        if name in ("help", "completion", "mcp"):
             continue
         assert "-o" in options, name
         assert ("--data" in options) is (
