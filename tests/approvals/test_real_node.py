@@ -23,9 +23,11 @@ pytestmark = pytest.mark.long
 COMPANY = """
 name: Acme
 notify: {command: [sh, -c, "cat >> notices; echo >> notices"]}
+integrations: {github: {secret: "${HOOK_SECRET}"}}
 roles:
-  - {name: Ada, kind: human, email: ada@acme.example}
+  - {name: Ada, kind: human, email: ada@acme.example, contact: {github_login: ada}}
   - name: Dev
+    contact: {github_login: dev}
     handler: {openai: {base_url: "URL", model: scripted}}
     tools:
       board: {command: [PYTHON, -S, SERVER, comments], write: [comment], approve: [comment]}
@@ -62,6 +64,7 @@ class Company:
 
     def up(self, failpoint: str = "") -> None:
         env = self.shell.environment(CREWLET_FAILPOINT=failpoint or None, CREWLET_TEST_BUILD="1")
+        env["HOOK_SECRET"] = "a secret of the test"
         with (self.shell.folder / "log").open("ab") as log:
             self.process = subprocess.Popen(
                 [*COMMAND, "up", "acme.yaml", "--port", "0"],
@@ -106,6 +109,31 @@ def company(shell: Shell) -> Iterator[Company]:  # noqa: F811
             company.process.wait(40)
         finally:
             company.process.kill()
+
+
+@pytest.mark.certifies(292)
+def test_a_strangers_yes_approves_nothing_and_an_approvers_does(company: Company) -> None:
+    def say(sender: str, words: str) -> None:
+        comment = (
+            "github",
+            "--event",
+            "issue_comment.created",
+            "--number",
+            "7",
+            "--sender",
+            sender,
+        )
+        sent = company.shell.run("webhook", "test", *comment, "--text", words)
+        assert sent.returncode == 0, sent.stderr
+
+    company.up()
+    say("stranger", "@dev announce it")
+    run_id = company.question()
+    say("stranger", f"yes {run_id}")
+    until(lambda: len(ended(company.shell, "dev")) == 2)
+    assert company.question() == run_id and company.lines("comments") == []
+    say("ada", "yes")
+    company.finished()
 
 
 @pytest.mark.certifies(295)
