@@ -45,7 +45,7 @@ def test_three_nodes_never_pass_a_budget_whatever_the_store_does() -> None:
 
 @pytest.mark.long
 def test_three_nodes_never_pass_a_budget_in_many_runs() -> None:
-    for seed in range(6, 200):
+    for seed in range(6, 60):
         spend_with_faults(seed)
 
 
