@@ -59,7 +59,7 @@ async def briefing_for(
     preface = [] if agents is None else [hint(prompt.time_text(agents.clock.now()))]
     with session.log.guarded():
         memory = await agents.memory.text(turn.seat.handle) if agents and agents.memory else ""
-    preface += [hint(prompt.memory_text(memory))] if memory else []
+    preface += [hint(prompt.fenced(memory))] if memory else []
     how = prompt.HOW_WITH_TOOLS if offered else prompt.HOW if tools else prompt.HOW_WITHOUT_TOOLS
     if posts or _outward(offered):
         how += f"\n{prompt.POSTED if posts else prompt.NOT_POSTED}"

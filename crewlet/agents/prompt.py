@@ -82,10 +82,6 @@ def time_text(now: datetime) -> str:
     return f"It is {now:%A, %Y-%m-%d %H:%M} UTC."
 
 
-def memory_text(notes: str) -> str:
-    return f"You kept these notes with `remember`. {fenced(notes)}"
-
-
 def note_text(note: Note) -> str:
     return f"{note.by}, an operator of this company, tells you: {note.text}"
 
