@@ -36,7 +36,7 @@ def a_strangers_yes_approves(patch: Patches) -> None:
 def an_approval_is_never_used_up(patch: Patches) -> None:
     """The use of an approval is not stored, so a later turn makes the call again."""
 
-    async def unrecorded(*_: Any) -> bool:
+    async def unrecorded(approvals: Approvals, turn: Any, run: Any, key: str) -> bool:
         return True
 
     patch.set(Approvals, "_mark", unrecorded)
