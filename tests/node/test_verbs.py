@@ -51,6 +51,7 @@ GOOD: dict[str, dict[str, object]] = {
     "run.fail": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
     "run.ask": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
     "run.take": {"handle": "dev", "run_id": "r1"},
+    "run.answer": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
     "node.ls": {},
     "node.drain": {},
     "node.undrain": {},
