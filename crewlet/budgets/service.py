@@ -293,7 +293,7 @@ class Budgets:
             reason=str(refusal),
         )
         event_id = derived_id(turn.turn_id, types.BUDGET_EXHAUSTED)
-        trace, now = Trace.current(), self._clock.now()
+        trace, now = Trace.joined(turn.traceparent), self._clock.now()
         event = Event.new(types.BUDGET_EXHAUSTED, id=event_id, at=now, trace=trace, body=body)
         self._queue.record_soon(event)
         raise refusal
