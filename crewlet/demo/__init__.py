@@ -1,1 +1,1 @@
-"""The company that `crewlet up` runs without a file. It needs no external service."""
+"""The company that `crewlet up` runs without a file. It needs no key and no network."""

@@ -1,4 +1,4 @@
-"""The demo company's handler: it answers each turn with one sentence about its events."""
+"""A handler for trying a company: it answers each turn with one sentence about its events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Posts a few signed GitHub webhooks to the demo node over HTTP."""
+"""Posts signed GitHub webhooks to a demo node over HTTP."""
 
 from __future__ import annotations
 
@@ -70,18 +70,20 @@ def _payload(action: str, sender: dict[str, str], **rest: Any) -> dict[str, Any]
 async def post_all(url: str, secret: bytes) -> None:
     """Post the webhooks in order and log each response status."""
     for event, payload in deliveries():
-        status = await asyncio.to_thread(_post, f"{url}/webhooks/github", event, payload, secret)
+        status = await asyncio.to_thread(post, f"{url}/webhooks/github", event, payload, secret)
         log.info("demo_delivery_posted", github_event=event, status=status)
         await asyncio.sleep(0.2)
 
 
-def _post(url: str, event: str, payload: dict[str, Any], secret: bytes) -> int:
+def post(url: str, event: str, payload: dict[str, Any], secret: bytes, delivery: str = "") -> int:
+    """Post one signed webhook, past any proxy. Raises OSError unless it is accepted."""
     body = json.dumps(payload).encode()
     request = urllib.request.Request(url, data=body, method="POST")  # noqa: S310 - the local node
     request.add_header("Content-Type", "application/json")
     request.add_header("X-GitHub-Event", event)
-    request.add_header("X-GitHub-Delivery", str(uuid.uuid4()))
+    request.add_header("X-GitHub-Delivery", delivery or str(uuid.uuid4()))
     signature = hmac.new(secret, body, hashlib.sha256).hexdigest()
     request.add_header("X-Hub-Signature-256", f"sha256={signature}")
-    with urllib.request.urlopen(request, timeout=10) as answer:  # noqa: S310
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(request, timeout=10) as answer:
         return int(answer.status)

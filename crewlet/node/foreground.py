@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import os
 import secrets
-import shlex
 import signal
 import sys
 from collections.abc import Callable
@@ -24,15 +23,15 @@ from actors.ports import BrokerError
 from crewlet import logs
 from crewlet.company import Company, NodeSettings, load_company
 from crewlet.company.load import CompanyFile
-from crewlet.demo import webhooks
+from crewlet.demo import relay
 from crewlet.errors import CrewletError, NodeRefused
-from crewlet.events import Event, types
 from crewlet.node.child_processes import end_children, reap_orphans
+from crewlet.node.console import USUAL as USUAL
+from crewlet.node.console import Console, Progress
 from crewlet.node.garbage import collected_seldom
 from crewlet.node.node import Node
 from crewlet.node.safe_output import safe_output
 from crewlet.node.start_files import check_code, company_file, node_settings
-from crewlet.sources import vendors
 from crewlet.wording import counted
 
 OK: Final = 0
@@ -42,9 +41,7 @@ REFUSED: Final = 3
 
 SECRET: Final = "CREWLET_GITHUB_SECRET"  # noqa: S105 - the variable's name
 DEMO: Final = Path(__file__).parent.parent / "demo" / "company.yaml"
-
-USUAL: Final = Path(".crewlet")
-"""The default data folder, where commands look for a node."""
+"""The demo's seats without tools, with a handler that only returns a sentence."""
 
 REFUSAL_S: Final = 10.0
 """How long to wait for a start that lost its node id to raise its own error."""
@@ -77,7 +74,7 @@ def run_foreground(
         settings = _settings(node_file, port)
         logs.configure(debug=settings.debug)
         file = company_file(company) if company else None
-        loaded, secret = (file.accepted(), "") if file else _demo()
+        loaded, secret = (file.accepted(), "") if file else _demo(data)
     except CrewletError as error:
         return _refused(error)
     loop = asyncio.new_event_loop()
@@ -120,11 +117,12 @@ def _settings(path: Path | None, port: int | None) -> NodeSettings:
     return msgspec.structs.replace(settings, api=api)
 
 
-def _demo() -> tuple[Company, str]:
+def _demo(data: Path) -> tuple[Company, str]:
     """Return the demo company and the secret generated for it (empty if none was generated)."""
+    os.environ.update(relay.variables(data))  # `apply` and `rollback` read the environment too
     generated = "" if os.environ.get(SECRET) else secrets.token_hex(16)
     env = {**os.environ, SECRET: generated} if generated else dict(os.environ)
-    return load_company(DEMO, env=env), generated
+    return load_company(relay.COMPANY, env=env), generated
 
 
 async def _serve_with_gc_policy(
@@ -154,25 +152,44 @@ async def _serve(node: Node, file: CompanyFile | None, data: Path, quiet: bool, 
         return REFUSED if node.lost else OK
     starting.result()
     reap_orphans()
-    console = _Console(quiet)
+    console = Console(quiet)
     if node.reconcile.notice:
         console.warn(node.reconcile.notice)
-    console.banner(node, data, secret)
+    progress = Progress(console, node, data)
+    progress.banner(secret and f"{secret}  (made for this run; set {SECRET} to keep one)")
     for change in node.reconcile.changes:
         console.line(change)
     if node.reconcile.orphans:
         console.warn(node.reconcile.orphans)
-    node.queue.add_listener(console.event)
-    demo = None
-    if file is None and not quiet and (key := node.edge.secret("github")):
-        demo = asyncio.ensure_future(webhooks.post_all(node.url, key))
+    beside = []
+    if not quiet:
+        node.queue.add_listener(progress.event)
+        beside.append(asyncio.ensure_future(progress.old_questions()))
+    if file is None and not node.reconcile.notice and (key := node.edge.secret("github")):
+        beside.append(asyncio.ensure_future(_demo_relay(node, data, key, console, quiet).run()))
     await stopping
-    if demo is not None:
-        demo.cancel()
+    for task in beside:
+        task.cancel()
     return await _stop(node, console)
 
 
-async def _stop(node: Node, console: _Console) -> int:
+def _demo_relay(node: Node, data: Path, key: bytes, console: Console, quiet: bool) -> relay.Relay:
+    """Introduce the demo and, unless it is quiet, open its issue."""
+
+    def show(login: str, sentence: str) -> None:
+        seat = node.company.by_contact("github_login", login)
+        console.step(node.clock.now(), login if seat is None else seat.handle, "board", sentence)
+
+    demo = relay.Relay(data, node.url, key, show)
+    console.line("demo         the model is scripted and its price is made up; the rest is real")
+    console.line(f"board        {demo.board.path}")
+    if not quiet and not demo.open_issue():
+        console.line("again        this run continues the last; to start anew: --data NEW_FOLDER")
+    console.line("")
+    return demo
+
+
+async def _stop(node: Node, console: Console) -> int:
     bound_s = node.settings.drain_timeout_s
     running = counted(len(node.turns.all_running()), "turn")
     console.line(f"draining: {running} running, at most {bound_s:.0f} s; again to stop at once")
@@ -218,67 +235,9 @@ class _StopSignals:
             end_children()
             _exit_now(128 + number)
         if self._node.stopping.is_set():
-            _Console(quiet=False).warn("already stopping; again to stop at once")
+            Console(quiet=False).warn("already stopping; again to stop at once")
         self._signalled = True
         self._node.stopping.set()
-
-
-class _Console:
-    """Terminal output of `crewlet up`. `quiet` leaves only warnings. Write errors are ignored."""
-
-    def __init__(self, quiet: bool) -> None:
-        self._quiet = quiet
-
-    def banner(self, node: Node, data: Path, secret: str) -> None:
-        company = node.company
-        agents, seats = len(company.agents()), len(company.seats)
-        which = "an agent" if agents == 1 else "agents"
-        self.line(f"{company.name}: {counted(seats, 'seat')}, {agents} of them {which}")
-        for seat in company.seats:
-            self.line(f"  {seat.handle:<12} {seat.kind:<6} {seat.name}")
-        for path in _webhook_paths(company) if node.url else ():
-            self.line(f"web edge     {node.url}/webhooks/{path}")
-        self.line(f"broker       {node.settings.stream.type}, data in {data.resolve()}")
-        if secret:
-            self.line(f"secret       {secret}  (made for this run; set {SECRET} to keep one)")
-        if data != USUAL:
-            self.line(f"commands     export CREWLET_DATA={shlex.quote(str(data.resolve()))}")
-        self.line("try          crewlet seats | crewlet send HANDLE TEXT | crewlet shell")
-        self.line("stop         Ctrl-C")
-
-    def event(self, topic: str, event: Event) -> None:
-        if event.type != types.AGENT_TURN_COMPLETED:
-            return
-        seat, outcome = event.value("agent_role", str, ""), event.value("outcome", str, "")
-        text = event.value("answer", str, "") or event.value("reason", str, "")
-        short = " ".join(text.split())[:160]
-        self.line(f"{event.timestamp:%H:%M:%S}  {seat:<12} {outcome:<5}  {short}")
-
-    def line(self, text: str) -> None:
-        if not self._quiet:
-            self._print(text, sys.stdout)
-
-    def warn(self, text: str) -> None:
-        self._print(f"crewlet: {text}", sys.stderr)
-
-    def _print(self, text: str, stream: object) -> None:
-        try:
-            print(_printable(text, stream), file=stream, flush=True)  # type: ignore[call-overload]
-        except (OSError, ValueError):
-            self._quiet = True
-
-
-def _webhook_paths(company: Company) -> list[str]:
-    """Return the webhook paths of the company's integrations."""
-    known = [vendor for vendor in vendors() if company.integrations.of(vendor) is not None]
-    return [*known, *(f"generic/{name}" for name in company.integrations.generic)] or ["VENDOR"]
-
-
-def _printable(text: str, stream: object) -> str:
-    """Replace control characters, and escape characters that the stream cannot encode."""
-    plain = "".join(c if c.isprintable() else "\N{REPLACEMENT CHARACTER}" for c in text)
-    encoding = getattr(stream, "encoding", None) or "utf-8"
-    return plain.encode(encoding, "backslashreplace").decode(encoding)
 
 
 def _close_loop(loop: asyncio.AbstractEventLoop, code: int) -> None:

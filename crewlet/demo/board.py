@@ -1,0 +1,120 @@
+"""The demo's issue board: a file with one JSON line for each action.
+
+It imports only the standard library, so that its MCP server starts in milliseconds.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import uuid
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+Json: TypeAlias = dict[str, Any]
+
+FIRST_NUMBER: Final = 12
+
+FILES: Final = {
+    "docs/devices.md": "Every page works on screens from 320 px.",
+    "signup.css": "@media (max-width: 600px) { form { display: none } }",
+}
+"""The repository before any merge."""
+
+
+class Refused(Exception):
+    """The board's state does not allow the action."""
+
+
+class Board:
+    """Issues and pull requests. Several processes may use one file."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def actions(self) -> list[Json]:
+        try:
+            return _parsed(self.path.read_bytes())
+        except FileNotFoundError:
+            return []
+
+    def items(self) -> list[Json]:
+        return items_after(self.actions())
+
+    def files(self) -> dict[str, str]:
+        merged = (item["files"] for item in self.items() if item["state"] == "merged")
+        return FILES | {path: text for files in merged for path, text in files.items()}
+
+    def add(self, action: str, by: str, /, **fields: Any) -> None:
+        """Append an action. Raises Refused, and then writes nothing."""
+        line = {**fields, "id": str(uuid.uuid4()), "action": action, "by": by}
+        with open(self.path, "a+b", opener=_private) as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            file.seek(0)
+            content = file.read()
+            items_after([*_parsed(content), line])
+            file.truncate(content.rfind(b"\n") + 1)  # a killed writer may have left half a line
+            file.write(json.dumps(line).encode() + b"\n")
+            file.flush()
+            os.fsync(file.fileno())
+
+
+def _private(path: str, flags: int) -> int:
+    return os.open(path, flags, 0o600)
+
+
+def _parsed(content: bytes) -> list[Json]:
+    return [json.loads(line) for line in content.split(b"\n")[:-1]]
+
+
+def items_after(actions: Iterable[Json]) -> list[Json]:
+    """Return the issues and pull requests that the actions produce. Raises Refused."""
+    items: dict[int, Json] = {}
+    for action in actions:
+        _apply(items, action)
+    return list(items.values())
+
+
+def _apply(items: dict[int, Json], action: Json) -> None:
+    name, by = action["action"], action["by"]
+    if name in ("open_issue", "open_pull_request"):
+        number = FIRST_NUMBER + len(items)
+        new = {"number": number, "title": action["title"], "author": by, "state": "open"}
+        if name == "open_issue":
+            new |= {"kind": "issue", "body": action["body"], "labels": [], "assignee": ""}
+        else:
+            _item(items, action["closes"], "issue")
+            new |= {"kind": "pull", "closes": action["closes"], "files": dict(action["files"])}
+            new |= {"review": ""}
+        items[number] = new | {"comments": []}
+    elif name == "add_comment":
+        _item(items, action["number"])["comments"].append({"by": by, "text": action["text"]})
+    elif name == "add_label":
+        _item(items, action["number"], "issue")["labels"].append(action["label"])
+    elif name == "assign":
+        _item(items, action["number"], "issue")["assignee"] = action["login"]
+    else:
+        _apply_to_pull(items, _item(items, action["number"], "pull"), action)
+
+
+def _apply_to_pull(items: dict[int, Json], pull: Json, action: Json) -> None:
+    if pull["state"] != "open":
+        raise Refused(f"#{pull['number']} is already merged")
+    if action["action"] == "push":
+        pull["files"] |= action["files"]
+        pull["review"] = ""
+    elif action["action"] == "review":
+        pull["review"] = "approved" if action["approve"] else "changes_requested"
+        pull["comments"].append({"by": action["by"], "text": action["text"]})
+    elif pull["review"] != "approved":
+        raise Refused(f"#{pull['number']} has no approving review")
+    else:
+        pull["state"], items[pull["closes"]]["state"] = "merged", "closed"
+
+
+def _item(items: dict[int, Json], number: int, kind: str = "") -> Json:
+    if number not in items or kind not in ("", items[number]["kind"]):
+        raise Refused(f"the board has no {kind or 'item'} #{number}")
+    return items[number]

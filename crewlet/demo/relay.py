@@ -1,0 +1,93 @@
+"""Plays GitHub for the demo: posts each action on the board to the node as signed webhooks."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from crewlet.demo.board import Board, Json, Refused
+from crewlet.demo.deliveries import describe
+from crewlet.demo.webhooks import post
+
+COMPANY: Final = Path(__file__).with_name("agents.yaml")
+BOARD: Final = "demo-board.jsonl"
+
+POLL_S: Final = 0.05
+RETRY_S: Final = 2.0
+
+log = structlog.get_logger(__name__)
+
+
+def variables(data: Path) -> dict[str, str]:
+    """Return the variables with which the demo's company file starts the board's server."""
+    return {
+        "CREWLET_DEMO_PYTHON": sys.executable,
+        "CREWLET_DEMO_SERVER": str(Path(__file__).with_name("board_server.py")),
+        "CREWLET_DEMO_BOARD": str((data / BOARD).absolute()),
+    }
+
+
+class Relay:
+    """`show(login, sentence)` prints an action. The count of posted actions is kept in a file."""
+
+    def __init__(self, data: Path, url: str, secret: bytes, show: Callable[[str, str], None]):
+        self.board = Board((data / BOARD).absolute())
+        self._posted = self.board.path.with_suffix(".posted")
+        self._url = f"{url}/webhooks/github"
+        self._secret = secret
+        self._show = show
+
+    def open_issue(self) -> bool:
+        """Start the story. Returns False if an earlier run has started it."""
+        if self.board.actions():
+            return False
+        self._posted.unlink(missing_ok=True)
+        title, body = "The sign-up page is blank on small screens", "The form does not show."
+        self.board.add("open_issue", "visitor", title=title, body=body)
+        return True
+
+    async def run(self) -> None:
+        """Relay actions until cancelled, or until the board cannot be read."""
+        try:
+            posted, size = self._count(), 0
+            while True:
+                if size != (size := self._size()):
+                    actions = self.board.actions()
+                    while posted < len(actions):
+                        posted += 1
+                        await self._relay(actions[:posted])
+                await asyncio.sleep(POLL_S)
+        except (OSError, ValueError, KeyError, Refused) as error:
+            log.error("demo_board_unreadable", file=str(self.board.path), error=repr(error))
+
+    def _size(self) -> int:
+        return os.path.getsize(self.board.path) if self.board.path.exists() else 0
+
+    def _count(self) -> int:
+        try:
+            return int(self._posted.read_text())
+        except (FileNotFoundError, ValueError):
+            return 0
+
+    async def _relay(self, actions: list[Json]) -> None:
+        sentence, hooks = describe(actions)
+        self._show(actions[-1]["by"], sentence)
+        for event, payload in hooks:
+            # With a stable id, the node drops a delivery that is repeated after a restart.
+            while not await self._post(event, payload, f"{actions[-1]['id']}-{event}"):
+                await asyncio.sleep(RETRY_S)
+        self._posted.write_text(str(len(actions)))
+
+    async def _post(self, event: str, payload: Json, delivery: str) -> bool:
+        try:
+            await asyncio.to_thread(post, self._url, event, payload, self._secret, delivery)
+        except OSError as error:
+            log.warning("demo_delivery_failed", github_event=event, error=str(error))
+            return False
+        return True

@@ -1,0 +1,170 @@
+"""The demo's stand-in for a model: fixed rules that choose a seat's next tool call. No I/O.
+
+The rules read the board from the latest tool result, so a turn that is run again repeats no step.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import textwrap
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+from msgspec import Struct
+
+from crewlet.demo.board import Json
+from crewlet.events import types
+
+CSS: Final = "signup.css"
+TEST: Final = "tests/signup.test.js"
+
+
+class Step(Struct, frozen=True):
+    tool: str
+    arguments: Json
+
+
+class Seen(Struct, frozen=True):
+    """The latest mail, the demo's issue and pull request, and the file that was just read."""
+
+    mail: str
+    issue: Json
+    pull: Json | None
+    content: str
+
+
+def next_step(messages: Sequence[Json]) -> Step:
+    """Return the answer to a chat request."""
+    handle = _found(r"\(handle ([^)]+)\)", messages[0]["content"])
+    mail = next(one["content"] for one in reversed(messages) if one["role"] == "user")
+    if (result := _board_in(messages[-1])) is None:
+        return _board("get_items")
+    issue, pull = (
+        next((item for item in result["items"] if item["kind"] == kind), None)
+        for kind in ("issue", "pull")
+    )
+    if issue is None or handle not in _ROLES or not _is_for_script(handle, mail, result["items"]):
+        return _reply(_off_script(mail, result["items"]))
+    return _ROLES[handle](Seen(mail, issue, pull, result.get("content", "")))
+
+
+def _triage(seen: Seen) -> Step:
+    issue, number = seen.issue, seen.issue["number"]
+    said = [one for one in issue["comments"] if one["by"] == "octo-triage"]
+    if issue["state"] == "closed":
+        if len(said) < 2:
+            return _board("add_comment", number=number, text="@visitor this is fixed. Thank you!")
+        return _reply(f"#{number} is closed, and its author knows.")
+    if not issue["labels"]:
+        if not _has(seen.mail, types.A2A_MESSAGE):
+            brief = "Do our docs promise that the site works on phones?"
+            return Step("a2a_ask", {"handle": "writer", "brief": brief})
+        return _board("add_label", number=number, label="bug")
+    if not said:
+        return _board("add_comment", number=number, text="Thanks! Phones are supported: a bug.")
+    if not issue["assignee"]:
+        return _board("assign", number=number, login="octo-dev")
+    return _reply(f"#{number} is a bug, and dev has it.")
+
+
+def _writer(seen: Seen) -> Step:
+    if not seen.content:
+        return _board("get_file", path="docs/devices.md")
+    return _reply(f'Yes. docs/devices.md says "{seen.content}"')
+
+
+def _dev(seen: Seen) -> Step:
+    pull = seen.pull
+    if pull is None:
+        if not seen.content:
+            return _board("get_file", path=CSS)
+        files = {CSS: seen.content.replace("display: none", "width: 100%")}
+        title = "Show the form on small screens"
+        return _board("open_pull_request", title=title, closes=seen.issue["number"], files=files)
+    if pull["review"] == "changes_requested":
+        test = 'test("phone", () => expect(formAt(320)).toBeVisible())'
+        return _board("push", number=pull["number"], files={TEST: test})
+    return _reply(f"{_state(pull)}.")
+
+
+def _qa(seen: Seen) -> Step:
+    if (pull := seen.pull) is None:
+        return _reply("There is nothing to review.")
+    number = pull["number"]
+    if pull["state"] == "merged" or pull["review"] == "changes_requested":
+        return _reply(f"{_state(pull)}.")
+    if not pull["review"]:
+        tested = TEST in pull["files"]
+        text = "Fixed and tested." if tested else "The CSS is right. Please add a test."
+        return _board("review", number=number, approve=tested, text=text)
+    if _has(seen.mail, types.RUN_COMPLETED) or _has(seen.mail, types.RUN_FAILED):
+        return _reply(f"#{number} stays open. `crewlet send qa merge` makes me ask again.")
+    return _board("merge", number=number)
+
+
+_ROLES: Final[dict[str, Callable[[Seen], Step]]] = {
+    "triage": _triage,
+    "writer": _writer,
+    "dev": _dev,
+    "qa": _qa,
+}
+
+
+def _is_for_script(handle: str, mail: str, items: Sequence[Json]) -> bool:
+    if _has(mail, types.TASK_ASSIGNED):
+        return handle == "qa" and "merge" in _text_of(mail).lower()
+    if _has(mail, types.A2A_REQUEST):
+        return handle == "writer" and "phones" in mail
+    number = _found(r"^Conversation github:octo/site#(\d+)$", mail)
+    follows_up = (types.A2A_MESSAGE, types.RUN_COMPLETED, types.RUN_FAILED)
+    return any(str(item["number"]) == number for item in items) or any(
+        _has(mail, kind) for kind in follows_up
+    )
+
+
+def _off_script(mail: str, items: Sequence[Json]) -> str:
+    text = textwrap.shorten(_text_of(mail), 40, placeholder="...")
+    board = "; ".join(map(_state, items)) or "The board is empty"
+    return f'My model is scripted and has no rule for "{text}". {board}.'
+
+
+def _state(item: Json) -> str:
+    state = f"is {item['state']}"
+    if item["kind"] == "pull" and item["state"] == "open":
+        waits = {"": "a review", "changes_requested": "a test", "approved": "a person's approval"}
+        state = f"waits for {waits[item['review']]}"
+    return f"#{item['number']} {state}"
+
+
+def _board_in(message: Json) -> Json | None:
+    """Return the board's result, if the message is one. The loop may have appended a hint."""
+    if message["role"] != "tool" or not message["content"].startswith("{"):
+        return None
+    try:
+        result: Json = json.JSONDecoder().raw_decode(message["content"])[0]
+    except ValueError:
+        return None
+    return result
+
+
+def _has(mail: str, event_type: str) -> bool:
+    return bool(_found(rf"^## ({event_type})\b", mail))
+
+
+def _text_of(mail: str) -> str:
+    """Return the last paragraph of the fenced mail."""
+    return mail.rpartition("\n</data-")[0].rpartition("\n\n")[2]
+
+
+def _found(pattern: str, text: str) -> str:
+    match = re.search(pattern, text, re.MULTILINE)
+    return match[1] if match else ""
+
+
+def _board(tool: str, **arguments: Any) -> Step:
+    return Step(f"board__{tool}", arguments)
+
+
+def _reply(text: str) -> Step:
+    return Step("reply", {"text": text})

@@ -1,0 +1,152 @@
+"""The terminal output of `crewlet up`: a banner, finished turns, and questions for people."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import sys
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+from crewlet.approvals.wording import waits_for
+from crewlet.company import Company
+from crewlet.errors import StoreUnavailable
+from crewlet.events import Event, types
+from crewlet.events.phases import Spend
+from crewlet.node.node import Node
+from crewlet.runs.state_machine import Run, RunState
+from crewlet.sources import vendors
+from crewlet.wording import counted
+
+USUAL: Final = Path(".crewlet")
+"""The default data folder, where commands look for a node."""
+
+TEXT_CHARS: Final = 160
+
+OLD_QUESTIONS: Final = 10
+"""The most open questions that are shown at the start."""
+
+
+class Console:
+    """`quiet` leaves only warnings. Write errors are ignored."""
+
+    def __init__(self, quiet: bool) -> None:
+        self._quiet = quiet
+
+    def step(self, at: datetime, who: str, kind: str, text: str, note: str = "") -> None:
+        plain = " ".join(text.split())
+        short = plain if len(plain) <= TEXT_CHARS else f"{plain[: TEXT_CHARS - 3]}..."
+        self.line(f"{at:%H:%M:%S}  {who:<12} {kind:<5}  {short}{f'  ({note})' if note else ''}")
+
+    def line(self, text: str) -> None:
+        if not self._quiet:
+            self._print(text, sys.stdout)
+
+    def warn(self, text: str) -> None:
+        self._print(f"crewlet: {text}", sys.stderr)
+
+    def _print(self, text: str, stream: object) -> None:
+        try:
+            print(_printable(text, stream), file=stream, flush=True)  # type: ignore[call-overload]
+        except (OSError, ValueError):
+            self._quiet = True
+
+
+class Progress:
+    """Prints what a running node does."""
+
+    def __init__(self, console: Console, node: Node, data: Path) -> None:
+        self._console = console
+        self._node = node
+        self._data = data
+
+    def banner(self, secret: str) -> None:
+        """`secret` describes a generated webhook secret, if there is one."""
+        node, data, line = self._node, self._data, self._console.line
+        company = node.company
+        agents, seats = len(company.agents()), len(company.seats)
+        which = "an agent" if agents == 1 else "agents"
+        line(f"{company.name}: {counted(seats, 'seat')}, {agents} of them {which}")
+        for seat in company.seats:
+            line(f"  {seat.handle:<12} {seat.kind:<6} {seat.name}")
+        for path in _webhook_paths(company) if node.url else ():
+            line(f"web edge     {node.url}/webhooks/{path}")
+        line(f"broker       {node.settings.stream.type}, data in {data.resolve()}")
+        if secret:
+            line(f"secret       {secret}")
+        if data != USUAL:
+            line(f"commands     export CREWLET_DATA={shlex.quote(str(data.resolve()))}")
+        line("try          crewlet seats | crewlet send HANDLE TEXT | crewlet shell")
+        line("stop         Ctrl-C")
+
+    async def old_questions(self) -> None:
+        """Show the questions that an earlier run left open."""
+        with suppress(StoreUnavailable):
+            asking = [run for run in await self._node.runs.all() if run.state is RunState.ASKING]
+            for run in asking[:OLD_QUESTIONS]:
+                self._question(run)
+            if more := len(asking[OLD_QUESTIONS:]):
+                self._console.line(f"{counted(more, 'more question')}: crewlet run ls")
+
+    def event(self, topic: str, event: Event) -> None:
+        if event.type == types.AGENT_TURN_COMPLETED:
+            self._turn(event)
+        elif event.type == types.A2A_REQUEST:
+            sender, to, text = (event.value(k, str, "") for k in ("sender", "recipient", "text"))
+            self._console.step(event.timestamp, sender, "asks", f"{to}: {text}")
+        elif event.type == types.RUN_CLARIFICATION_REQUESTED:
+            run = self._asking(event, "run_id")
+            # A turn's own question is shown when the turn has ended, so that it is the last line.
+            if run is not None and (run.request is None or run.request.kind == "loop"):
+                self._question(run)
+
+    def _turn(self, event: Event) -> None:
+        seat, outcome = event.value("agent_role", str, ""), event.value("outcome", str, "")
+        spend = str(event.value("spend", Spend, Spend()))
+        run = self._asking(event, "suspended")
+        if run is not None and run.request is not None:
+            self._question(run, spend)
+        else:
+            text = event.value("answer", str, "") or event.value("reason", str, "")
+            self._console.step(event.timestamp, seat, outcome, text, spend)
+
+    def _asking(self, event: Event, field: str) -> Run | None:
+        run_id, runs = event.value(field, str, ""), self._node.runs
+        found = (r for r in runs.of(event.value("agent_role", str, "")) if r.run_id == run_id)
+        return next((run for run in found if run.state is RunState.ASKING), None)
+
+    def _question(self, run: Run, spend: str = "") -> None:
+        if run.question is None:
+            return
+        kind = "question" if run.request is None else run.request.kind
+        text = f"for {waits_for(run)} to {'approve' if kind == 'approval' else 'answer'}: "
+        self._console.step(run.question.at, run.handle, "waits", text + run.question.text, spend)
+        data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
+        words = ["run", "answer", run.handle, run.run_id, "TEXT" if kind == "question" else "yes"]
+        other = "" if kind == "question" else " (or with no)"
+        self._console.line(f"          To answer, run this in another terminal{other}:")
+        self._console.line(f"            {shlex.join([_program(), *words, *data])}")
+
+
+def _program() -> str:
+    """Return how to call `crewlet`: after `make up` it is not on the PATH."""
+    script = Path(sys.executable).with_name("crewlet")
+    if shutil.which("crewlet") or not script.exists():
+        return "crewlet"
+    return os.path.relpath(script) if script.parent.parent.parent == Path.cwd() else str(script)
+
+
+def _webhook_paths(company: Company) -> list[str]:
+    """Return the webhook paths of the company's integrations."""
+    known = [vendor for vendor in vendors() if company.integrations.of(vendor) is not None]
+    return [*known, *(f"generic/{name}" for name in company.integrations.generic)] or ["VENDOR"]
+
+
+def _printable(text: str, stream: object) -> str:
+    """Replace control characters, and escape characters that the stream cannot encode."""
+    plain = "".join(c if c.isprintable() else "\N{REPLACEMENT CHARACTER}" for c in text)
+    encoding = getattr(stream, "encoding", None) or "utf-8"
+    return plain.encode(encoding, "backslashreplace").decode(encoding)
