@@ -48,6 +48,14 @@ class BareClone:
             raise SeatBlocked(f"{url} has no {missing}", fix="name a branch in `workspace.base`")
         return base
 
+    async def branch_at(self, ref: str, prefix: str, url: str, env: Mapping[str, str]) -> str:
+        """Return the only remote branch below `prefix` that has the commit of `ref`, or ''."""
+        said = await self._ask(url, env, "ls-remote", "--", url, ref, f"refs/heads/{prefix}*")
+        commits = {name: commit for commit, name in map(str.split, said.splitlines())}
+        wanted = commits.pop(ref, None)
+        found = [name for name, commit in commits.items() if commit == wanted]
+        return found[0].removeprefix("refs/heads/") if len(found) == 1 else ""
+
     async def _ask(self, url: str, env: Mapping[str, str], *args: str) -> str:
         try:
             return await git(self.path, *args, env=env)

@@ -23,10 +23,12 @@ from msgspec import Struct, structs
 from actors.ports import Clock
 from crewlet.company.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
+from crewlet.events import types
 from crewlet.turn import Turn
 from crewlet.workspaces.checkout import Checkout, Damaged, Origin, remove_tree
 from crewlet.workspaces.clone import BareClone
 from crewlet.workspaces.git import GitFailed, credentials
+from crewlet.workspaces.pull_requests import is_branch_of, own_pull_request
 from crewlet.workspaces.turn import Workspace
 
 SWEEP_S: Final = 6 * 3600.0
@@ -35,13 +37,17 @@ log = structlog.get_logger(__name__)
 
 
 class Record(Struct, frozen=True, kw_only=True):
-    """What the node knows about a checkout. `used` is the start or end of its last turn."""
+    """What the node knows about a checkout. `used` is the start or end of its last turn.
+
+    `pull_requests` are the conversations of the pull requests that were opened from its branch.
+    """
 
     seat: str
     conversation: str
     origin: Origin
     used: datetime
     keep_days: float
+    pull_requests: tuple[str, ...] = ()
 
     @property
     def expires(self) -> datetime:
@@ -74,6 +80,8 @@ class Workspaces:
     async def open(self, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Workspace]:
         """Fetch, then create or update the turn's checkout. Raises SeatBlocked."""
         url, record = self._url(spec.repo), self._record_of(turn, spec)
+        if spec.per != "seat":
+            record = await self._following_pull_request(turn, record, spec)
         branch = record.origin.branch
         path = self._root / "seats" / record.seat / f"{branch.rpartition('/')[2]}-{_digest(url)}"
         async with self._lock(path):
@@ -97,10 +105,10 @@ class Workspaces:
                 with suppress(OSError):  # the record of the turn's start remains
                     self._write(path, structs.replace(record, used=self._clock.now()))
 
-    def records(self) -> dict[Path, Record]:
+    def records(self, handle: str = "*") -> dict[Path, Record]:
         """Return the record of each checkout, by the checkout's folder."""
         found = {}
-        for file in sorted(self._root.glob("seats/*/*.json")):
+        for file in sorted(self._root.glob(f"seats/{handle}/*.json")):
             try:
                 found[file.with_suffix("")] = msgspec.json.decode(file.read_bytes(), type=Record)
             except (OSError, msgspec.DecodeError) as error:
@@ -171,6 +179,26 @@ class Workspaces:
         await checkout.create(await clone.start_of(record.origin.branch, spec.base, url, env))
         log.info("workspace_created", seat=record.seat, branch=record.origin.branch, path=str(path))
 
+    async def _following_pull_request(self, turn: Turn, own: Record, spec: WorkspaceSpec) -> Record:
+        """A pull request is a new conversation, but its changes belong on the branch it has."""
+        url, records = own.origin.url, await asyncio.to_thread(self.records, own.seat)
+        known = {one.origin.branch: one for one in records.values() if one.origin.url == url}
+        branch = next((b for b, one in known.items() if own.conversation in one.pull_requests), "")
+        if not branch and (pull := own_pull_request(turn)) is not None:
+            branch = pull.head or await self._clone(url).branch_at(
+                pull.ref, f"crewlet/{own.seat}/", url, credentials(spec)
+            )
+        if not is_branch_of(own.seat, branch):
+            branch = own.origin.branch
+        earlier = known.get(branch, own)
+        added = () if branch == own.origin.branch else (own.conversation,)
+        return structs.replace(
+            own,
+            conversation=earlier.conversation,
+            origin=structs.replace(own.origin, branch=branch),
+            pull_requests=tuple(dict.fromkeys((*earlier.pull_requests, *added))),
+        )
+
     def _record_of(self, turn: Turn, spec: WorkspaceSpec) -> Record:
         seat = turn.seat
         conversation = "" if spec.per == "seat" else conversation_of(turn)
@@ -212,8 +240,18 @@ class Workspaces:
 
 
 def conversation_of(turn: Turn) -> str:
-    """A turn outside any conversation has its own, which its retries share."""
-    return turn.conversation.conversation_identity or f"event:{turn.events[0].id}"
+    """A turn outside any conversation has its own, which its retries and its resumption share.
+
+    A colleague's answer belongs to the conversation in which the question was asked.
+    """
+    if identity := turn.conversation.conversation_identity:
+        return identity
+    first = turn.events[0]
+    if first.type == types.A2A_MESSAGE and (asked_in := first.metadata.get("asked_in")):
+        return str(asked_in)
+    resumes = first.type in (types.RUN_COMPLETED, types.RUN_FAILED)
+    triggers = first.metadata.get("triggers") if resumes else None
+    return f"event:{triggers[0] if triggers else first.id}"
 
 
 def branch_of(handle: str, conversation: str) -> str:

@@ -17,7 +17,7 @@ from structlog.testing import capture_logs
 from crewlet.company.secret import Secret
 from crewlet.company.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
-from crewlet.turn import Conversation, SeatView, Turn
+from crewlet.turn import Conversation, SeatView, Turn, TurnEvent
 from crewlet.workspaces.service import Workspaces
 from tests.workspaces.conftest import sh
 
@@ -33,13 +33,13 @@ class Machine:
         self.spec = WorkspaceSpec(repo=str(repo), **keys)
         self.service = Workspaces(data, data.parent, SimpleNamespace(now=lambda: self.now))
 
-    def work(self, script: str, conversation: str = "github:octo/app#1") -> str:
+    def work(self, script: str, conversation: str = "github:octo/app#1", *events) -> str:
         turn = Turn(
             turn_id="t",
-            seat=SeatView(handle="dev", name='Dev "One" B'),
+            seat=SeatView(handle="dev", name='Dev "One" B', contact={"github_login": "Dev"}),
             company="A",
             conversation=Conversation(conversation_identity=conversation),
-            events=(),
+            events=events,
         )
 
         async def main() -> str:
@@ -66,6 +66,34 @@ def test_a_conversation_keeps_its_branch_from_node_to_node(tmp_path, origin) -> 
     assert len(list(tmp_path.glob("1/workspaces/clones/*"))) == 1
 
 
+def event(type="external_notification", id="e", **metadata):
+    return TurnEvent(
+        id=id, type=type, source="github", timestamp=datetime.now(UTC), metadata=metadata
+    )
+
+
+def test_the_seats_own_pull_request_is_worked_on_its_branch(tmp_path, origin) -> None:
+    one, two = Machine(tmp_path / "1", origin), Machine(tmp_path / "2", origin)
+    show, pull = "git branch --show-current", "github:octo/app#2"
+    branch = one.work(f"{COMMIT}; git push -q; {show}")
+    assert one.work(show, pull, event(author="dev", head=branch)) == branch
+    one.work("true")
+    assert one.work(show, pull, event("sandbox_run_completed")) == branch
+    sh(origin, f"git update-ref refs/pull/2/head {branch}")
+    comment = event(author="dev", is_pull_request=True, number=2)  # names no branch
+    assert two.work(f"test -f fix; {show}", pull, comment) == branch
+    for author, head in (("stranger", branch), ("dev", "trunk"), ("dev", f"{branch}/../x")):
+        assert one.work("ls", "github:octo/app#3", event(author=author, head=head)) == "README"
+
+
+def test_an_answer_and_a_resumed_turn_keep_their_checkout(tmp_path, origin) -> None:
+    node = Machine(tmp_path / "1", origin)
+    node.work("touch asked")
+    node.work("test -f asked", "", event("a2a_message", asked_in="github:octo/app#1"))
+    node.work("touch parked", "", event("task_assigned", "first"))
+    node.work("test -f parked", "", event("sandbox_run_completed", triggers=["first"]))
+
+
 def test_a_seat_has_one_checkout_and_a_repository_may_be_empty(tmp_path) -> None:
     sh(tmp_path, "git init -q --bare empty.git")
     node = Machine(tmp_path / "1", "empty.git", per="seat")
@@ -79,7 +107,7 @@ def test_only_a_checkout_without_unpushed_work_expires(tmp_path, origin) -> None
     scripts = {
         "merged": f"{COMMIT}; git push -q",
         "file": "touch new",
-        "commit": COMMIT,
+        "commit": f"{COMMIT} -m other",  # or it may get the id of the pushed commit
         "stash": "echo x >> README; git stash -q",
     }
     for name, script in scripts.items():
