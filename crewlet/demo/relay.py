@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -67,7 +66,7 @@ class Relay:
             log.error("demo_board_unreadable", file=str(self.board.path), error=repr(error))
 
     def _size(self) -> int:
-        return os.path.getsize(self.board.path) if self.board.path.exists() else 0
+        return self.board.path.stat().st_size if self.board.path.exists() else 0
 
     def _count(self) -> int:
         try:
@@ -80,14 +79,14 @@ class Relay:
         self._show(actions[-1]["by"], sentence)
         for event, payload in hooks:
             # With a stable id, the node drops a delivery that is repeated after a restart.
-            while not await self._post(event, payload, f"{actions[-1]['id']}-{event}"):
-                await asyncio.sleep(RETRY_S)
+            await self._post(event, payload, f"{actions[-1]['id']}-{event}")
         self._posted.write_text(str(len(actions)))
 
-    async def _post(self, event: str, payload: Json, delivery: str) -> bool:
-        try:
-            await asyncio.to_thread(post, self._url, event, payload, self._secret, delivery)
-        except OSError as error:
-            log.warning("demo_delivery_failed", github_event=event, error=str(error))
-            return False
-        return True
+    async def _post(self, event: str, payload: Json, delivery: str) -> None:
+        while True:
+            try:
+                await asyncio.to_thread(post, self._url, event, payload, self._secret, delivery)
+                return
+            except OSError as error:
+                log.warning("demo_delivery_failed", github_event=event, error=str(error))
+            await asyncio.sleep(RETRY_S)
