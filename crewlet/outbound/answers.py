@@ -6,7 +6,6 @@ posts it without calling the handler.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable
 from datetime import datetime
 from typing import Final, TypeVar
@@ -27,6 +26,7 @@ from crewlet.events import types
 from crewlet.events.ids import derived_id
 from crewlet.handlers.openai.reply import Call
 from crewlet.handlers.outcomes import reason_of
+from crewlet.outbound.ask_receipts import channels_in, without_receipts
 from crewlet.outbound.events import answer_event
 from crewlet.outbound.failure import PostDelayed, PostFailed
 from crewlet.outbound.place import Place, notifications, place_of
@@ -41,8 +41,6 @@ NOTE: Final = "answers"
 KEPT_PLACES: Final = 20
 AGAIN_S: Final = 10.0
 """The least wait after an unknown outcome, in which a slow server can finish the first request."""
-
-_ASKED: Final = re.compile(r"asked \S+ on channel (\S+); the answer will wake this seat")
 
 log = structlog.get_logger(__name__)
 
@@ -128,11 +126,18 @@ class PostingTurn:
     ) -> Outcome | None:
         """Post the log's answer if it is one. Return an outcome if the seat must be held."""
         logged = session.log.state
-        answer, state, marker = logged.answer or "", _state_of(logged), self._marker(logged)
-        if asked := _ASKED.fullmatch(answer):
-            await self._keep_place(session, turn, asked[1])
-        if asked or not answer.strip():
+        results = (
+            one["content"]
+            for one in logged.messages[logged.turn_index :]
+            if one.get("role") == "tool"
+        )
+        for channel in channels_in("\n".join([*map(str, results), logged.answer or ""])):
+            if channel not in _state_of(logged).places:
+                await self._keep_place(session, turn, channel)
+        answer = without_receipts(logged.answer or "")
+        if not answer.strip():
             return None
+        state, marker = _state_of(logged), self._marker(logged)
         if (owed := state.owed) is None or owed.marker != marker:
             owed = self._owed(logged, turn, started)
             state = replace(state, owed=owed, places=_with_place(state, "", owed.place))

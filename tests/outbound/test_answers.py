@@ -6,8 +6,10 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+import structlog.testing
 from httpx import Response
 
+from crewlet.cli.output import Output, encode
 from crewlet.turn import Suspend
 from crewlet.turns.context import node_context
 
@@ -215,6 +217,33 @@ def test_only_the_answer_after_two_questions_and_a_run_is_posted_in_the_first_th
         assert (posts, steps) == ([(f"{REPO}/pulls/7/comments/41/replies", "fixed")], [])
 
     play(test)
+
+
+@pytest.mark.certifies(370)
+@pytest.mark.parametrize("form", ["api", "table", "json", "jsonl"])
+def test_the_receipts_of_several_questions_are_not_posted(form, capsys) -> None:
+    async def work(turn):
+        if turn.seat.handle == "ops" or (len(said) == 2 and turn.events[0].type == "a2a_message"):
+            return None
+        said.append("I asked ops." if said else "")
+        for brief in ("one", "two"):
+            note = (await turn.ask("ops", brief)).answer
+            if form == "api":
+                print(note, end="\n\n")
+            else:
+                Output(form).one(encode({"handle": "ops", "note": note}))
+        printed = capsys.readouterr().out
+        assert printed.count("will wake this seat") == 2
+        return printed + said[-1]
+
+    async def test(scene) -> None:
+        scene.work = work
+        await scene.hear(github(), 10)
+        assert (len(said), scene.shown) == (2, ["I asked ops."])
+
+    said = []
+    with structlog.testing.capture_logs():
+        play(test)
 
 
 def test_without_the_key_an_answer_is_only_recorded() -> None:

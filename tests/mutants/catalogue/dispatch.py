@@ -86,13 +86,13 @@ def acknowledged_without_its_row(patch: Patches) -> None:
 )
 def recorded_before_it_is_worked(patch: Patches) -> None:
     """The ledger row is written when a turn starts, so a failed turn is never retried."""
-    handled = TurnRunner._call_handler
+    handled = TurnRunner._answer
 
     async def early(run: TurnRunner, attempt: Any) -> Any:
         await run._settler._complete(attempt, Ack())
         return await handled(run, attempt)
 
-    patch.set(TurnRunner, "_call_handler", early)
+    patch.set(TurnRunner, "_answer", early)
 
 
 @TIER.fault(turns("dispatch.py::test_the_same_event_twice_is_one_constituent"), lines=(88,))

@@ -1,0 +1,24 @@
+"""Finds the receipts of questions to colleagues in an answer, which are not for people. No I/O.
+
+A receipt is the result of `turn.ask`, or the output of `crewlet ask` in any format.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+_TEXT: Final = r"asked [\w-]{1,63} on channel ([\w-]{1,80}); the answer will wake this seat"
+_RECEIPT: Final = re.compile(
+    rf"^(?:handle +[\w-]+\nnote +)?{_TEXT}$"
+    rf'|^(?:\[\s*)?\{{\s*"handle": ?"[\w-]+",\s*"note": ?"{_TEXT}"\s*\}}(?:\s*\])?$',
+    re.MULTILINE,
+)
+
+
+def channels_in(text: str) -> list[str]:
+    return re.findall(_TEXT, text)
+
+
+def without_receipts(answer: str) -> str:
+    return _RECEIPT.sub("", answer).strip("\n")
