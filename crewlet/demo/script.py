@@ -76,6 +76,8 @@ def _writer(seen: Seen) -> Step:
 
 def _dev(seen: Seen) -> Step:
     pull = seen.pull
+    if not seen.issue["assignee"]:
+        return _reply(f"#{seen.issue['number']} is not assigned to me.")
     if pull is None:
         if not seen.content:
             return _board("get_file", path=CSS)
