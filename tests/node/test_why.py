@@ -75,7 +75,7 @@ QUESTION = Channel(
     turn_id="t1",
     work_key="w1",
 )
-HELD = box(holds=(PAUSED, UNCONFIRMED, PROVIDER, "setup", RUN, NO_HANDLER, "new key"))
+HELD = box(holds=(PAUSED, UNCONFIRMED, PROVIDER, "setup", "budget", RUN, NO_HANDLER, "new key"))
 
 
 def seen(**changed: Any) -> Facts:
