@@ -18,6 +18,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "pull": "emptying a full mailbox, beside other clients and other task queues",
     "publish": "a durable publish to its acknowledgement, beside bare nats-py",
     "turns": "from a webhook to a settled turn: rate and latency, beside DBOS and Temporal",
+    "agents": "a model round, a tool call and a log, beside pydantic-ai and openai-agents",
     "completion": "the fenced write that records a finished turn",
     "idle": "CPU and memory of idle seats",
     "boot": "start and stop of a node with a thousand seats",
