@@ -62,13 +62,17 @@ class Compactor:
         self._request_bytes = request_bytes
         self._bytes_per_token = float(BYTES_PER_TOKEN)
         self._refused_bytes = float("inf")
+        self._sized = (-1, 0)
 
     @property
     def _context_bytes(self) -> float:
         return min(self._chain.context_tokens * self._bytes_per_token, self._refused_bytes)
 
     def _size(self) -> int:
-        return self._request_bytes(self._log.messages)
+        """Measuring builds the whole request, so the size is kept until the log has a new row."""
+        if self._sized[0] != self._log.last:
+            self._sized = self._log.last, self._request_bytes(self._log.messages)
+        return self._sized[1]
 
     def measured(self, input_tokens: int) -> None:
         """Learn from the answer to the current messages how many bytes make a token."""
