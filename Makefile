@@ -93,6 +93,7 @@ golden: $(STAMP)
 	CREWLET_WRITE_GOLDEN=1 $(BIN)/python -m pytest -q tests/turns/test_golden_digests.py
 
 long: $(STAMP)
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[long]'
 	$(BIN)/python -m pytest -m long --timeout=3600
 	$(BIN)/crewlet simulate --seeds 1..1800 --profile moves --jobs 2
 	$(BIN)/python -m tests.mutants
