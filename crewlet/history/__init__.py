@@ -1,0 +1,1 @@
+"""Fleet history: puts a question to the event store of every node and merges the replies."""
