@@ -1,0 +1,140 @@
+// The client of the read API: the session, reads and acts.
+
+import { store, useEffect, useState } from "./lib.js";
+import { queryString } from "./router.js";
+
+const TIMEOUT_MS = 30_000;
+const RETRY_MS = 3_000;
+const BUSY_TRIES = 3;
+
+/** `state` is "unknown", "in" (with `name` and `role`), "out" or "unreachable". */
+export const session = store({ state: "unknown" });
+
+/** Counts acts and reconnects. Every `useGet` reads again when it changes. */
+const epoch = store(0);
+
+export function refresh() {
+  epoch.set(epoch.get() + 1);
+}
+
+export class ApiError extends Error {
+  constructor(status, code, message) {
+    super(message);
+    Object.assign(this, { status, code });
+  }
+}
+
+async function request(method, path, body) {
+  const options = { method, signal: AbortSignal.timeout(TIMEOUT_MS) };
+  if (body !== undefined) {
+    options.headers = { "Content-Type": "application/json" };
+    options.body = JSON.stringify(body);
+  }
+  let response, text;
+  try {
+    response = await fetch(`.${path}`, options);
+    text = await response.text();
+  } catch {
+    throw new ApiError(0, "unreachable", "The node does not answer.");
+  }
+  let answer = null;
+  try {
+    answer = JSON.parse(text);
+  } catch {
+    // An empty answer, or a proxy's error page: the status says enough.
+  }
+  if (response.ok) return answer;
+  if (response.status === 401 && session.get().state === "in") {
+    session.set({ state: "out", why: "Your session has ended." });
+  }
+  const message = answer?.message ?? `The node answered with status ${response.status}.`;
+  throw new ApiError(response.status, answer?.error ?? "failed", message);
+}
+
+/** Read a path such as "/seats". Escape its variable parts with `encodeURIComponent`. */
+export async function get(path, query) {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await request("GET", path + queryString(query));
+    } catch (error) {
+      if (error.status !== 429 || attempt === BUSY_TRIES) throw error;
+      await new Promise((resolve) => setTimeout(resolve, 500 * attempt));
+    }
+  }
+}
+
+/** Run a verb such as "seat.pause" and return its rows. The page then reads its data again. */
+export async function act(verb, args) {
+  try {
+    return (await request("POST", `/acts/${verb}`, args)).rows;
+  } finally {
+    if (!args.dry_run) refresh();
+  }
+}
+
+/** Read `path` (null: nothing), and again each `every` seconds while the tab is visible.
+ *  A failed refresh keeps the data that it would have replaced. */
+export function useGet(path, query, { every = 0 } = {}) {
+  const key = path && path + queryString(query);
+  const [state, setState] = useState({});
+  const [reloads, setReloads] = useState(0);
+  const current = epoch.use();
+  useEffect(() => {
+    if (!key) return undefined;
+    let timer;
+    let wanted = true;
+    const later = (ms) => {
+      timer = setTimeout(() => (document.hidden ? later(1000) : read()), ms);
+    };
+    async function read() {
+      const result = await get(key).then(
+        (data) => ({ data, error: null }),
+        (error) => ({ error }),
+      );
+      if (!wanted) return;
+      setState((old) => ({ data: old.key === key ? old.data : undefined, key, ...result }));
+      if (every) later(every * 1000);
+      else if (result.error?.status === 0) later(RETRY_MS);
+    }
+    read();
+    return () => {
+      wanted = false;
+      clearTimeout(timer);
+    };
+  }, [key, every, reloads, current]);
+  const { data, error } = state.key === key ? state : {};
+  const loading = Boolean(key) && state.key !== key;
+  return { data, error, loading, reload: () => setReloads((count) => count + 1) };
+}
+
+export function useOperator() {
+  return session.use().role === "operator";
+}
+
+/** Trade the link's code for a session, if there is one, and find out who is logged in. */
+export async function logIn(code) {
+  let why = "";
+  try {
+    if (code) {
+      await request("POST", "/session", { code }).catch((error) => {
+        if (error.status === 0) throw error;
+        const spent = error.status === 400 || error.status === 401;
+        why = spent ? "This link has expired or was already used." : error.message;
+      });
+    }
+    const { name, role } = await get("/session");
+    session.set({ state: "in", name, role });
+  } catch (error) {
+    if (error.status === 401) {
+      session.set({ state: "out", why });
+    } else {
+      session.set({ state: "unreachable", why: error.message });
+      setTimeout(() => logIn(code), RETRY_MS);
+    }
+  }
+}
+
+export async function logOut() {
+  await request("DELETE", "/session");
+  session.set({ state: "out", why: "You have logged out." });
+}

@@ -1,0 +1,7 @@
+// The components that pages share. The chart is apart, so that only its users load uPlot.
+
+export * from "./components/acts.js";
+export * from "./components/filters.js";
+export * from "./components/layout.js";
+export * from "./components/table.js";
+export * from "./components/text.js";

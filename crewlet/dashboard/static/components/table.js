@@ -1,0 +1,68 @@
+// A table. A long one scrolls, and only the rows in view are in the document.
+
+import { html, useState } from "../lib.js";
+import { Empty } from "./layout.js";
+
+const SHORT = 50;
+const ROW_PX = 36; // the height of `.windowed td` in style.css
+const IN_VIEW = 20; // at least what fits into the max-height of `.windowed`
+const MARGIN = 5;
+
+function classOf(column) {
+  return [column.number && "number", column.minor && "minor", column.class]
+    .filter(Boolean)
+    .join(" ");
+}
+
+function Spacer({ rows, span }) {
+  if (!rows) return null;
+  return html`<tr class="spacer" aria-hidden="true">
+    <td colspan=${span} style=${{ height: `${rows * ROW_PX}px` }}></td>
+  </tr>`;
+}
+
+/** `columns`: [{title, cell(row), number, minor (hidden on a phone), width ("8rem"), class}].
+ *  Above 50 rows, or with `windowed`, each row is one line high. `empty` is a text or markup. */
+export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed }) {
+  const [top, setTop] = useState(0);
+  if (!rows.length) {
+    return typeof empty === "object" ? empty : html`<${Empty}>${empty ?? "Nothing to show."}<//>`;
+  }
+  const long = windowed ?? rows.length > SHORT;
+  const shown = columns.filter(Boolean);
+  const first = long ? Math.max(0, Math.min(top, rows.length - IN_VIEW) - MARGIN) : 0;
+  const end = long ? Math.min(rows.length, first + IN_VIEW + 2 * MARGIN) : rows.length;
+  const scrolled = (event) => setTop(Math.floor(event.currentTarget.scrollTop / ROW_PX));
+  const heading = (column) =>
+    html`<th scope="col" class=${classOf(column)} style=${{ width: column.width }}>
+      ${column.title}
+    </th>`;
+  const cell = (column, row) =>
+    html`<td class=${classOf(column)} data-label=${column.title}>${column.cell(row)}</td>`;
+  const line = (row, index) =>
+    html`<tr
+      key=${rowKey ? rowKey(row) : first + index}
+      class=${rowClass?.(row)}
+      aria-rowindex=${first + index + 2}
+    >
+      ${shown.map((column) => cell(column, row))}
+    </tr>`;
+  return html`<div
+    class="table ${long ? "windowed" : "whole"}"
+    role="group"
+    aria-label=${label}
+    tabindex="0"
+    onScroll=${long ? scrolled : null}
+  >
+    <table aria-label=${label} aria-rowcount=${rows.length + 1}>
+      <thead>
+        <tr aria-rowindex="1">${shown.map(heading)}</tr>
+      </thead>
+      <tbody>
+        <${Spacer} key="above" rows=${first} span=${shown.length} />
+        ${rows.slice(first, end).map(line)}
+        <${Spacer} key="below" rows=${rows.length - end} span=${shown.length} />
+      </tbody>
+    </table>
+  </div>`;
+}

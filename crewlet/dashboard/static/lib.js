@@ -1,0 +1,38 @@
+// Preact, its hooks and htm, and a value that components can subscribe to.
+
+import { useLayoutEffect, useState } from "./vendor/htm-preact.js";
+
+export * from "./vendor/htm-preact.js";
+
+/** Hold one value. `use()` is a hook that renders its component again after each `set`. */
+export function store(value) {
+  const listeners = new Set();
+  return {
+    get: () => value,
+    set(next) {
+      value = next;
+      for (const listener of listeners) listener();
+    },
+    use() {
+      const [, setSeen] = useState(value);
+      useLayoutEffect(() => {
+        const listener = () => setSeen(value);
+        listeners.add(listener);
+        listener();
+        return () => listeners.delete(listener);
+      }, []);
+      return value;
+    },
+  };
+}
+
+/** Group items into a Map, in the order in which each key first appears. */
+export function groupBy(items, keyOf) {
+  const groups = new Map();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (!groups.has(key)) groups.set(key, []);
+    groups.get(key).push(item);
+  }
+  return groups;
+}

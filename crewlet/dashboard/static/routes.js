@@ -1,0 +1,28 @@
+// Every page: its route, its file in pages/, and the entry of the menu that it belongs to.
+// A page's default export is a component that receives `params` and `query`.
+
+export const ROUTES = [
+  { path: "/", file: "overview", menu: "" },
+  { path: "/seats/:handle", file: "seat", menu: "" },
+  { path: "/approvals", file: "approvals", menu: "approvals" },
+  { path: "/alarms", file: "alarms", menu: "alarms" },
+  { path: "/dead-letters", file: "dead-letters", menu: "dead-letters" },
+  { path: "/asks", file: "asks", menu: "asks" },
+  { path: "/turns", file: "turns", menu: "turns" },
+  { path: "/turns/:id", file: "turn", menu: "turns" },
+  { path: "/traces/:id", file: "trace", menu: "turns" },
+  { path: "/conversations", file: "conversations", menu: "conversations" },
+  { path: "/conversations/:id", file: "conversation", menu: "conversations" },
+  { path: "/events", file: "events", menu: "events" },
+  { path: "/events/:id", file: "events", menu: "events" },
+  { path: "/spend", file: "spend", menu: "spend" },
+  { path: "/fleet", file: "fleet", menu: "fleet" },
+  { path: "/schedules", file: "schedules", menu: "schedules" },
+  { path: "/find", file: "find", menu: null },
+];
+
+export const MENU = [
+  ["Now", { "": "Overview", approvals: "Approvals", alarms: "Alarms", asks: "Asks" }],
+  ["History", { turns: "Turns", conversations: "Conversations", events: "Events", spend: "Spend" }],
+  ["Operate", { "dead-letters": "Dead letters", fleet: "Fleet", schedules: "Schedules" }],
+];
