@@ -41,7 +41,7 @@ def opened(channel: Channel) -> Event:
         types.A2A_CHANNEL_OPENED,
         id=derived_id(channel.id, "opened"),
         at=channel.opened_at,
-        trace=channel.trace.child(),
+        trace=channel.trace,  # the parent of the channel's other events
         body=body,
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import Callable
 
 from msgspec import Struct
 from opentelemetry import trace as otel
@@ -11,6 +12,14 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 from crewlet.events.ids import new_span
 
 _propagator = TraceContextTextMapPropagator()
+
+root_samplers: list[Callable[[str], bool]] = []
+"""The samplers of this process's running nodes that export spans. The last one decides."""
+
+
+def is_sampled(trace_id: str) -> bool:
+    """Whether a trace that begins here is exported. Its events carry the decision to all nodes."""
+    return all(samples(trace_id) for samples in root_samplers[-1:])
 
 
 class Trace(Struct, frozen=True):
@@ -27,13 +36,20 @@ class Trace(Struct, frozen=True):
     @staticmethod
     def root() -> Trace:
         """Start a new trace, so that an event without an open span can still be traced."""
-        return Trace(trace_id=secrets.token_hex(16), span_id=new_span())
+        trace_id = secrets.token_hex(16)
+        return Trace(trace_id, new_span(), "", is_sampled(trace_id))
 
     @staticmethod
     def current() -> Trace:
         """Return the currently open span, else a new root."""
         context = otel.get_current_span().get_span_context()
         return Trace.of(context) if context.is_valid else Trace.root()
+
+    @staticmethod
+    def below_current() -> Trace:
+        """Return a child of the currently open span, else a new root."""
+        context = otel.get_current_span().get_span_context()
+        return Trace.of(context).child() if context.is_valid else Trace.root()
 
     @staticmethod
     def of(context: otel.SpanContext, parent_span_id: str = "") -> Trace:

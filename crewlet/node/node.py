@@ -56,6 +56,7 @@ from crewlet.node.reconcile import RevisionReconciler
 from crewlet.node.router_takeover import RouterTakeover
 from crewlet.node.seat_factory import Reflect, SeatFactory
 from crewlet.node.seat_handlers import SeatHandlers
+from crewlet.node.telemetry import Telemetry
 from crewlet.node.verbs import AdminServer
 from crewlet.queue import Published, Publisher
 from crewlet.queue.decode import read_together
@@ -163,6 +164,7 @@ class Node:
             self.broker.store, self.protocol, ttl_s=self._timing.ttl_s, seal=self._seal
         )
         self.queue = Publisher(self.broker, node_id=self.node_id, clock=self.clock)
+        self.telemetry = Telemetry(self, self._closers)
         for listener in self._early_listeners:
             self.queue.add_listener(listener)
         self.edge = WebhookEdge(
@@ -213,7 +215,8 @@ class Node:
     async def _start_interfaces(self) -> None:
         if self._web is not None and self._has_role("ingress"):
             api = self.settings.api
-            await self._web.start(make_app(self.edge, trouble=self.trouble), api.host, api.port)
+            app = make_app(self.edge, trouble=self.trouble, tracer=self.telemetry.tracer)
+            await self._web.start(app, api.host, api.port)
             self._closers.push_async_callback(self._web.stop)
         if self._has_role("ingress"):
             for listener in (self.edge.mattermost, self.edge.slack):
@@ -346,7 +349,7 @@ class Node:
         event = Event.new(
             types.TASK_ASSIGNED,
             at=self.clock.now(),
-            trace=Trace.current(),
+            trace=Trace.below_current(),
             source=sender,
             payload={"recipient_handle": handle},
             body=body,
@@ -406,6 +409,7 @@ class Node:
             outboxes=(self._a2a.answering,),
             data=data if self._admin else None,
             agents=self.agents,
+            tracing=self.telemetry.tracing,
         )
         self._seat_factory = SeatFactory(
             self.current,

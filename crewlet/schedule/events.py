@@ -16,6 +16,7 @@ from crewlet.events.bodies import (
     ScheduledTaskFired,
 )
 from crewlet.events.ids import derived_id
+from crewlet.events.trace import is_sampled
 from crewlet.schedule.claims import Claim
 from crewlet.schedule.entry import Schedule
 from crewlet.schedule.fires import Fire
@@ -106,7 +107,8 @@ def task_id(claim: Claim) -> str:
 def _trace(key: str, child: str = "") -> Trace:
     """Derive a trace from the fire's key, so that every node builds the same one."""
     trace_id, span_id = _digits(key, 32), _digits(f"{key}/", 16)
-    return Trace(trace_id, _digits(f"{key}/{child}", 16), span_id if child else "")
+    parent = span_id if child else ""
+    return Trace(trace_id, _digits(f"{key}/{child}", 16), parent, is_sampled(trace_id))
 
 
 def _digits(text: str, count: int) -> str:

@@ -6,8 +6,6 @@ the `OTEL_*` variables themselves.
 
 from __future__ import annotations
 
-from importlib.metadata import PackageNotFoundError, version
-
 from opentelemetry.exporter.otlp.proto.http.metric_exporter import OTLPMetricExporter
 from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 from opentelemetry.sdk.metrics import MeterProvider
@@ -16,14 +14,13 @@ from opentelemetry.sdk.resources import OTELResourceDetector, Resource
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
+from crewlet.version import __version__
+
 
 def resource_of(node_id: str, company: str) -> Resource:
     """Describe the node. `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` take precedence."""
     own = {"service.name": "crewlet", "service.instance.id": node_id, "crewlet.company": company}
-    try:
-        own["service.version"] = version("crewlet")
-    except PackageNotFoundError:
-        own["service.version"] = "unknown"
+    own["service.version"] = __version__
     return Resource.create(own).merge(OTELResourceDetector().detect())
 
 

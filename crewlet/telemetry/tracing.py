@@ -177,5 +177,5 @@ def _reference(trace: Trace) -> otel.Span:
 
 
 def _nanoseconds(moment: datetime) -> int:
-    """Clamped to what OTLP can encode: a handler may report any time, and one would fail a batch."""
+    """Clamped to OTLP's range: a handler may report any time, and a bad one fails the batch."""
     return min(max(0, (moment - _EPOCH) // timedelta(microseconds=1) * 1000), 2**63 - 1)

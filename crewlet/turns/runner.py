@@ -55,7 +55,10 @@ class TurnRunner:
         trace = event_of(work.letters[0]).trace.child()
         try:
             attempt = self._new_attempt(work, turn_id, trace)
-            settlement = await self._attempt(attempt)
+            if (tracing := self._services.tracing) is None:
+                settlement = await self._attempt(attempt)
+            else:
+                settlement = await tracing.run_turn(attempt, self._attempt)
         except Exception as error:
             if _is_outage(error):  # includes Fenced; the messages are not at fault
                 raise

@@ -22,6 +22,7 @@ from crewlet.turns.running import TurnRegistry
 if TYPE_CHECKING:
     from crewlet.a2a.replies import ReplyOutbox
     from crewlet.agents.services import AgentServices
+    from crewlet.telemetry.tracing import Tracing
 
 
 class Services(Struct, frozen=True):
@@ -44,3 +45,4 @@ class Services(Struct, frozen=True):
     outboxes: tuple[ReplyOutbox, ...] = ()
     data: Path | None = None
     agents: AgentServices | None = None
+    tracing: Tracing | None = None

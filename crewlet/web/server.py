@@ -19,6 +19,7 @@ import h11
 import msgspec
 import structlog
 import uvicorn
+from opentelemetry.trace import Tracer
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
@@ -51,6 +52,7 @@ def make_app(
     limits: Limits = DEFAULT_LIMITS,
     *,
     trouble: Callable[[], Trouble | None] = lambda: None,
+    tracer: Tracer | None = None,
 ) -> Starlette:
     """Create the node's web application.
 
@@ -59,7 +61,7 @@ def make_app(
     serves, also during a drain. `GET /ready` is 503 during startup, during a drain, and while
     `trouble` reports that the broker takes no messages.
     """
-    webhooks = Webhooks(edge, limits)
+    webhooks = Webhooks(edge, limits, tracer)
 
     async def webhook(request: Request) -> Response:
         return await webhooks(request)

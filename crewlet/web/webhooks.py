@@ -166,8 +166,9 @@ def too_large(limits: Limits) -> HttpRefusal:
 class Webhooks:
     """The endpoint. Its state between requests is the current load and the count of refusals."""
 
-    def __init__(self, edge: Edge, limits: Limits) -> None:
+    def __init__(self, edge: Edge, limits: Limits, tracer: otel.Tracer | None = None) -> None:
         self._edge = edge
+        self._tracer = tracer
         self._extended = edge if isinstance(edge, EdgeExtensions) else None
         self._refusals = (
             self._extended.refusals if self._extended else Refusals(lambda: datetime.now(UTC))
@@ -176,11 +177,12 @@ class Webhooks:
 
     async def __call__(self, request: Request) -> Response:
         vendor, event = _source_and_event(request)
-        with _tracer.start_as_current_span(
-            "webhook",
+        attributes = _span_attributes(request)
+        with (self._tracer or _tracer).start_as_current_span(
+            f"{request.method} {attributes['http.route']}",
             context=_propagator.extract(dict(request.headers)),
             kind=otel.SpanKind.SERVER,
-            attributes=_span_attributes(request),
+            attributes=attributes,
         ) as span:
             response = await self._respond(request, vendor, event, _trace(request, span))
             span.set_attribute("http.response.status_code", response.status_code)
