@@ -37,8 +37,9 @@ export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed 
     html`<th scope="col" class=${classOf(column)} style=${{ width: column.width }}>
       ${column.title}
     </th>`;
+  const caption = (column) => (typeof column.title === "string" ? column.title : "");
   const cell = (column, row) =>
-    html`<td class=${classOf(column)} data-label=${column.title}>${column.cell(row)}</td>`;
+    html`<td class=${classOf(column)} data-label=${caption(column)}>${column.cell(row)}</td>`;
   const line = (row, index) =>
     html`<tr
       key=${rowKey ? rowKey(row) : first + index}

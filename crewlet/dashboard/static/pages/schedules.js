@@ -1,0 +1,55 @@
+// The schedules of the company file: the next fire of each, and the outcome of its last one.
+
+import { useGet } from "../api.js";
+import { Badge, Card, Empty, Filters, Loaded, Page, Prose, SeatLink } from "../components.js";
+import { Table, TextFilter, Time } from "../components.js";
+import { html } from "../lib.js";
+import { coverage } from "../live.js";
+
+const SEATS_NAMED = 3;
+
+function Targets({ targets }) {
+  const more = targets.length - SEATS_NAMED;
+  return html`<span class="names">
+    ${targets.slice(0, SEATS_NAMED).map((handle) => html`<${SeatLink} handle=${handle} />`)}
+    ${more > 0 && html`<span>and ${more} more</span>`}
+  </span>`;
+}
+
+function Outcome({ outcome, note }) {
+  if (!outcome) return html`<span class="muted">has not fired yet</span>`;
+  const tone = outcome === "fired" ? "good" : "warn";
+  return html`<${Badge} tone=${tone}>${outcome.replaceAll("_", " ")}<//> <${Prose} text=${note} />`;
+}
+
+const COLUMNS = [
+  { title: "Next", cell: (row) => html`<${Time} at=${row.next} ago />` },
+  { title: "Name", cell: (row) => html`<b>${row.name}</b> <span class="muted">${row.scope}</span>` },
+  { title: "When", cell: (row) => html`<code>${row.cron}</code> ${row.zone}` },
+  { title: "Wakes", cell: (row) => html`<${Targets} targets=${row.targets} />` },
+  { title: "Last fire", cell: (row) => html`<${Time} at=${row.last} />`, minor: true },
+  { title: "Outcome", cell: (row) => html`<${Outcome} ...${row} />` },
+];
+
+function listed(rows, text) {
+  const next = (row) => Date.parse(row.next) || Number.MAX_SAFE_INTEGER;
+  const words = (row) => [row.name, row.scope, ...row.targets].join(" ").toLowerCase();
+  return rows.filter((row) => words(row).includes(text)).sort((a, b) => next(a) - next(b));
+}
+
+export default function Schedules({ query }) {
+  const text = (query.text ?? "").toLowerCase();
+  const list = (rows) => html`
+    <${Filters}><${TextFilter} name="text" label="Name, unit or seat" /><//>
+    <${Table} label="Schedules" columns=${COLUMNS} rows=${listed(rows, text)}
+      empty="No schedule matches." />`;
+  const none = html`<${Empty} title="No schedules">
+    Add <code>schedules</code> to a role or a unit in the company file.
+  <//>`;
+  const about = "Tasks that seats receive at fixed times.";
+  return html`<${Page} title="Schedules" about=${about} coverage=${coverage.use()}>
+    <${Loaded} of=${useGet("/schedules", null, { every: 10 })}>
+      ${({ rows }) => html`<${Card}>${rows.length ? list(rows) : none}<//>`}
+    <//>
+  <//>`;
+}

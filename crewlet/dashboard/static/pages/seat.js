@@ -1,0 +1,219 @@
+// One seat: its state and the reasons for it, the acts on it, and its turns, mail, asks and spend.
+
+import { useGet } from "../api.js";
+import { ActButton, Badge, Card, Empty, Facts, Loaded, Page, Prose } from "../components.js";
+import { Coverage, SeatLink, Table, Tabs, Time } from "../components.js";
+import { duration, money, number } from "../format.js";
+import { html } from "../lib.js";
+import { coverage, live } from "../live.js";
+import { href } from "../router.js";
+import { State } from "../states.js";
+
+const REFRESH = { every: 5 };
+const TURNS_SHOWN = 25;
+const MAIL_SHOWN = 50;
+
+/** Holds that end when their cause does. `seat.release` refuses them. */
+const NOT_RELEASED = /paused|unconfirmed|^(sandbox|run)$|handler/;
+
+const pathOf = (handle, rest = "") => `/seats/${encodeURIComponent(handle)}${rest}`;
+
+function Message({ label }) {
+  return html`<label class="field">
+    <span>${label}</span><textarea name="text" rows="4" required maxlength="8000" />
+  </label>`;
+}
+
+function Move({ seat }) {
+  const nodes = useGet("/fleet", null, { every: 15 }).data?.rows ?? [];
+  const others = nodes.filter((node) => node.state === "serving" && node.id !== seat.owner);
+  if (!others.length) return null;
+  const args = ({ node }) => ({ handle: seat.handle, node });
+  return html`<${ActButton} verb="seat.move" args=${args} label="Move" confirm="Move ${seat.handle}">
+    <p>The seat moves when its running turn has ended. Its mail moves with it.</p>
+    <label class="field">
+      <span>To node</span>
+      <select name="node">${others.map(({ id }) => html`<option value=${id}>${id}</option>`)}</select>
+    </label>
+  <//>`;
+}
+
+function Pause({ seat: { handle, paused_at } }) {
+  if (paused_at) {
+    return html`<${ActButton} verb="seat.resume" args=${{ handle }} label="Resume" primary />`;
+  }
+  const args = ({ stop }) => ({ handle, stop_running: Boolean(stop) });
+  return html`<${ActButton} verb="seat.pause" args=${args} label="Pause" confirm="Pause ${handle}">
+    <p>The seat starts no turn, on any node, until it is resumed. Its mail waits.</p>
+    <label class="check"><input type="checkbox" name="stop" />Also stop its running turn</label>
+  <//>`;
+}
+
+function Acts({ seat, working }) {
+  const { handle } = seat;
+  const withText = ({ text }) => ({ handle, text });
+  const release = (reason) =>
+    html`<${ActButton} key=${reason} verb="seat.release" args=${{ handle, reason }}
+      label="Release ${reason}" primary />`;
+  return html`${seat.holds.filter((hold) => !NOT_RELEASED.test(hold)).map(release)}
+    <${Pause} seat=${seat} />
+    <${ActButton} verb="seat.hold" args=${({ reason }) => ({ handle, reason })} label="Hold"
+      confirm="Hold ${handle}">
+      <p>The seat starts no turn until the hold is released, or the seat leaves its node.</p>
+      <label class="field">
+        <span>Reason</span><input name="reason" defaultValue="operator" required maxlength="60" />
+      </label>
+    <//>
+    <${Move} seat=${seat} />
+    <${ActButton} verb="seat.tell" args=${withText} label="Tell" confirm="Tell ${handle}">
+      <p>
+        ${working
+          ? "The running turn reads your note at its next round."
+          : "A note goes to a running turn, and this seat has none now. A task starts one."}
+      </p>
+      <${Message} label="Note" />
+    <//>
+    <${ActButton} verb="send" args=${withText} label="Send a task" confirm="New task for ${handle}"
+      done=${() => `The task is in the inbox of ${handle}.`}>
+      <${Message} label="Task" />
+    <//>`;
+}
+
+function Why({ handle }) {
+  const reason = ({ code, text }) =>
+    html`<li class="reason"><span><${Badge}>${code}<//></span><${Prose} text=${text} /></li>`;
+  return html`<${Card} title="Why" class="why">
+    <${Loaded} of=${useGet(pathOf(handle, "/why"), null, REFRESH)}>
+      ${({ rows }) => html`<ul class="plain">${rows.map(reason)}</ul>`}
+    <//>
+  <//>`;
+}
+
+const partial = (answer) => !answer.coverage.complete && html`<${Coverage} ...${answer} />`;
+
+const TURN_COLUMNS = [
+  {
+    title: "Started",
+    cell: (turn) => html`<a href=${href("turns", turn.id)}><${Time} at=${turn.started_at} /></a>`,
+  },
+  {
+    title: "Outcome",
+    cell: ({ failed, ended_at, outcome }) =>
+      html`<${Badge} tone=${failed ? "bad" : ended_at ? "good" : "info"}>${outcome}<//>`,
+  },
+  {
+    title: "Conversation",
+    cell: ({ conversation: key }) => key && html`<a href=${href("conversations", key)}>${key}</a>`,
+  },
+  { title: "Woken by", cell: (turn) => turn.woken_by, minor: true },
+  { title: "Took", cell: (turn) => duration(turn.duration_s), number: true },
+  { title: "Tokens", cell: (turn) => number(turn.tokens), number: true },
+];
+
+function Turns({ handle }) {
+  return html`<${Loaded} of=${useGet("/turns", { seat: handle, limit: TURNS_SHOWN }, REFRESH)}>
+    ${(page) => html`${partial(page)}
+      <${Table} label="Turns" columns=${TURN_COLUMNS} rows=${page.rows}
+        empty="No turn of this seat is recorded." />
+      <div class="actions">
+        <a class="button" href=${href("turns", { seat: handle })}>All turns</a>
+        <a class="button" href=${href("events", { seat: handle })}>All events</a>
+      </div>`}
+  <//>`;
+}
+
+const MAIL_COLUMNS = [
+  { title: "Waits", cell: (mail) => duration(mail.waits_s), class: "nowrap" },
+  { title: "From", cell: (mail) => mail.sender || mail.source },
+  { title: "Type", cell: (mail) => mail.type, minor: true },
+  { title: "Text", cell: (mail) => mail.text || mail.summary },
+  { title: "Delivered", cell: (mail) => (mail.handed_out ? "yes" : "not yet") },
+];
+
+function Mail({ handle }) {
+  return html`<${Loaded} of=${useGet(pathOf(handle, "/inbox"), { most: MAIL_SHOWN }, REFRESH)}>
+    ${({ rows }) => html`<${Table} label="Mail" columns=${MAIL_COLUMNS} rows=${rows}
+        empty="The inbox is empty." />
+      ${rows.length === MAIL_SHOWN && html`<p class="muted">These are the oldest messages.</p>`}`}
+  <//>`;
+}
+
+const ASK_COLUMNS = [
+  { title: "Asker", cell: (ask) => html`<${SeatLink} handle=${ask.asker} />` },
+  { title: "Asked", cell: (ask) => html`<${SeatLink} handle=${ask.target} />` },
+  { title: "State", cell: (ask) => html`<${Badge}>${ask.state}<//>` },
+  { title: "Reason", cell: (ask) => ask.reason },
+  { title: "Quiet for", cell: (ask) => duration(ask.quiet_s), number: true },
+];
+
+function Asks({ handle }) {
+  const own = (rows) => rows.filter((ask) => [ask.asker, ask.target].includes(handle)).reverse();
+  return html`<${Loaded} of=${useGet("/asks", { all: true }, REFRESH)}>
+    ${({ rows }) => html`<${Table} label="Asks" columns=${ASK_COLUMNS} rows=${own(rows)}
+      empty="This seat has not asked a colleague, or been asked, in the last seven days." />`}
+  <//>`;
+}
+
+function costOf({ cost_usd, unpriced_rounds }) {
+  if (!unpriced_rounds) return money(cost_usd);
+  return cost_usd ? `at least ${money(cost_usd)}` : "no price";
+}
+
+const spendColumns = (title) => [
+  { title, cell: (group) => group.key },
+  { title: "Requests", cell: (group) => number(group.rounds), number: true },
+  { title: "Tokens", cell: (group) => number(group.tokens), number: true },
+  { title: "Cost", cell: costOf, number: true },
+];
+
+function Spend({ handle }) {
+  const tables = ({ total, since, by_model, by_day }) => html`
+    <${Facts} items=${[
+      ["Since", html`<${Time} at=${since} />`],
+      ["Tokens", number(total.tokens)],
+      ["Cost", costOf(total)],
+    ]} />
+    <${Table} label="Spend by model" columns=${spendColumns("Model")} rows=${by_model} />
+    <${Table} label="Spend by day" columns=${spendColumns("Day (UTC)")}
+      rows=${by_day.filter((day) => day.rounds).reverse()} />`;
+  return html`<${Loaded} of=${useGet("/spend", { seat: handle }, { every: 30 })}>
+    ${(answer) => html`${partial(answer)}
+      ${answer.total.rounds ? tables(answer) : html`<${Empty}>No model request is recorded.<//>`}`}
+  <//>`;
+}
+
+const TABS = { turns: "Turns", mail: "Mail", asks: "Asks", spend: "Spend" };
+const VIEWS = new Map(Object.entries({ turns: Turns, mail: Mail, asks: Asks, spend: Spend }));
+
+function Summary({ handle, seat }) {
+  const now = live.use()?.seats.get(handle);
+  const dead = html`<a href=${href("dead-letters", { seat: handle })}>${number(now?.dead)}</a>`;
+  return html`<${Card} class="summary">
+    <${Facts} items=${[
+      ["State", now ? html`<${State} state=${now.state} />` : seat.state],
+      ["Since", now?.since && html`<${Time} at=${now.since} ago />`],
+      ["Node", seat.owner && html`<a href="#/fleet">${seat.owner}</a>`],
+      ["Unit", seat.unit],
+      ["Mail waiting", number(seat.waiting)],
+      ["In flight", number(seat.in_flight)],
+      ["Dead letters", now?.dead ? dead : number(now?.dead)],
+      ["Last turn", seat.last_turn && html`<${Time} at=${seat.last_turn} ago />`],
+      ["Paused by", seat.paused_by],
+    ]} />
+  <//>`;
+}
+
+export default function Seat({ params: { handle }, query }) {
+  const shown = useGet(pathOf(handle), null, REFRESH);
+  const seat = shown.data?.rows[0];
+  const View = VIEWS.get(query.tab) ?? Turns;
+  const about = seat && [seat.name, seat.goal].filter(Boolean).join(": ");
+  const actions = seat && html`<${Acts} seat=${seat} working=${Boolean(seat.running)} />`;
+  return html`<${Page} title=${handle} about=${about} actions=${actions} coverage=${coverage.use()}>
+    <${Loaded} of=${shown}>
+      ${() => html`<${Summary} handle=${handle} seat=${seat} />
+        <${Why} handle=${handle} />
+        <${Card}><${Tabs} tabs=${TABS} /><${View} handle=${handle} /><//>`}
+    <//>
+  <//>`;
+}
