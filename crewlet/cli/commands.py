@@ -12,6 +12,7 @@ from crewlet.cli import groups
 from crewlet.cli.apply import apply
 from crewlet.cli.budget import budget
 from crewlet.cli.channel import ask, channel
+from crewlet.cli.dashboard import dashboard
 from crewlet.cli.dlq import dlq
 from crewlet.cli.events import events
 from crewlet.cli.exits import OK, USAGE
@@ -24,6 +25,7 @@ from crewlet.cli.runner import run_in, say
 from crewlet.cli.schedule import schedule
 from crewlet.cli.seat import seat, seats
 from crewlet.cli.send import send
+from crewlet.cli.token import token
 from crewlet.cli.tools import tools
 from crewlet.cli.top import top
 from crewlet.cli.webhook import webhook
@@ -52,6 +54,8 @@ OPERATING: Final = (
     schedule,
     budget,
     workspace,
+    dashboard,
+    token,
     status,
     drain,
 )

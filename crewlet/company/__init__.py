@@ -21,6 +21,7 @@ from crewlet.company.model import (
 from crewlet.company.node_file import (
     NODE_ROLES,
     ApiSettings,
+    DashboardSettings,
     NodeIdentity,
     NodeSettings,
     check_node_settings,
@@ -37,6 +38,7 @@ __all__ = [
     "ApiSettings",
     "Company",
     "Contact",
+    "DashboardSettings",
     "FileRefused",
     "GenericIntegration",
     "HandlerSpec",

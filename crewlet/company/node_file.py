@@ -7,6 +7,7 @@ on the command line.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -27,6 +28,13 @@ from crewlet.topics import is_handle
 
 NODE_ID: Final = "node-0"
 NODE_ID_VARIABLE: Final = "CREWLET_NODE_ID"
+DASHBOARD_PORT: Final = 18400
+"""Far from 8400, because the nodes of one machine often use the ports that follow it."""
+
+_URL: Final = re.compile(
+    r"https?://(\[[0-9a-fA-F:]+:[0-9a-fA-F]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?/?"
+)
+_URL_RULE: Final = "write a scheme and a host without a path, such as https://crewlet.example.com"
 LONGEST_DRAIN_S: Final = 3600
 _ID_RULE: Final = "use lower-case letters, digits, '-' and '_', at most 63"
 NODE_ROLES: Final = ("data", "ingress", "seats", "workers")
@@ -45,6 +53,18 @@ class ApiSettings(Struct, frozen=True, kw_only=True):
 
     host: str = "127.0.0.1"
     port: int = 8400
+
+
+class DashboardSettings(Struct, frozen=True, kw_only=True):
+    """Address of the dashboard and the API. Without a port: DASHBOARD_PORT or, if taken, any free.
+
+    `url` is the address that browsers use, if a proxy or another name leads to the listener.
+    """
+
+    enabled: bool = True
+    host: str = "127.0.0.1"
+    port: int | None = None
+    url: str = ""
 
 
 class NodeIdentity(Struct, frozen=True, kw_only=True):
@@ -66,12 +86,14 @@ class NodeSettings(Struct, frozen=True, kw_only=True):
     node: NodeIdentity = field(default_factory=NodeIdentity)
     drain_timeout_s: float = 30.0
     lease: Timing = field(default_factory=Timing)
+    dashboard: DashboardSettings | None = None
 
 
 _NODE_FILE: Final = {
     "debug": Key(shape="flag", default="false", example="true", about="Log in more detail."),
     "stream": Key(shape="table", of="stream", about="Where the broker runs."),
     "api": Key(shape="table", of="api", about="Address of the HTTP server."),
+    "dashboard": Key(shape="table", of="dashboard", about="Address of the dashboard and the API."),
     "node": Key(shape="table", of="node", about="Id, capacity, labels and roles."),
     "lease": Key(shape="table", of="lease", about="How soon a failed node's seats are taken over."),
     "drain_timeout_s": Key(
@@ -123,6 +145,24 @@ _API: Final = {
     ),
 }
 
+_DASHBOARD: Final = {
+    "enabled": Key(shape="flag", default="true", example="false", about="Open the listener."),
+    "host": _API["host"],
+    "port": Key(
+        shape="integer",
+        default=f"{DASHBOARD_PORT}, or a free port if that is taken",
+        minimum=0,
+        maximum=65535,
+        example="9000",
+        about="Port to bind; 0 selects a free port.",
+    ),
+    "url": Key(
+        shape="line",
+        example="https://crewlet.example.com",
+        about="The address that browsers use, if a proxy or a host name leads to the listener.",
+    ),
+}
+
 _NODE: Final = {
     "id": Key(
         shape="line",
@@ -162,6 +202,7 @@ NODE_SECTIONS: Final[Mapping[str, Section]] = {
     "node file": _NODE_FILE,
     **STREAM_SECTIONS,
     "api": _API,
+    "dashboard": _DASHBOARD,
     "node": _NODE,
     "lease": _LEASE,
 }
@@ -211,6 +252,8 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
                 f"node.labels: {shown(name)} is not a valid name: "
                 "use lower-case letters, digits and '_'"
             )
+    if settings.dashboard and (url := settings.dashboard.url) and not _URL.fullmatch(url):
+        raise ConfigError(f"dashboard.url: {shown(url)} is not valid: {_URL_RULE}")
     if own_broker:
         _check_roles(settings.stream, node.roles)
         stream.checked(settings.stream)
@@ -257,6 +300,20 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
         ),
         drain_timeout_s=float(record.number("drain_timeout_s", 30.0)),
         lease=_lease(record, report),
+        dashboard=_dashboard(record.record("dashboard"), report),
+    )
+
+
+def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings | None:
+    if block is None:
+        return None
+    if (url := block.line("url")) and not _URL.fullmatch(url):
+        report.add(*block.at("url"), f"{block.written('url')} is not valid: {_URL_RULE}")
+    return DashboardSettings(
+        enabled=block.flag("enabled", default=True),
+        host=block.line("host") or "127.0.0.1",
+        port=int(block.number("port", 0)) if "port" in block.values else None,
+        url=url,
     )
 
 

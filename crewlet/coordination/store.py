@@ -110,6 +110,9 @@ MEMORY: Final = Bucket("memory")
 """The seats' notes. It is not among BUCKETS, which a node creates at its start: the first note
 creates it."""
 
+TOKENS: Final = Bucket("tokens")
+"""The digests of API tokens and browser sessions. Like MEMORY, it is created on first use."""
+
 BUCKETS: Final = (
     LEASES,
     LEDGER,

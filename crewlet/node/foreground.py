@@ -21,13 +21,14 @@ import structlog
 from actors import failpoints
 from actors.ports import BrokerError
 from crewlet import logs
-from crewlet.company import Company, NodeSettings, load_company
+from crewlet.company import Company, DashboardSettings, NodeSettings, load_company
 from crewlet.company.load import CompanyFile
 from crewlet.demo import relay
 from crewlet.errors import CrewletError, NodeRefused
 from crewlet.node.child_processes import end_children, reap_orphans
 from crewlet.node.console import USUAL as USUAL
 from crewlet.node.console import Console, Progress
+from crewlet.node.dashboard_line import dashboard_line
 from crewlet.node.garbage import collected_seldom
 from crewlet.node.node import Node
 from crewlet.node.safe_output import safe_output
@@ -111,10 +112,11 @@ def _arm_failpoints() -> None:
 
 def _settings(path: Path | None, port: int | None) -> NodeSettings:
     settings = node_settings(path)
-    if port is None:
-        return settings
-    api = msgspec.structs.replace(settings.api, port=port)
-    return msgspec.structs.replace(settings, api=api)
+    api = settings.api if port is None else msgspec.structs.replace(settings.api, port=port)
+    dashboard = settings.dashboard or DashboardSettings()
+    if api.port == 0 and dashboard.port is None:
+        dashboard = msgspec.structs.replace(dashboard, port=0)
+    return msgspec.structs.replace(settings, api=api, dashboard=dashboard)
 
 
 def _demo(data: Path) -> tuple[Company, str]:
@@ -153,6 +155,7 @@ async def _serve(node: Node, file: CompanyFile | None, data: Path, quiet: bool, 
     starting.result()
     reap_orphans()
     console = Console(quiet)
+    dashboard = "" if quiet else await dashboard_line(node)
     if node.reconcile.notice:
         console.warn(node.reconcile.notice)
     progress = Progress(console, node, data)
@@ -165,8 +168,13 @@ async def _serve(node: Node, file: CompanyFile | None, data: Path, quiet: bool, 
     if not quiet:
         node.queue.add_listener(progress.event)
         beside.append(asyncio.ensure_future(progress.old_questions()))
-    if file is None and not node.reconcile.notice and (key := node.edge.secret("github")):
+    key = node.edge.secret("github") if file is None and not node.reconcile.notice else None
+    if key:
         beside.append(asyncio.ensure_future(_demo_relay(node, data, key, console, quiet).run()))
+    if dashboard:
+        console.line(dashboard)
+    if key:
+        console.line("")
     await stopping
     for task in beside:
         task.cancel()
@@ -185,7 +193,6 @@ def _demo_relay(node: Node, data: Path, key: bytes, console: Console, quiet: boo
     console.line(f"board        {demo.board.path}")
     if not quiet and not demo.open_issue():
         console.line("again        this run continues the last; to start anew: --data NEW_FOLDER")
-    console.line("")
     return demo
 
 

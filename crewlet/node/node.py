@@ -44,6 +44,7 @@ from crewlet.inbound.followers import Followers
 from crewlet.inbound.lookup import Look, Lookups
 from crewlet.inbound.router import Router
 from crewlet.node.agents import build_agent_services
+from crewlet.node.api import NodeApi
 from crewlet.node.current_company import CurrentCompany
 from crewlet.node.data_folder import DataFolder
 from crewlet.node.fleet import FleetService
@@ -129,6 +130,7 @@ class Node:
         self._reflect = reflect
         self._lookups = Lookups(lookups or {}, self._company_folder)
         self._web = WebServer() if web else None
+        self.api = NodeApi(self)
         self._admin = admin
         self._apply = apply
         self._strategy = strategy
@@ -225,6 +227,8 @@ class Node:
                 self.reconcile.add_listener(listener.follow)
         self._closers.push_async_callback(self.reconcile.stop)
         await self.reconcile.start()
+        self._closers.push_async_callback(self.api.stop)
+        await self.api.start()
         if self._admin and self._folder is not None:
             admin = AdminServer(self, self._folder.path)
             self._closers.push_async_callback(admin.stop)

@@ -41,6 +41,11 @@ DEFAULT_LIMITS = Limits()
 HEAD_BYTES: Final = 64 * 1024
 """Maximum size of a request head."""
 
+FRAME_BYTES: Final = 64 * 1024
+"""Maximum size of a WebSocket message from a client."""
+
+PORT_SETTING: Final = "with --port or as `api.port`"
+
 log = structlog.get_logger()
 BACKLOG: Final = 1024
 KEEP_ALIVE_S: Final = 5
@@ -122,6 +127,7 @@ class BoundedProtocol(H11Protocol):
         self._head_s = head_s
         self._most = most
         self._head_timer: asyncio.TimerHandle | None = None
+        self._upgraded = False
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -141,6 +147,12 @@ class BoundedProtocol(H11Protocol):
             self._arm()
         else:
             self._disarm()
+
+    def handle_websocket_upgrade(self, event: h11.Request) -> None:
+        """Stop the head timer for good: a WebSocket sends no further head, so it would be cut."""
+        self._upgraded = True
+        self._disarm()
+        super().handle_websocket_upgrade(event)
 
     def shutdown(self) -> None:
         with suppress(h11.LocalProtocolError):
@@ -162,7 +174,7 @@ class BoundedProtocol(H11Protocol):
         return self.cycle is None or self.cycle.response_complete
 
     def _arm(self) -> None:
-        if self._head_timer is None and not self.transport.is_closing():
+        if self._head_timer is None and not self._upgraded and not self.transport.is_closing():
             self._head_timer = self.loop.call_later(self._head_s, self._on_head_timeout)
 
     def _disarm(self) -> None:
@@ -193,9 +205,19 @@ class WebServer:
     """An HTTP server that starts and stops within a running event loop.
 
     `head_s` is the timeout for a request head. `most` is the maximum number of connections.
+    `sockets` allows WebSockets. `port_setting` tells the user where to choose another port.
     """
 
-    def __init__(self, *, head_s: float = 10.0, most: int = 1000) -> None:
+    def __init__(
+        self,
+        *,
+        head_s: float = 10.0,
+        most: int = 1000,
+        sockets: bool = False,
+        port_setting: str = PORT_SETTING,
+    ) -> None:
+        self._sockets = sockets
+        self._port_setting = port_setting
         self._head_s = head_s
         self._most = most
         self._state = ServerState()
@@ -213,8 +235,8 @@ class WebServer:
         A host name is served on its first address, IPv4 before IPv6.
         """
         assert self._server is None, "started twice"
-        config = _config(app)
-        listener = await _bind(host, port)
+        config = _config(app, sockets=self._sockets)
+        listener = await _bind(host, port, self._port_setting)
         self._port = listener.getsockname()[1]
         self._state = ServerState()
         self._state.default_headers = list(config.encoded_headers)
@@ -258,11 +280,13 @@ async def _wait_for_requests(state: ServerState, within_s: float) -> None:
     await asyncio.sleep(0)
 
 
-def _config(app: ASGIApp) -> uvicorn.Config:
+def _config(app: ASGIApp, *, sockets: bool = False) -> uvicorn.Config:
     config = uvicorn.Config(
         app,
         http=BoundedProtocol,
-        ws="none",
+        ws="websockets-sansio" if sockets else "none",
+        ws_max_size=FRAME_BYTES,
+        ws_per_message_deflate=False,  # it would compress each frame once for each tab
         lifespan="off",
         interface="asgi3",
         log_config=None,
@@ -278,7 +302,7 @@ def _config(app: ASGIApp) -> uvicorn.Config:
     return config
 
 
-async def _bind(host: str, port: int) -> socket.socket:
+async def _bind(host: str, port: int, setting: str = PORT_SETTING) -> socket.socket:
     if not 0 <= port <= 65535:  # getaddrinfo would take it modulo 65536
         raise NodeRefused(f"cannot listen on {host}:{port}: a port is between 0 and 65535")
     loop = asyncio.get_running_loop()
@@ -295,15 +319,15 @@ async def _bind(host: str, port: int) -> socket.socket:
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()
-        raise NodeRefused(_bind_error(host, port, error)) from None
+        raise NodeRefused(_bind_error(host, port, error, setting)) from None
     return listener
 
 
-def _bind_error(host: str, port: int, error: OSError) -> str:
+def _bind_error(host: str, port: int, error: OSError, setting: str) -> str:
     if error.errno == errno.EADDRINUSE:
         return (
             f"port {port} on {host} is in use by another process; "
-            "choose another with --port or as `api.port`, or 0 for any free one"
+            f"choose another {setting}, or 0 for any free one"
         )
     if error.errno == errno.EACCES:
         return f"port {port} on {host} needs privileges; choose one above 1023"

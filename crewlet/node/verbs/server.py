@@ -25,6 +25,7 @@ from crewlet.node.verbs.revisions import RevisionVerbs
 from crewlet.node.verbs.run import RunVerbs
 from crewlet.node.verbs.schedule import ScheduleVerbs
 from crewlet.node.verbs.seat import SeatVerbs
+from crewlet.node.verbs.token import TokenVerbs
 from crewlet.node.verbs.tools import ToolVerbs
 from crewlet.node.verbs.top import TopVerbs
 from crewlet.node.verbs.tracing import TraceVerbs
@@ -59,6 +60,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **WebhookVerbs(node).table(),
         **ToolVerbs(node).table(),
         **TopVerbs(node).table(),
+        **TokenVerbs(node).table(),
     }
 
 

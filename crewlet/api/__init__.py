@@ -1,0 +1,1 @@
+"""The HTTP API and the dashboard's files, served on a listener of their own (docs/guide/api.md)."""

@@ -1,0 +1,95 @@
+"""The routes of the dashboard's listener."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import cache, partial
+from typing import Final
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route, Router, WebSocketRoute
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from actors.admin import Refused
+from crewlet.api.desk import Desk, check_role
+from crewlet.api.guard import Login, error_response, guarded, json_body
+from crewlet.api.openapi import document
+from crewlet.api.origins import Origins
+from crewlet.api.refusals import unauthorized
+from crewlet.api.session import serve_session
+from crewlet.api.sockets import Sockets, Stream
+from crewlet.api.static import serve_file
+from crewlet.api.table import ENDPOINTS, Endpoint
+from crewlet.web.responses import json_response
+
+PROMETHEUS: Final = "text/plain; version=0.0.4; charset=utf-8"
+
+
+def make_api(
+    desk: Desk,
+    login: Login,
+    origins: Origins,
+    *,
+    stream: Stream,
+    metrics: Callable[[], Awaitable[bytes]],
+) -> ASGIApp:
+    described = cache(partial(document, desk.verbs))
+
+    async def serve_metrics(request: Request) -> Response:
+        await login.grant_of(request)
+        return Response(await metrics(), media_type=PROMETHEUS)
+
+    async def serve_openapi(request: Request) -> Response:
+        await login.grant_of(request)
+        return json_response(200, described())
+
+    routes = [
+        Route("/", serve_file),
+        Route("/static/{name:path}", serve_file),
+        Route("/session", partial(serve_session, login), methods=["GET", "POST", "DELETE"]),
+        Route("/metrics", serve_metrics),
+        Route("/openapi.json", serve_openapi),
+        WebSocketRoute("/ws/stream", Sockets(login, desk, stream)),
+        *(
+            Route(each.path, partial(_serve_verb, desk, login, each), methods=[each.method])
+            for each in ENDPOINTS
+        ),
+    ]
+    router = Router(routes, redirect_slashes=False, default=_not_found)
+
+    async def routed(scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            # With "app" in the scope, Starlette raises for a wrong method and sends no plain text.
+            await router({**scope, "app": router}, receive, send)
+        except HTTPException as error:
+            allowed = dict(error.headers or {})
+            why = f"this path takes {allowed.get('Allow')}"
+            response = error_response(Refused("method_not_allowed", why))
+            response.headers.update(allowed)
+            await response(scope, receive, send)
+
+    return guarded(routed, origins)
+
+
+async def _not_found(scope: Scope, receive: Receive, send: Send) -> None:
+    raise Refused("not_found", f"no path {scope['path'][:100]!r}; /openapi.json lists all")
+
+
+async def _serve_verb(desk: Desk, login: Login, endpoint: Endpoint, request: Request) -> Response:
+    grant = await login.grant_of(request)
+    check_role(grant, endpoint)
+    if endpoint.act:
+        if request.query_params:  # such as `?dry_run=true`, which must not be ignored
+            raise Refused("bad_args", "an act takes its arguments in the body only", exit=2)
+        args = await json_body(request)
+        if not await login.authenticator.confirmed(grant):
+            raise unauthorized()
+    else:
+        args = dict(request.path_params)
+        for name, value in request.query_params.multi_items():
+            if name in args:
+                raise Refused("bad_args", f"{name[:64]!r} is given twice", exit=2)
+            args[name] = value
+    return Response(await desk.answer(grant, endpoint, args), media_type="application/json")

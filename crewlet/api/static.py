@@ -1,0 +1,43 @@
+"""Serves the dashboard's files. They contain no data, so they need no login."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from pathlib import Path
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from actors.admin import Refused
+
+ROOT: Final = Path(__file__).parent.parent / "dashboard" / "static"
+
+_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]*")
+_TYPES: Final = {
+    ".html": "text/html",
+    ".css": "text/css",
+    ".js": "text/javascript",
+    ".mjs": "text/javascript",
+    ".json": "application/json",
+    ".svg": "image/svg+xml",
+    ".png": "image/png",
+}
+
+
+async def serve_file(request: Request) -> Response:
+    name = request.path_params.get("name", "index.html")
+    missing = Refused("not_found", f"the dashboard has no file {name[:100]!r}")
+    if not all(_PART.fullmatch(part) for part in name.split("/")):
+        raise missing
+    try:
+        content = (ROOT / name).read_bytes()
+    except OSError:
+        raise missing from None
+    tag = f'"{hashlib.sha256(content).hexdigest()[:32]}"'
+    headers = {"etag": tag, "cache-control": "no-cache"}
+    if request.headers.get("if-none-match") == tag:
+        return Response(status_code=304, headers=headers)
+    kind = _TYPES.get(Path(name).suffix, "text/plain")
+    return Response(content, headers=headers, media_type=kind)

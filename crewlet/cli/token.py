@@ -1,0 +1,81 @@
+"""`crewlet token`: creates, lists and revokes the tokens of the HTTP API."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Final
+
+import click
+
+from crewlet.cli.node_client import ask
+from crewlet.cli.options import node_option, output_option
+from crewlet.cli.output import Output
+from crewlet.cli.remote_command import DONE, RemoteCommand, group
+from crewlet.cli.table import Column
+
+ROLES: Final = click.Choice(["viewer", "operator"])
+
+EPILOG: Final = """\b
+Examples:
+  crewlet token create prometheus --days 365
+  crewlet token create deploy --role operator -o json
+"""
+
+
+@click.command(epilog=EPILOG, short_help="Create a token and print it once.")
+@click.argument("name")
+@click.option(
+    "--role", type=ROLES, default="viewer", show_default=True, help="An operator may also act."
+)
+@click.option(
+    "--days",
+    type=click.FloatRange(0, 3650, min_open=True),
+    default=90,
+    metavar="N",
+    show_default=True,
+    help="Days until the token expires.",
+)
+@node_option
+@output_option
+def create(name: str, role: str, days: float, data: Path, out: Output) -> None:
+    """Create a token and print it once.
+
+    Send it as `Authorization: Bearer TOKEN` to any node of the fleet.
+    """
+    for row in ask(data, "token.create", {"name": name, "role": role, "days": days}):
+        if out.format != "table":
+            out.one(row)
+            continue
+        made = json.loads(row)
+        click.echo(made["token"])
+        until = made["expires_at"][:10]
+        click.echo(f"{name}: {role} until {until}; the token cannot be shown again", err=True)
+
+
+TOKENS: Final = (
+    RemoteCommand(
+        words="token ls",
+        about="List tokens, login links and browser sessions.",
+        columns=(
+            Column("name"),
+            Column("kind"),
+            Column("role"),
+            Column("state"),
+            Column("created_by", "by", spare=1),
+            Column("expires_at", "expires"),
+        ),
+        examples="token ls\ntoken ls -o json",
+    ),
+    RemoteCommand(
+        words="token revoke",
+        about="Revoke a token or a session on every node.",
+        more="Its open streams are closed.",
+        params=(click.Argument(["name"]),),
+        columns=DONE,
+        examples="token revoke prometheus",
+    ),
+)
+
+token = group("token", "Tokens of the HTTP API.", TOKENS)
+token.commands = {"create": create, **token.commands}

@@ -1,0 +1,46 @@
+"""The last line of the greeting of `crewlet up`: the dashboard's address or a login link."""
+
+from __future__ import annotations
+
+import asyncio
+import getpass
+import os
+from contextlib import suppress
+from typing import Final
+
+from crewlet.errors import StoreUnavailable
+from crewlet.node.node import Node
+
+LINK_MINUTES: Final = 15
+STORE_S: Final = 3.0
+STDOUT: Final = 1
+
+
+async def dashboard_line(node: Node) -> str:
+    """Return the line; empty if the node serves no dashboard."""
+    if not node.api.url:
+        return ""
+    if _read_by_a_person():
+        with suppress(StoreUnavailable, TimeoutError):
+            async with asyncio.timeout(STORE_S):
+                link = await node.api.link(valid_s=LINK_MINUTES * 60, by=_user())
+            return (
+                f"login        the link works once, within {LINK_MINUTES} minutes; "
+                f"for another: crewlet dashboard\ndashboard    {link}"
+            )
+    return f"dashboard    {node.api.url}  (for a login link: crewlet dashboard)"
+
+
+def _read_by_a_person() -> bool:
+    """The link makes its reader an operator, so it must not reach a log.
+
+    CI jobs and containers (where the node is process 1) log even a terminal's output.
+    """
+    return os.isatty(STDOUT) and not os.environ.get("CI") and os.getpid() != 1
+
+
+def _user() -> str:
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # the uid has no name
+        return ""
