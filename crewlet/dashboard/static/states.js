@@ -27,6 +27,7 @@ const STATES = new Map(
     slot: ["queued", "info"],
     working: ["working", "info"],
     idle: ["idle", ""],
+    unknown: ["unknown", ""],
   }),
 );
 const ORDER = [...STATES.keys()];

@@ -58,7 +58,7 @@ function Cause({ state, seats }) {
       ${oldest.since && html`<div class="muted">began <${Time} at=${oldest.since} ago /></div>`}
     </div>
     <div>
-      ${oldest.fix && html`<div>Way out${whose}: <${Prose} text=${oldest.fix} /></div>`}
+      ${oldest.fix && html`<div>Way out${whose}: <code>${oldest.fix}</code></div>`}
       <div class="muted clamped"><${Prose} text=${oldest.detail} /></div>
     </div>
   </li>`;

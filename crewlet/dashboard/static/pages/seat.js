@@ -14,7 +14,7 @@ const TURNS_SHOWN = 25;
 const MAIL_SHOWN = 50;
 
 /** Holds that end when their cause does. `seat.release` refuses them. */
-const NOT_RELEASED = /paused|unconfirmed|^(sandbox|run)$|handler/;
+const NOT_RELEASED = ["paused", "unconfirmed", "run", "no handler"];
 
 const pathOf = (handle, rest = "") => `/seats/${encodeURIComponent(handle)}${rest}`;
 
@@ -55,7 +55,7 @@ function Acts({ seat, working }) {
   const release = (reason) =>
     html`<${ActButton} key=${reason} verb="seat.release" args=${{ handle, reason }}
       label="Release ${reason}" primary />`;
-  return html`${seat.holds.filter((hold) => !NOT_RELEASED.test(hold)).map(release)}
+  return html`${seat.holds.filter((hold) => !NOT_RELEASED.includes(hold)).map(release)}
     <${Pause} seat=${seat} />
     <${ActButton} verb="seat.hold" args=${({ reason }) => ({ handle, reason })} label="Hold"
       confirm="Hold ${handle}">
