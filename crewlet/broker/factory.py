@@ -11,7 +11,7 @@ import structlog
 from msgspec.structs import replace
 
 from actors.delivery import Mailbox
-from actors.ports import PUBLISH_S, NotLive, Receipt, Unavailable
+from actors.ports import PUBLISH_S, NoMailbox, NotLive, Receipt, Unavailable
 from crewlet import topics
 from crewlet.broker.health import Trouble
 from crewlet.broker.jetstream.client import JetStreamBroker
@@ -97,7 +97,12 @@ class EmbeddedBroker(JetStreamBroker):
             if self._dropped_events:
                 log.warning("event_history_resumed", events_lost=self._dropped_events)
                 self._dropped_events = 0
-        return await super().publish(topic, body, message_id=message_id, within_s=within_s)
+        try:
+            return await super().publish(topic, body, message_id=message_id, within_s=within_s)
+        except NoMailbox:
+            if self._restoring is None or self._restoring.done():
+                raise
+            raise Unavailable("the restarted broker's mailboxes are being created") from None
 
     async def ensure(self, mailbox: Mailbox) -> bool:
         created = await super().ensure(mailbox)
