@@ -80,7 +80,7 @@ def show(handle: str, tool: str, data: Path, out: Output) -> None:
     epilog="""\b
 Examples:
   crewlet tools call triage github__get_issue '{"owner": "acme", "repo": "app", "number": 7}'
-  crewlet tools call triage board__comment - < arguments.json
+  cat arguments.json | crewlet tools call triage board__comment -
 \b
 Exit codes: 0 done, 1 the call failed or its outcome is unknown, 3 refused.
 """

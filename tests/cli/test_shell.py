@@ -244,6 +244,10 @@ LINES = {
     "run fail": "run fail dev r1",
     "run ask": "run ask dev r1 'Which branch?'",
     "run take": "run take dev r1",
+    "run answer": "run answer dev r1 yes",
+    "tools ls": "tools ls dev",
+    "tools show": "tools show dev board__read",
+    "tools call": "tools call dev board__read {}",
     "node label": "node label zone=west",
     "apply": f"apply {FILE}",
     "revision diff": "revision diff 1 1",
@@ -263,6 +267,9 @@ LINES = {
 ENDLESS = {"trace on": "trace on dev"}
 OF_A_RUN = {"run show", "run complete", "run fail", "run ask", "run take"}
 REFUSED = {
+    "run answer",
+    "tools show",
+    "tools call",
     "webhook test",
     "seat keep",
     "seat tell",
@@ -386,6 +393,6 @@ def test_the_guide_has_every_reason_of_why():
     import crewlet.node.verbs.why_rules as module
 
     codes = set(re.findall(r'Reason\(\s*"(\w+)"', Path(module.__file__).read_text()))
-    codes |= {health.STORAGE_FULL, health.SERVER_DOWN}
+    codes |= {health.STORAGE_FULL, health.SERVER_DOWN, *module._REQUESTS.values()}
     table = "".join(re.findall(r"^\| (`.*?) \|", GUIDE.read_text(), re.MULTILINE))
     assert codes == set(re.findall(r"`(\w+)`", table))

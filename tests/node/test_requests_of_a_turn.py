@@ -39,7 +39,7 @@ KEYS: Final = "$KV.crewlet_"
 READ: Final = Counter(
     {
         "claims": 1,  # was the delivery routed before?
-        "followers": 1,  # who is in the conversation?
+        "followers": 2,  # who is in the conversation? has the loop guard a count to reset?
         "ledger": 2,  # was it completed before? does the row exist after the write?
         FETCH: 2,  # the inbox and the reflect mailbox
     }

@@ -52,6 +52,11 @@ GOOD: dict[str, dict[str, object]] = {
     "run.ask": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
     "run.take": {"handle": "dev", "run_id": "r1"},
     "run.answer": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
+    "tools.ls": {"handle": "dev"},
+    "tools.show": {"handle": "dev", "tool": "board__read"},
+    "tools.call": {"handle": "dev", "tool": "a secret thing"},
+    "budget.ls": {},
+    "workspace.ls": {},
     "node.ls": {},
     "node.drain": {},
     "node.undrain": {},
@@ -118,7 +123,10 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 assert event.value("outcome", str, "") in ("done", "refused")
                 assert "secret" not in str(event), verb
                 wanted = {"send": "dev", "dlq.drop": "17", "dlq.replay": ""}.get(verb)
-                if verb.startswith(("seat.", "run.", "trace.", "webhook.")) or verb == "tell":
+                if (
+                    verb.startswith(("seat.", "run.", "tools.", "trace.", "webhook."))
+                    or verb == "tell"
+                ):
                     wanted = "dev"
                 assert event.value("target", str, "?") == (wanted if wanted is not None else "n1")
 
