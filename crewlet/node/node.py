@@ -54,6 +54,7 @@ from crewlet.node.joint_stop import wait_for_stopping_peers
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes
 from crewlet.node.pauses import Pauses, PauseWatch, SeatHolds
 from crewlet.node.reconcile import RevisionReconciler
+from crewlet.node.record import open_record
 from crewlet.node.router_takeover import RouterTakeover
 from crewlet.node.seat_factory import Reflect, SeatFactory
 from crewlet.node.seat_handlers import SeatHandlers
@@ -167,6 +168,7 @@ class Node:
         )
         self.queue = Publisher(self.broker, node_id=self.node_id, clock=self.clock)
         self.telemetry = Telemetry(self, self._closers)
+        self.record = open_record(self, self._folder and self._folder.path, self._closers)
         for listener in self._early_listeners:
             self.queue.add_listener(listener)
         self.edge = WebhookEdge(

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final, TypeAlias
 
+import msgspec
 import structlog
-from msgspec import Struct
+from msgspec import Raw, Struct
 
 from actors.ports import PUBLISH_S, BrokerError, Clock, NotLive, Receipt, TooLarge, Unavailable
 from crewlet import topics
@@ -17,6 +18,7 @@ from crewlet.events import Event, decode, encode
 from crewlet.events.envelope import MAX_EVENT_BYTES
 
 Listener: TypeAlias = Callable[[str, Event], None]
+Recorder: TypeAlias = Callable[[Event, bytes], None]
 
 RETRY_S: Final = 0.2
 LONGEST_RETRY_S: Final = 2.0
@@ -24,6 +26,8 @@ LONGEST_RETRY_S: Final = 2.0
 UNKNOWN_AFTER_S: Final = 60.0
 """How long a publish is retried under its id: longer than any measured broker election (12 s), and
 shorter than the broker's duplicate window (2 minutes)."""
+
+MAX_IN_DOUBT: Final = 10_000
 
 log = structlog.get_logger(__name__)
 
@@ -43,12 +47,21 @@ class Publisher:
         self._node_id = node_id
         self._clock = clock
         self._listeners: list[Listener] = []
+        self._recorders: list[Recorder] = []
+        self._in_doubt: dict[str, None] = {}
         self._background: dict[asyncio.Task[object], None] = {}
 
     def add_listener(self, listener: Listener) -> None:
         """Call the listener in the publishing task after the broker has stored an event. Its
         exceptions are logged, so that telemetry cannot fail a publish."""
         self._listeners.append(listener)
+
+    def add_recorder(self, recorder: Recorder) -> None:
+        """Like `add_listener`, with the event's JSON, and only for the first publish of an event.
+
+        Relays and duplicates are left out, so that a fleet records each event once.
+        """
+        self._recorders.append(recorder)
 
     async def publish(
         self,
@@ -57,12 +70,15 @@ class Publisher:
         *,
         message_id: str = "",
         within_s: float = UNKNOWN_AFTER_S,
+        attached: Mapping[str, object] | None = None,
     ) -> Published:
         """Store the event under `message_id`, by default its own id. `event` is not changed.
 
         Raises TooLarge or NotLive if nothing was sent, and NoMailbox for a seat's topic without a
         mailbox. Raises PublishUnknown if the broker does not answer within `within_s` seconds or
         the client stops meanwhile. Listeners are called only after a success.
+
+        `attached` has body fields that only the recorders get; the broker does not store them.
         """
         stamped = event.stamped(self._node_id)
         body = encode(stamped)
@@ -71,6 +87,11 @@ class Publisher:
                 f"event {event.id} has {len(body)} bytes; a mailbox takes {MAX_EVENT_BYTES}"
             )
         receipt = await self._until_known(topic, body, message_id or event.id, within_s)
+        # A duplicate may be this node's own earlier try, which was stored but not confirmed.
+        first = not receipt.duplicate or (message_id or event.id) in self._in_doubt
+        self._in_doubt.pop(message_id or event.id, None)
+        if first and not event.node:
+            self._tell_recorders(stamped, body, attached)
         self._tell(topic, stamped)
         return Published(stamped, receipt)
 
@@ -88,6 +109,10 @@ class Publisher:
                 )
             except Unavailable:
                 unknown = True
+                self._doubt(message_id)
+            except asyncio.CancelledError:
+                self._doubt(message_id)
+                raise
             except NotLive:
                 if not unknown:
                     raise
@@ -99,11 +124,22 @@ class Publisher:
             if left_s <= 0:
                 raise PublishUnknown(message_id, topic, within_s)
 
-    async def record(self, event: Event, *, within_s: float = 10.0) -> None:
+    def _doubt(self, message_id: str) -> None:
+        self._in_doubt[message_id] = None
+        if len(self._in_doubt) > MAX_IN_DOUBT:
+            del self._in_doubt[next(iter(self._in_doubt))]
+
+    async def record(
+        self, event: Event, *, within_s: float = 10.0, attached: Mapping[str, object] | None = None
+    ) -> None:
         """Publish to the event history. A failure is only logged, so that recording cannot block
         the work."""
         try:
-            await self.publish(topics.event(event.type), event, within_s=within_s)
+            topic = topics.event(event.type)
+            if attached:
+                await self.publish(topic, event, within_s=within_s, attached=attached)
+            else:  # a subclass may override `publish` without this argument
+                await self.publish(topic, event, within_s=within_s)
         except (BrokerError, CrewletError, ValueError) as error:  # ValueError: bad topic or text
             log.error("event_not_recorded", type=event.type, id=event.id, error=str(error))
 
@@ -144,6 +180,19 @@ class Publisher:
                 listener(topic, event)
             except (Exception, asyncio.CancelledError):  # it may read a cancelled task
                 log.exception("publish_listener_failed", topic=topic, id=event.id)
+
+    def _tell_recorders(
+        self, event: Event, body: bytes, attached: Mapping[str, object] | None
+    ) -> None:
+        if attached and self._recorders:
+            fields = {key: Raw(msgspec.json.encode(value)) for key, value in attached.items()}
+            event = msgspec.structs.replace(event, body={**event.body, **fields})
+            body = encode(event)
+        for recorder in self._recorders:
+            try:
+                recorder(event, body)
+            except Exception:
+                log.exception("publish_listener_failed", id=event.id)
 
     def _run_in_background(self, coroutine: Coroutine[Any, Any, object]) -> None:
         task: asyncio.Task[object] = asyncio.ensure_future(coroutine)

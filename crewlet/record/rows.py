@@ -27,13 +27,19 @@ RecordState: TypeAlias = Literal["ok", "full", "broken", "unwritable", "absent"]
 class NoEventStore(CrewletError):
     """This node has no event store, or cannot read it. That differs from an empty answer."""
 
+    code = "no_event_store"
+
 
 class NotCommitted(CrewletError):
     """A batch was not written, or only in part. Inserting it again is safe."""
 
+    code = "not_committed"
+
 
 class ReadTooSlow(CrewletError):
     """A sum could not be finished within the time budget."""
+
+    code = "read_too_slow"
 
 
 def micros(at: datetime) -> int:
@@ -152,11 +158,16 @@ class SpendRow(Struct, frozen=True, kw_only=True):
 
 
 class Gap(Struct, frozen=True):
-    """A period from which events may be missing, and why."""
+    """A period from which events may be missing, and why.
+
+    `refill` is `due` or `done` if the broker can bring them back. After that, only events that went
+    to mailboxes alone are still missing.
+    """
 
     since: datetime
     until: datetime
     reason: str
+    refill: Literal["", "due", "done"] = ""
 
 
 class RecordHealth(Struct, frozen=True, kw_only=True):

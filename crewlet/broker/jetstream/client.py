@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Awaitable, Callable, Collection, Container, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Container, Sequence
+from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
@@ -485,6 +486,13 @@ class JetStreamBroker:
         with as_port_errors():
             stored = await self._history.last(stream, pattern, most)
         return [(one.subject, one.body) for one in stored]
+
+    async def retained(self, pattern: str, since: datetime) -> AsyncIterator[Sequence[bytes]]:
+        self._wire.check_live()
+        if stream := names.RETAINED.get(namespace_of(pattern)):
+            with as_port_errors():
+                async for page in self._history.since(stream, pattern, since):
+                    yield [one.body for one in page]
 
     async def dead_letters(self, limit: int) -> Sequence[DeadLetter]:
         with as_port_errors():

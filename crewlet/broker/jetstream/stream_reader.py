@@ -7,7 +7,8 @@ how many there are. While nothing is in flight, they are those that it counts as
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import AsyncIterator, Container, Mapping, Sequence
+from datetime import datetime
 from typing import Any, Final
 
 import msgspec
@@ -57,6 +58,20 @@ class History:
             start = page[-1].sequence + 1
         return found
 
+    async def since(self, stream: str, pattern: str, at: datetime) -> AsyncIterator[list[Stored]]:
+        """Pages of the messages that match and were stored from `at` until now, oldest first."""
+        state = await self._state(stream)
+        if state is None or state["messages"] == 0:
+            return
+        start: int | datetime = at
+        while True:
+            page, left = await self.page(stream, pattern, start, PAGE, max_bytes=PAGE_BYTES // 4)
+            if page:
+                yield page
+            if not page or not left or page[-1].sequence >= state["last_seq"]:
+                return
+            start = page[-1].sequence + 1
+
     async def _start(self, stream: str, pattern: str, most: int, first: int, last: int) -> int:
         """The highest sequence from which `most` messages match; `first` where fewer do."""
         low = high = max(first, last - most + 1)
@@ -89,7 +104,7 @@ class History:
         self,
         stream: str,
         pattern: str,
-        start: int,
+        start: int | datetime,
         most: int,
         wait_s: float = WAIT_S,
         max_bytes: int = PAGE_BYTES,
@@ -112,7 +127,8 @@ class History:
             elif not done.done():
                 page.append(_stored(message.data, headers))
 
-        request = {"seq": start, "next_by_subj": pattern, "batch": most, "max_bytes": max_bytes}
+        first = "seq" if isinstance(start, int) else "start_time"
+        request = {first: start, "next_by_subj": pattern, "batch": most, "max_bytes": max_bytes}
         subject, body = f"$JS.API.DIRECT.GET.{stream}", msgspec.json.encode(request)
         with self._wire.request_many(subject, body, deliver, lambda: end(-1)):
             deadline = loop.call_later(wait_s, end, -1)

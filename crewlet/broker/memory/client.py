@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Container, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Container, Iterable, Sequence
+from datetime import datetime
 
 from msgspec.structs import replace
 
@@ -13,6 +14,7 @@ from actors.ports import PUBLISH_S, Attachment, MailboxState, NotLive, Receipt, 
 from crewlet.broker.jetstream.stream_reader import PEEK_LIMIT
 from crewlet.broker.memory.attachment import MemoryAttachment
 from crewlet.broker.memory.broadcast import MemorySubscription
+from crewlet.broker.memory.log import HISTORY
 from crewlet.broker.memory.requests import MemoryServed
 from crewlet.broker.memory.seat_log import MemorySeatLog
 from crewlet.broker.memory.server import MemoryServer
@@ -261,6 +263,13 @@ class MemoryClient:
         """The newest `most` retained messages of the pattern, oldest first."""
         await self._reach()
         return self._broker.recent(pattern, most)
+
+    async def retained(self, pattern: str, since: datetime) -> AsyncIterator[Sequence[bytes]]:
+        """All retained messages of the pattern: this broker has no wall clock to compare with."""
+        await self._reach()
+        bodies = [body for _, body in self._broker.recent(pattern, HISTORY)]
+        for start in range(0, len(bodies), 500):
+            yield bodies[start : start + 500]
 
     async def peek(self, mailbox: Mailbox, most: int) -> Sequence[Waiting]:
         """The oldest `most` messages that the mailbox has not settled."""

@@ -1,0 +1,182 @@
+"""The SQLite databases of the store, one for each UTC day. A day is a number of days since 1970."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import zlib
+from collections.abc import Iterator
+from datetime import date
+from pathlib import Path
+from typing import Final
+
+import apsw
+
+from crewlet.record.rows import moment
+from crewlet.record.schema import DAY, TABLES, VERSION
+
+OPEN_DAYS: Final = 3
+BUSY_MS: Final = 250
+CACHE_KIB: Final = 16 * 1024
+WAL_BYTES: Final = 32 * 2**20
+CHECKPOINT_PAGES: Final = 4000
+
+CORRUPT: Final = (apsw.CorruptError, apsw.NotADBError, zlib.error, UnicodeDecodeError)
+FAILURES: Final = (apsw.Error, OSError, *CORRUPT)
+
+_NAME: Final = re.compile(r"(\d{4}-\d\d-\d\d)\.db(\.broken)?")
+_FIRST: Final = date(1970, 1, 1)
+
+
+def day_name(day: int) -> str:
+    return moment(day * DAY).date().isoformat()
+
+
+class DayFiles:
+    """The files in `folder`. Any thread may list and read; only the writer calls the rest."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._open: dict[int, apsw.Connection] = {}
+
+    def path(self, day: int) -> Path:
+        return self.folder / f"{day_name(day)}.db"
+
+    def days(self, *, broken: bool = False) -> list[int]:
+        """Return the days that have a file, or one that was set aside, oldest first."""
+        try:
+            names = [path.name for path in self.folder.iterdir()]
+        except FileNotFoundError:
+            return []
+        days = []
+        for match in filter(None, map(_NAME.fullmatch, names)):
+            if bool(match[2]) == broken:
+                with contextlib.suppress(ValueError):  # not a date, so not a file of the store
+                    days.append((date.fromisoformat(match[1]) - _FIRST).days)
+        return sorted(days)
+
+    def size(self) -> int:
+        total = 0
+        with contextlib.suppress(OSError), os.scandir(self.folder) as found:
+            for one in found:
+                with contextlib.suppress(OSError):
+                    total += one.stat().st_size
+        return total
+
+    @contextlib.contextmanager
+    def reading(self, day: int) -> Iterator[apsw.Connection | None]:
+        """Open a day for one read. Yield None if the file is gone or has no tables yet."""
+        path = self.path(day)
+        try:
+            db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY, statementcachesize=8)
+        except apsw.CantOpenError:
+            if path.exists():
+                raise
+            yield None
+            return
+        try:
+            db.set_busy_timeout(BUSY_MS)
+            yield db if _has_tables(db) else None
+        finally:
+            db.close(True)
+
+    def writing(self, day: int) -> apsw.Connection:
+        """Return the writer's connection to a day, and create the file if it is missing."""
+        db = self._open.pop(day, None) or self._connect(day)
+        self._open[day] = db
+        if len(self._open) > OPEN_DAYS:
+            self.close(next(iter(self._open)))
+        return db
+
+    def vanished(self) -> list[int]:
+        """Return the open days whose file was deleted. Writes to them would be lost."""
+        return [day for day in self._open if not os.access(self.path(day), os.F_OK)]
+
+    def _connect(self, day: int) -> apsw.Connection:
+        self.folder.mkdir(mode=0o700, exist_ok=True)
+        path = self.path(day)
+        # SQLite gives its other files the mode of this one. Only a new file is opened here,
+        # because closing a descriptor releases all locks that the process has on the file.
+        with contextlib.suppress(FileExistsError):
+            os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
+        db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)
+        try:
+            db.set_busy_timeout(BUSY_MS)
+            ready = _has_tables(db)
+            db.pragma("synchronous", "NORMAL" if ready else "OFF")  # a new file has nothing to lose
+            db.pragma("journal_mode", "WAL")
+            db.pragma("synchronous", "NORMAL")
+            db.pragma("cache_size", -CACHE_KIB)
+            db.pragma("journal_size_limit", WAL_BYTES)
+            db.pragma("wal_autocheckpoint", CHECKPOINT_PAGES)
+            if not ready:
+                with db:
+                    db.execute(TABLES)
+        except BaseException:
+            db.close(True)
+            raise
+        return db
+
+    def close(self, day: int) -> None:
+        if (db := self._open.pop(day, None)) is not None:
+            with contextlib.suppress(apsw.Error):  # the log stays and is read at the next open
+                db.close(True)
+
+    def close_all(self) -> None:
+        for day in list(self._open):
+            self.close(day)
+
+    def remove(self, day: int, *, broken: bool = False) -> None:
+        if broken:
+            Path(f"{self.path(day)}.broken").unlink(missing_ok=True)
+            return
+        self.close(day)
+        for suffix in ("-wal", "-shm", ""):
+            Path(f"{self.path(day)}{suffix}").unlink(missing_ok=True)
+
+    def set_aside(self, day: int) -> None:
+        """Rename a corrupt file to `.broken`, so that the next write starts a new one."""
+        self.close(day)
+        with contextlib.suppress(FileNotFoundError):
+            self.path(day).replace(f"{self.path(day)}.broken")
+        self.remove(day)
+
+
+class DaysInMemory(DayFiles):
+    """The days of a node without a data folder. One thread reads and writes them."""
+
+    def __init__(self) -> None:
+        super().__init__(Path("memory"))
+
+    def days(self, *, broken: bool = False) -> list[int]:
+        return [] if broken else sorted(self._open)
+
+    def size(self) -> int:
+        return sum(db.pragma("page_count") * db.pragma("page_size") for db in self._open.values())
+
+    @contextlib.contextmanager
+    def reading(self, day: int) -> Iterator[apsw.Connection | None]:
+        yield self._open.get(day)
+
+    def writing(self, day: int) -> apsw.Connection:
+        if day not in self._open:
+            self._open[day] = apsw.Connection(":memory:")
+            self._open[day].execute(TABLES)
+        return self._open[day]
+
+    def vanished(self) -> list[int]:
+        return []
+
+    def remove(self, day: int, *, broken: bool = False) -> None:
+        self.close(day)
+
+    def set_aside(self, day: int) -> None:
+        self.close(day)
+
+
+def _has_tables(db: apsw.Connection) -> bool:
+    version = db.pragma("user_version")
+    if version not in (0, VERSION):
+        raise OSError(f"it has format {version}, which a newer version of crewlet wrote")
+    return bool(version)
