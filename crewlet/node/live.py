@@ -1,0 +1,59 @@
+"""Runs the live stream of a node, from its first client until its last one leaves."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from crewlet.live.tabs import RunQuery, Socket, Tab
+    from crewlet.node.node import Node
+
+
+class LiveStream:
+    """Without a client it has no subscription, task or state, and has imported nothing."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._tabs: list[Tab] = []
+        self._feed: asyncio.Task[None] | None = None
+        self._feeds: set[asyncio.Task[None]] = set()
+        self._stopped = False
+
+    @property
+    def clients(self) -> int:
+        return len(self._tabs)
+
+    async def serve(self, socket: Socket, query: RunQuery) -> int:
+        """Serve an accepted WebSocket. Returns the code with which the caller closes it."""
+        from crewlet.live.tabs import RESTARTING, Tab
+        from crewlet.node.live_feed import LiveFeed
+
+        if self._stopped:
+            return RESTARTING
+        tab = Tab(socket, query)
+        self._tabs.append(tab)
+        if self._feed is None or self._feed.done():
+            self._feed = asyncio.create_task(LiveFeed(self._node, self._tabs).run())
+            self._feeds.add(self._feed)
+            self._feed.add_done_callback(self._feeds.discard)
+        try:
+            return await tab.run()
+        finally:
+            self._tabs.remove(tab)
+            if not self._tabs and self._feed is not None:
+                self._feed.cancel()
+                self._feed = None
+
+    async def stop(self) -> None:
+        self._stopped = True
+        if not self._feeds:
+            return
+        from crewlet.live.tabs import RESTARTING
+
+        for tab in self._tabs:
+            tab.close(RESTARTING)
+        if self._feed is not None:
+            self._feed.cancel()
+            self._feed = None
+        await asyncio.wait(self._feeds)

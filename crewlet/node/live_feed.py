@@ -1,0 +1,236 @@
+"""Feeds the live projection from the broadcast, the seats, the alarms and the history."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import datetime, timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import structlog
+from msgspec.structs import replace
+
+from actors.admin import Caller, Refused
+from actors.ports import BrokerError
+from crewlet import topics
+from crewlet.broker.port import Subscription
+from crewlet.errors import CrewletError
+from crewlet.events import Event, types
+from crewlet.events.phases import Spend
+from crewlet.history.arguments import EventsArgs, SeriesArgs, SpendArgs
+from crewlet.live.frames import LiveSeat, Point
+from crewlet.live.projection import FEED, SERIES_S, Projection
+from crewlet.live.seat_states import with_state
+from crewlet.live.tabs import Tab, fan_out
+from crewlet.node.dead_letters import by_seat
+from crewlet.node.seats import SeatRow, mail_of, rows_of
+from crewlet.node.verbs.peers import with_remote_states
+
+if TYPE_CHECKING:
+    from crewlet.node.node import Node
+
+TICK_S: Final = 0.25
+LISTING_S: Final = 5.0
+SLOW_S: Final = 60.0
+"""How often the spend and the dead letters are read."""
+
+FIRST_S: Final = 3.0
+"""How long the first snapshot waits for its sources. The history takes up to 2 s."""
+
+SETTLED: Final = timedelta(seconds=2)
+"""Events of this age are taken to be in the history of their node."""
+
+_CALLER: Final = Caller(0, "live stream")
+
+log = structlog.get_logger(__name__)
+
+
+class LiveFeed:
+    """Each source has its own loop, so that a slow one delays no delta."""
+
+    def __init__(self, node: Node, tabs: Sequence[Tab]) -> None:
+        self._node = node
+        self._tabs = tabs
+        seats = (
+            LiveSeat(handle=seat.handle, name=seat.name, unit=seat.unit, state="unknown")
+            for seat in node.company.agents()
+        )
+        self._projection = Projection(node.node_id, node.company.name, seats)
+        self._subscription: Subscription | None = None
+        self._subscribed_at = node.clock.now()
+        self._seeded = False
+        self._list_at = self._dead_at = self._spend_at = node.clock.monotonic()
+        self._dead: Mapping[str, int] | None = None
+        self._pauses: dict[str, datetime | None] = {}
+
+    async def run(self) -> None:
+        sources = (
+            (self._read_history, LISTING_S),
+            (self._read_seats, 2 * TICK_S),
+            (self._read_alarms, LISTING_S),
+        )
+        firsts = [asyncio.Event() for _ in sources]
+        try:
+            async with asyncio.TaskGroup() as group:
+                for (read, every_s), first in zip(sources, firsts, strict=True):
+                    group.create_task(_repeat(read, every_s, first))
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(FIRST_S):
+                        for first in firsts:
+                            await first.wait()
+                await _repeat(self._tick, TICK_S, asyncio.Event())
+        finally:
+            if self._subscription is not None:
+                await self._subscription.close()
+
+    async def _tick(self) -> None:
+        if not self._node.broker.connected:  # broadcasts are lost meanwhile
+            self._seeded = False
+        now = self._node.clock.now()
+        fan_out(self._tabs, self._projection.delta(now), partial(self._projection.snapshot, now))
+
+    def _on_event(self, topic: str, event: Event) -> None:
+        self._projection.apply(event)
+        if event.type == types.DEAD_LETTER_STORED or (
+            event.type == types.OPERATOR_ACTED and event.value("verb", str, "").startswith("dlq.")
+        ):
+            self._dead_at = self._node.clock.monotonic()
+
+    async def _read_alarms(self) -> None:
+        self._projection.alarms = tuple(await self._node.api.desk.local("alarms", {}))
+
+    # -- the history ------------------------------------------------------------------
+
+    async def _read_history(self) -> None:
+        """Subscribe first, so that no event falls between the history and the broadcast."""
+        node, projection = self._node, self._projection
+        if self._subscription is None and node.broker.connected:
+            self._subscription = await node.queue.subscribe_stream(topics.EVENTS, self._on_event)
+            self._subscribed_at, self._seeded = node.clock.now(), False
+        try:
+            if self._seeded:
+                coverage = (await node.history.events(EventsArgs(limit=1))).coverage
+                known = projection.coverage.nodes if projection.coverage else ()
+                silent = {one.id for one in known if not one.answered}
+                self._seeded = not any(one.answered and one.id in silent for one in coverage.nodes)
+                projection.coverage = coverage
+        finally:
+            if not self._seeded or node.clock.monotonic() >= self._spend_at:
+                reads = [self._read_spend(), *([] if self._seeded else [self._seed()])]
+                await asyncio.gather(*map(_logged, reads))
+
+    async def _seed(self) -> None:
+        history, connected = self._node.history, self._node.broker.connected
+        since = self._node.clock.now() - timedelta(seconds=SERIES_S)
+        page, events, turns = await asyncio.gather(
+            history.events(EventsArgs(limit=FEED, feed_only=True)),
+            history.series(SeriesArgs(since=since, step_s=1, feed_only=True)),
+            history.series(SeriesArgs(since=since, step_s=1, type=types.AGENT_TURN_COMPLETED)),
+        )
+        completed = {bar.at: bar.count for bar in turns.bars}
+        points = (
+            Point(int(bar.at.timestamp()), bar.count, completed.get(bar.at, 0), bar.failed)
+            for bar in events.bars
+        )
+        self._projection.seed(page.rows, points)
+        self._projection.coverage, self._seeded = page.coverage, connected
+        if connected:
+            for tab in self._tabs:
+                tab.restart()
+
+    async def _read_spend(self) -> None:
+        node, spend = self._node, None
+        until = max(self._subscribed_at, node.clock.now() - SETTLED)
+        self._spend_at = node.clock.monotonic() + SLOW_S
+        try:
+            window = SpendArgs(since=until - timedelta(hours=24), until=until)
+            total = (await node.history.spend(window)).total
+            names = set(Spend.__struct_fields__) & set(total.__struct_fields__)
+            spend = Spend(**{name: getattr(total, name) for name in names})
+        finally:
+            self._projection.set_spend(spend, until)
+
+    # -- the seats --------------------------------------------------------------------
+
+    async def _read_seats(self) -> None:
+        """List all seats when that is due, and otherwise those whose holds may have changed."""
+        node, stale = self._node, self._projection.begin_listing()
+        whole = node.clock.monotonic() >= self._list_at
+        if whole:
+            self._list_at = node.clock.monotonic() + LISTING_S
+            self._projection.company = node.company.name
+            mail = await mail_of(node, topics.INBOXES) if node.broker.connected else None
+            await _logged(self._count_dead(broker_answers=mail is not None))
+            stale = self._projection.begin_listing() + stale
+            seats = list(node.company.agents())
+        elif stale:
+            mail, seats = {}, [seat for handle in stale if (seat := node.company.seat(handle))]
+        else:
+            return
+        rows = await rows_of(node, seats, mail or {})
+        if mail is not None:
+            rows = await with_remote_states(node, rows, _CALLER)
+        for handle in stale:
+            self._pauses.pop(handle, None)
+        live = [self._live_seat(row) for row in rows]
+        if mail is not None:
+            await _logged(self._read_pauses(live))
+        self._projection.listed([self._dated(seat) for seat in live], node.clock.now(), whole=whole)
+
+    async def _count_dead(self, *, broker_answers: bool) -> None:
+        if broker_answers and self._node.clock.monotonic() >= self._dead_at:
+            self._dead_at = self._node.clock.monotonic() + SLOW_S
+            letters = await by_seat(self._node.broker)
+            self._dead = {handle: len(found) for handle, found in letters.items()}
+
+    async def _read_pauses(self, seats: Sequence[LiveSeat]) -> None:
+        """Read when each paused seat was paused, once for each pause."""
+        new = [one.handle for one in seats if one.state == "paused"]
+        new = [handle for handle in new if handle not in self._pauses][:64]
+        pauses = await asyncio.gather(*map(self._node.pauses.of, new))
+        self._pauses.update(zip(new, (pause.at if pause else None for pause in pauses), strict=True))
+
+    def _live_seat(self, row: SeatRow) -> LiveSeat:
+        seat = None if row.owner else self._node.company.seat(row.handle)
+        barred = "; ".join(self._node.fleet.barred(seat.demand)) if seat else ""
+        known = LiveSeat(
+            handle=row.handle,
+            name=row.name,
+            unit=row.unit,
+            node=row.owner,
+            waiting=row.waiting,
+            in_flight=row.in_flight,
+            dead=None if self._dead is None else self._dead.get(row.handle, 0),
+        )
+        return with_state(known, row.state, barred=barred)
+
+    def _dated(self, seat: LiveSeat) -> LiveSeat:
+        """Add when the seat's state began, where this node knows it."""
+        since = None
+        if seat.state == "paused":
+            since = self._pauses.get(seat.handle)
+        elif seat.state == "stuck" and (turn := self._node.turns.running(seat.handle)):
+            since = turn.started_at
+        elif seat.state == "run":
+            runs = self._node.runs.of(seat.handle)
+            since = min((run.opened_at for run in runs if run.holds), default=None)
+        return seat if since is None else replace(seat, since=since)
+
+
+async def _logged(read: Awaitable[None]) -> None:
+    """Await a read and only log its failure: the stream goes on with what it has."""
+    try:
+        await read
+    except (BrokerError, CrewletError, Refused, TimeoutError) as error:
+        log.debug("stream_source_unavailable", error=str(error)[:200])
+    except Exception:
+        log.exception("stream_source_failed")
+
+
+async def _repeat(read: Callable[[], Awaitable[None]], every_s: float, first: asyncio.Event) -> None:
+    while True:
+        await _logged(read())
+        first.set()
+        await asyncio.sleep(every_s)
