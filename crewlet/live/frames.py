@@ -9,6 +9,8 @@ from typing import Any, TypeAlias
 from msgspec import UNSET, Struct, UnsetType, field
 
 from crewlet.events.phases import Spend
+from crewlet.history.answers import Coverage
+from crewlet.record.rows import EventRow
 
 
 class LiveSeat(Struct, frozen=True, kw_only=True):
@@ -67,11 +69,11 @@ class Snapshot(Struct, frozen=True, kw_only=True, tag="snapshot"):
     company: str
     seats: tuple[LiveSeat, ...]
     counts: Counts
-    events: tuple[Any, ...]
+    events: tuple[EventRow, ...]
     series: tuple[Point, ...]
     spend: Spend | None
     alarms: tuple[Any, ...]
-    coverage: Any
+    coverage: Coverage | None
     missed: Missed | None = None
 
 
@@ -85,13 +87,13 @@ class Delta(Struct, frozen=True, kw_only=True, tag="delta"):
     at: datetime
     seats: tuple[LiveSeat, ...] = ()
     removed: tuple[str, ...] = ()
-    events: tuple[Any, ...] = ()
+    events: tuple[EventRow, ...] = ()
     left_out: int = 0
     series: tuple[Point, ...] = ()
     counts: Counts | UnsetType = UNSET
     spend: Spend | UnsetType | None = UNSET
     alarms: tuple[Any, ...] | UnsetType = UNSET
-    coverage: Any | UnsetType = UNSET
+    coverage: Coverage | UnsetType | None = UNSET
 
 
 class Query(Struct, frozen=True, forbid_unknown_fields=True, tag="query"):

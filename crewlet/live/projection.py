@@ -181,8 +181,9 @@ class Projection:
         changed, self._changed = self._changed, {}
         arrived, self._arrived = self._arrived, 0
         seeded = {row.id for row in self._feed} if self._new else ()
-        new, self._new = self._new, []
-        self._feed = [*self._feed, *(row for row in new if row.id not in seeded)][-FEED:]
+        new = [row for row in self._new if row.id not in seeded]
+        arrived -= len(self._new) - len(new)
+        self._feed, self._new = [*self._feed, *new][-FEED:], []
         if len(self._seen) > 2 * SEEN:
             self._seen = dict.fromkeys(islice(self._seen, len(self._seen) - SEEN, None))
         values = {"spend": self._spend, "alarms": self.alarms, "coverage": self.coverage}

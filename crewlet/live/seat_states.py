@@ -59,7 +59,7 @@ def with_state(seat: LiveSeat, text: str, *, barred: str = "") -> LiveSeat:
             return held(seat, "not_here")
         case "absent":
             return held(seat, "unplaceable" if barred else "no_owner", barred)
-        case "detached" | "detaching":
+        case "detached":
             return held(seat, "detached")
     return replace(seat, state="idle")
 

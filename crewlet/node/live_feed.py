@@ -105,21 +105,25 @@ class LiveFeed:
 
     async def _read_history(self) -> None:
         """Subscribe first, so that no event falls between the history and the broadcast."""
-        node, projection = self._node, self._projection
+        node = self._node
         if self._subscription is None and node.broker.connected:
             self._subscription = await node.queue.subscribe_stream(topics.EVENTS, self._on_event)
             self._subscribed_at, self._seeded = node.clock.now(), False
-        try:
-            if self._seeded:
-                coverage = (await node.history.events(EventsArgs(limit=1))).coverage
-                known = projection.coverage.nodes if projection.coverage else ()
-                silent = {one.id for one in known if not one.answered}
-                self._seeded = not any(one.answered and one.id in silent for one in coverage.nodes)
-                projection.coverage = coverage
-        finally:
-            if not self._seeded or node.clock.monotonic() >= self._spend_at:
-                reads = [self._read_spend(), *([] if self._seeded else [self._seed()])]
-                await asyncio.gather(*map(_logged, reads))
+        if self._seeded:
+            await self._check_coverage()
+        reads = [] if self._seeded else [self._seed()]
+        if node.clock.monotonic() >= self._spend_at:
+            reads.append(self._read_spend())
+        await asyncio.gather(*map(_logged, reads))
+
+    async def _check_coverage(self) -> None:
+        """Ask the cheapest question. If a silent node answers again, read its part too."""
+        coverage = (await self._node.history.events(EventsArgs(limit=1))).coverage
+        known = self._projection.coverage.nodes if self._projection.coverage else ()
+        silent = {one.id for one in known if not one.answered}
+        if any(one.answered and one.id in silent for one in coverage.nodes):
+            self._seeded, self._spend_at = False, self._node.clock.monotonic()
+        self._projection.coverage = coverage
 
     async def _seed(self) -> None:
         history, connected = self._node.history, self._node.broker.connected
@@ -190,7 +194,9 @@ class LiveFeed:
         new = [one.handle for one in seats if one.state == "paused"]
         new = [handle for handle in new if handle not in self._pauses][:64]
         pauses = await asyncio.gather(*map(self._node.pauses.of, new))
-        self._pauses.update(zip(new, (pause.at if pause else None for pause in pauses), strict=True))
+        self._pauses.update(
+            zip(new, (pause.at if pause else None for pause in pauses), strict=True)
+        )
 
     def _live_seat(self, row: SeatRow) -> LiveSeat:
         seat = None if row.owner else self._node.company.seat(row.handle)
@@ -229,7 +235,9 @@ async def _logged(read: Awaitable[None]) -> None:
         log.exception("stream_source_failed")
 
 
-async def _repeat(read: Callable[[], Awaitable[None]], every_s: float, first: asyncio.Event) -> None:
+async def _repeat(
+    read: Callable[[], Awaitable[None]], every_s: float, first: asyncio.Event
+) -> None:
     while True:
         await _logged(read())
         first.set()
