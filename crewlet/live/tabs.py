@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, Protocol, TypeAlias
@@ -15,6 +16,7 @@ from crewlet.live.frames import Answer, Delta, Error, Frame, Missed, Query, Snap
 
 MAX_FRAMES: Final = 8
 WRITE_S: Final = 10.0
+CLOSE_S: Final = 0.25
 MAX_QUERIES: Final = 4
 """Queries of one socket that run at once. Further ones are not read until one ends."""
 
@@ -35,6 +37,8 @@ class Socket(Protocol):
     async def send_text(self, data: str) -> None: ...
 
     async def receive(self) -> Mapping[str, Any]: ...
+
+    async def close(self, code: int) -> None: ...
 
 
 def encode(frame: Frame) -> str:
@@ -57,15 +61,18 @@ class Tab:
         self._tasks: set[asyncio.Task[None]] = set()
         self._code: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
-    async def run(self) -> int:
-        """Serve the client until it leaves or `close` is called. Returns the close code."""
+    async def run(self) -> None:
+        """Serve the client until it leaves or `close` is called."""
         self._spawn(self._write())
         self._spawn(self._read())
         try:
-            return await self._code
+            code = await self._code
         finally:
             for task in self._tasks:
                 task.cancel()
+        with contextlib.suppress(Exception):  # the client has left, or does not read
+            async with asyncio.timeout(CLOSE_S):
+                await self._socket.close(code)
 
     def close(self, code: int) -> None:
         if not self._code.done():

@@ -24,13 +24,14 @@ class LiveStream:
     def clients(self) -> int:
         return len(self._tabs)
 
-    async def serve(self, socket: Socket, query: RunQuery) -> int:
-        """Serve an accepted WebSocket. Returns the code with which the caller closes it."""
+    async def serve(self, socket: Socket, query: RunQuery) -> None:
+        """Serve an accepted WebSocket until it closes."""
         from crewlet.live.tabs import RESTARTING, Tab
         from crewlet.node.live_feed import LiveFeed
 
         if self._stopped:
-            return RESTARTING
+            await socket.close(RESTARTING)
+            return
         tab = Tab(socket, query)
         self._tabs.append(tab)
         if self._feed is None or self._feed.done():
@@ -38,7 +39,7 @@ class LiveStream:
             self._feeds.add(self._feed)
             self._feed.add_done_callback(self._feeds.discard)
         try:
-            return await tab.run()
+            await tab.run()
         finally:
             self._tabs.remove(tab)
             if not self._tabs and self._feed is not None:

@@ -24,7 +24,7 @@ class Client:
         self.reading = asyncio.Event()
         self.reading.set()
         self.incoming = asyncio.Queue()
-        self.served = None
+        self.served = self.code = None
 
     async def send_text(self, data):
         await self.reading.wait()
@@ -34,6 +34,9 @@ class Client:
 
     async def receive(self):
         return await self.incoming.get()
+
+    async def close(self, code):
+        self.code = code
 
     def say(self, text):
         self.incoming.put_nowait({"type": "websocket.receive", "text": text})

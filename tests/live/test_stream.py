@@ -153,9 +153,10 @@ def test_a_write_that_stands_for_ten_seconds_ends_that_socket_only():
             await asyncio.sleep(9.5)
             assert not stalled.served.done()
             await asyncio.sleep(1)
-            assert (stalled.served.result(), one.node.live.clients) == (1013, 1)
+            assert (stalled.code, one.node.live.clients) == (1013, 1)
             await one.node.stop()
-            assert await quick.served == 1012
+            await quick.served
+            assert quick.code == 1012
 
     on_nodes(test)
 
