@@ -51,6 +51,7 @@ from crewlet.node.fleet import FleetService
 from crewlet.node.fleet_spec import FleetSpecBuilder, singletons_of
 from crewlet.node.ingress import WebhookEdge, check_storage
 from crewlet.node.joint_stop import wait_for_stopping_peers
+from crewlet.node.live import LiveStream
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes
 from crewlet.node.pauses import Pauses, PauseWatch, SeatHolds
 from crewlet.node.reconcile import RevisionReconciler
@@ -132,6 +133,7 @@ class Node:
         self._lookups = Lookups(lookups or {}, self._company_folder)
         self._web = WebServer() if web else None
         self.api = NodeApi(self)
+        self.live = LiveStream(self)
         self._admin = admin
         self._apply = apply
         self._strategy = strategy
@@ -231,6 +233,7 @@ class Node:
         await self.reconcile.start()
         self._closers.push_async_callback(self.api.stop)
         await self.api.start()
+        self._closers.push_async_callback(self.live.stop)
         if self._admin and self._folder is not None:
             admin = AdminServer(self, self._folder.path)
             self._closers.push_async_callback(admin.stop)
