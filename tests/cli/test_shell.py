@@ -292,7 +292,7 @@ def test_the_json_of_every_verb_decodes(
     printed = capsysbinary.readouterr()
     if verb not in REFUSED:
         assert json.loads(printed.out) is not None
-        assert printed.err == b""
+        assert printed.err == b"" or verb == "tools ls"  # it warns that dev has no tools
     if verb == "drain":
         return
     run_line(f"{line} -o jsonl")
