@@ -20,15 +20,16 @@ export const route = store(parse());
 addEventListener("hashchange", () => route.set(parse()));
 
 /** Return `?a=1`, without the values that are empty or false. */
-export function queryString(query = {}) {
-  const pairs = Object.entries(query).filter(([, v]) => v != null && v !== "" && v !== false);
+export function queryString(query) {
+  const isSet = ([, value]) => value != null && value !== "" && value !== false;
+  const pairs = Object.entries(query ?? {}).filter(isSet);
   return pairs.length ? `?${new URLSearchParams(pairs)}` : "";
 }
 
 /** Build a link: `href("seats", handle, {tab: "mail"})`. Each segment is escaped. */
 export function href(...parts) {
   const query = typeof parts.at(-1) === "object" ? parts.pop() : {};
-  return `#/${parts.map(encodeURIComponent).join("/")}${queryString(query ?? {})}`;
+  return `#/${parts.map(encodeURIComponent).join("/")}${queryString(query)}`;
 }
 
 export function navigate(link, { replace = false } = {}) {
