@@ -95,8 +95,8 @@ def worked(shell: Shell, seat: str) -> int:
     "words",
     [
         ["node", "drain", "--wait"],
-        ["shell", "-c", "seat quiesce ops"],
-        ["apply", "without-ops.yaml", "--wait"],
+        pytest.param(["shell", "-c", "seat quiesce ops"], marks=pytest.mark.long),
+        pytest.param(["apply", "without-ops.yaml", "--wait"], marks=pytest.mark.long),
     ],
     ids=" ".join,
 )

@@ -7,7 +7,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 
+
+@pytest.mark.long
 def test_boot_prints_one_object() -> None:
     run = subprocess.run(
         [sys.executable, "-m", "benchmarks", "boot", "--quick", "--json"],

@@ -146,6 +146,7 @@ def _worked(company: Company) -> list[str]:
 
 
 @pytest.mark.certifies(31)
+@pytest.mark.long
 def test_many_are_replayed_or_dropped_in_one_go(tmp_path: Path, url: str) -> None:
     company = Company(tmp_path)
     tasks = [_task(f"fail {n}") for n in range(4)]

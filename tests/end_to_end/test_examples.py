@@ -47,6 +47,7 @@ def test_the_image_has_an_init_in_front_and_a_time_to_stop() -> None:
     assert said and all(int(stop_s) >= bound_s + 10 for stop_s in said)
 
 
+@pytest.mark.long
 def test_the_simulation_example_finds_what_it_says() -> None:
     run = subprocess.run(
         [sys.executable, str(EXAMPLES / "simulate.py")],

@@ -86,6 +86,7 @@ MANY = 2000
 
 
 @pytest.mark.field("C47")
+@pytest.mark.long
 def test_a_backlog_does_not_delay_a_hold(tmp_path: Path) -> None:
     """Each kind of hold stops a run of 1 ms turns, and lifting it resumes them."""
     company = Quick(tmp_path)

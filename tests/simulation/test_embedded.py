@@ -61,6 +61,7 @@ def test_messages_that_wait_behind_a_long_turn_violate_nothing():
     assert simulate(three, slow, seeds=[105], minutes=2).summary.seeds == 1
 
 
+@pytest.mark.long
 def test_a_handler_that_never_ends_is_timed_out_as_on_a_node():
     async def never(turn: Turn) -> None:
         await asyncio.sleep(1e9)
