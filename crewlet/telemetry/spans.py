@@ -81,6 +81,7 @@ def event_spans(topic: str, event: Event, now: datetime) -> Iterator[Span]:
 
 def turn_spans(
     turn: Turn,
+    agent_id: str,
     trace: Trace,
     triggers: Sequence[Event],
     start: datetime,
@@ -119,7 +120,7 @@ def turn_spans(
         description=end.reason[:MAX_CONTENT],
         attributes={
             "gen_ai.operation.name": "invoke_agent",
-            "gen_ai.agent.id": turn.seat.agent_id,
+            "gen_ai.agent.id": agent_id,
             "gen_ai.agent.name": handle,
             "gen_ai.conversation.id": turn.conversation.conversation_identity,
             "gen_ai.input.messages": _messages("user", text),

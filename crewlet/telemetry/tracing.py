@@ -116,7 +116,8 @@ class Tracing:
             triggers = [event_of(message) for message in attempt.work.letters]
             turn, end = attempt.turn, self._end_of(attempt, result)
             text = turn.text if self._content else ""
-            for span in turn_spans(turn, attempt.trace, triggers, attempt.started, end, text):
+            agent_id, trace = attempt.work.seat.agent_id, attempt.trace
+            for span in turn_spans(turn, agent_id, trace, triggers, attempt.started, end, text):
                 self._write(span)
         except Exception:  # a span processor of the embedding program must not fail the turn
             log.exception("span_not_written", turn=attempt.turn.turn_id)
