@@ -1,0 +1,44 @@
+"""`Alarm` and its codes."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+CODES: Final = (
+    "broker_away",
+    "storage_full",
+    "node_silent",
+    "node_behind",
+    "seats_unplaceable",
+    "handler_stuck",
+    "mail_stalled",
+    "held_by_setup",
+    "held_by_provider",
+    "held_by_budget",
+    "dead_letters",
+    "webhooks_refused",
+    "record_full",
+    "record_broken",
+    "record_unwritable",
+    "record_dropping",
+    "history_partial",
+)
+"""All codes, the most important first."""
+
+
+class Alarm(Struct, frozen=True, kw_only=True):
+    """One thing that is wrong now. `code` is stable, and `fix` is the way out.
+
+    `node` is empty if the alarm concerns the fleet. `seat` is set if it concerns exactly one seat.
+    `count` is the number of seats, letters, events or requests that it stands for."""
+
+    code: str
+    since: datetime
+    text: str
+    fix: str
+    node: str = ""
+    seat: str = ""
+    count: int = 1
