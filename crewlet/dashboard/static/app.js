@@ -72,7 +72,7 @@ function Account({ user }) {
   const leave = () => logOut().catch((error) => notify(error.message, "bad"));
   return html`<div class="account">
     <span class="connection ${state}" role="status">${CONNECTION[state]}</span>
-    <span class="user muted">${user.name} (${user.role})</span>
+    <span class="user muted" title=${user.name}>${user.role}: ${user.name}</span>
     <div class="actions">
       <button type="button" aria-label="${other} theme" onClick=${toggleTheme}>${other}</button>
       <button type="button" onClick=${leave}>Log out</button>

@@ -23,7 +23,7 @@ const STATES = new Map(
     held: ["held", "warn", "Held by an operator"],
     paused: ["paused", "warn", "Paused by an operator"],
     run: ["in a run", "warn", "A long run is open"],
-    retry: ["retrying", "warn"],
+    retry: ["failing", "warn"],
     slot: ["queued", "info"],
     working: ["working", "info"],
     idle: ["idle", ""],

@@ -171,7 +171,7 @@ function Listing({ all, query, open }) {
 
 export default function DeadLetters({ query }) {
   const [dialog, setDialog] = useState(null);
-  const about = "Messages that failed on every attempt. They are kept until you replay or drop them.";
+  const about = "Messages that failed on every attempt. A replay delivers them again.";
   const none = html`<${Card}><${Empty} title="No dead letters" /><//>`;
   return html`<${Page} title="Dead letters" about=${about} coverage=${coverage.use()}>
     <${Loaded} of=${useGet("/dead-letters", { limit: LISTED }, { every: 10 })}>

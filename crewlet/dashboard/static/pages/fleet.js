@@ -53,7 +53,7 @@ function columns(nodes, covered) {
     { title: "Turns now", cell: (node) => number(node.running), number: true },
     { title: "Revision", cell: (node) => number(node.revision), number: true, class: "gap" },
     { title: "History", cell: (node) => html`<${Record} part=${partOf(node)} />` },
-    { title: "Roles", cell: (node) => node.roles.join(", "), minor: true },
+    { title: "Roles", cell: (node) => node.roles.join(", ") || "all", minor: true },
     nodes.some(notesOf) && { title: "Note", cell: (node) => html`<${Prose} text=${notesOf(node)} />` },
     {
       title: html`<span class="unseen">Act</span>`,

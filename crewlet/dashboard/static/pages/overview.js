@@ -2,7 +2,7 @@
 
 import { useGet } from "../api.js";
 import { Badge, Card, Empty, Failure, Filters, Page, Prose, SeatLink } from "../components.js";
-import { SelectFilter, Table, TextFilter, Time } from "../components.js";
+import { ActButton, SelectFilter, Table, TextFilter, Time } from "../components.js";
 import { Chart } from "../components/chart.js";
 import { SeatMap } from "../components/seat-map.js";
 import { counted, money, number } from "../format.js";
@@ -59,7 +59,10 @@ function Cause({ state, seats }) {
     </div>
     <div>
       ${oldest.fix && html`<div>Way out${whose}: <code>${oldest.fix}</code></div>`}
-      <div class="muted clamped"><${Prose} text=${oldest.detail} /></div>
+      ${state === "paused"
+        ? html`<${ActButton} verb="seat.resume" args=${{ handle: oldest.handle }}
+            label="Resume ${oldest.handle}" />`
+        : html`<div class="muted clamped"><${Prose} text=${oldest.detail} /></div>`}
     </div>
   </li>`;
 }
@@ -117,7 +120,7 @@ function Tiles({ counts, spend, alarms }) {
           label=${labelOf(state)} tone=${toneOf(state)} link=${href({ state })}
           onClick=${showSeats} />`,
     )}
-    <${Tile} value=${number(mailOf(counts))} label="messages" link=${href({ sort: "mail" })}
+    <${Tile} value=${number(mailOf(counts))} label="mail" link=${href({ sort: "mail" })}
       onClick=${showSeats} />
     <${Tile} value=${number(counts.dead)} label="dead letters" link="#/dead-letters"
       tone=${counts.dead ? "bad" : ""} />
