@@ -1,0 +1,156 @@
+// The approvals and questions that wait for a person. An operator answers them here.
+
+import { useGet, useOperator } from "../api.js";
+import { ActButton, Badge, Card, Empty, Facts, Filters, Loaded, Page } from "../components.js";
+import { SeatLink, Table, Time } from "../components.js";
+import { counted } from "../format.js";
+import { html } from "../lib.js";
+import { href } from "../router.js";
+import { Chips, ConversationLink, IdLink } from "./parts/bits.js";
+
+const EVERY_S = 5;
+const AT_ONCE = 10;
+const TOKEN = /"(?:[^"\\]|\\.)*"|\{\}|\[\]|[{}[\],:]|[^\s"{}[\],:]+/gs;
+
+/** Indent JSON without parsing it. Parsing would round large numbers, and would turn the escapes
+ *  that show invisible characters back into those characters. */
+function indented(json) {
+  const tokens = json.match(TOKEN) ?? [];
+  if (tokens.join("").replace(/\s/g, "") !== json.replace(/\s/g, "")) return json;
+  let depth = 0;
+  const line = () => `\n${"  ".repeat(Math.min(Math.max(depth, 0), 20))}`;
+  const spaced = (token) => {
+    if (token === "{" || token === "[") depth++;
+    if (token === "}" || token === "]") depth--;
+    if (["{", "[", ","].includes(token)) return token + line();
+    if (["}", "]"].includes(token)) return line() + token;
+    return token === ":" ? ": " : token;
+  };
+  return tokens.map(spaced).join("");
+}
+
+/** All that is asked. It is never cut, because an approval releases exactly these arguments. */
+function Request({ run }) {
+  if (run.kind !== "approval") return html`<p class="said question" dir="auto">${run.text}</p>`;
+  return html`<pre class="json arguments">${indented(run.arguments)}</pre>`;
+}
+
+function Words({ label, required }) {
+  return html`<label class="field">
+    <span>${label}</span>
+    <textarea name="words" rows="3" required=${required} />
+  </label>`;
+}
+
+function Answers({ run }) {
+  if (!useOperator()) return html`<p class="muted">Only an operator can answer here.</p>`;
+  const button = (label, confirm, text, look, children) =>
+    html`<${ActButton}
+      verb="run.answer"
+      args=${({ words }) => ({ handle: run.handle, run_id: run.run_id, text: text(words?.trim()) })}
+      label=${label}
+      confirm=${confirm}
+      done=${([row]) => `${run.handle}: ${row.note}`}
+      ...${look}
+      >${children}<//
+    >`;
+  const request = html`<${Request} run=${run} />`;
+  const yes = () => "yes";
+  const no = (words) => (words ? `no: ${words}` : "no");
+  const why = html`<${Words} label="Reason for the seat (optional)" />`;
+  const answer = html`${request}<${Words} label="Your answer" required />`;
+  const held = counted(run.held_messages, "held message");
+  const [primary, danger] = [{ primary: true }, { danger: true }];
+  let buttons = [button("Answer", `Answer ${run.handle}`, (words) => words, primary, answer)];
+  if (run.kind === "approval") {
+    buttons = [
+      button("Approve", `Let ${run.handle} call ${run.tool} once?`, yes, primary, request),
+      button("Refuse", `Refuse the call of ${run.tool}?`, no, danger, why),
+    ];
+  } else if (run.kind === "loop") {
+    buttons = [
+      button("Continue", `Return ${held} to ${run.handle}?`, yes, primary, request),
+      button("Drop", `Drop ${held} for good?`, no, danger, request),
+    ];
+  }
+  return html`<div class="actions">${buttons}</div>`;
+}
+
+function titleOf(run) {
+  if (run.kind === "approval") return `${run.handle} wants to call ${run.tool}`;
+  return run.kind === "loop" ? `${run.handle} may be in a loop` : `${run.handle} has a question`;
+}
+
+function Waiting({ row }) {
+  const path = ["/runs", ...[row.handle, row.run_id].map(encodeURIComponent)].join("/");
+  const shown = useGet(path);
+  const run = shown.data?.rows[0];
+  const facts = run && [
+    ["Seat", html`<${SeatLink} handle=${run.handle} />`],
+    ["Waits for", run.waits_for || "any sender"],
+    ["Asked", html`<${Time} at=${row.since} ago />`],
+    run.expires_at && ["Expires", html`<${Time} at=${run.expires_at} ago />`],
+    run.conversation && ["Conversation", html`<${ConversationLink} id=${run.conversation} />`],
+    run.turn_id && ["Turn", html`<${IdLink} to="turns" id=${run.turn_id} short />`],
+    ["Not notified", run.not_notified],
+  ];
+  const id = html`<span class="mono muted">${row.run_id}</span>`;
+  return html`<${Card} class="waiting" title=${titleOf(run ?? row)} actions=${id}>
+    <${Loaded} of=${shown}>
+      ${() => html`<${Request} run=${run} /><${Facts} items=${facts} /><${Answers} run=${run} />`}
+    <//>
+  <//>`;
+}
+
+const TONES = new Map([
+  ["asking", "warn"],
+  ["completed", "good"],
+  ["failed", "bad"],
+]);
+
+const COLUMNS = [
+  { title: "Since", class: "time", minor: true, cell: (row) => html`<${Time} at=${row.since} />` },
+  { title: "Seat", width: "8rem", cell: (row) => html`<${SeatLink} handle=${row.handle} />` },
+  {
+    title: "State",
+    width: "7rem",
+    cell: (row) =>
+      row.state === "asking"
+        ? html`<a href=${href("approvals", { run: row.run_id })}>answer</a>`
+        : html`<${Badge} tone=${TONES.get(row.state) ?? "info"}>${row.state}<//>`,
+  },
+  { title: "Text", cell: (row) => html`<span title=${row.text}>${row.text}</span>` },
+  { title: "Run", width: "12rem", minor: true, class: "mono muted", cell: (row) => row.run_id },
+];
+
+function Runs({ rows }) {
+  const oldestFirst = rows.toSorted((a, b) => new Date(a.since) - new Date(b.since));
+  const waiting = oldestFirst.filter((row) => row.state === "asking");
+  const table = (title, some) =>
+    some.length > 0 &&
+    html`<${Card} title=${title}>
+      <${Table} label=${title} columns=${COLUMNS} rows=${some} windowed />
+    <//>`;
+  const card = (row) =>
+    html`<${Waiting} key="${row.handle} ${row.run_id} ${row.since}" row=${row} />`;
+  return html`${!waiting.length &&
+    html`<${Card}>
+      <${Empty} title="Nothing waits for a person">
+        Tool calls that need an approval and the questions of seats appear here.
+      <//>
+    <//>`}
+    ${waiting.slice(0, AT_ONCE).map(card)} ${table("Also waiting", waiting.slice(AT_ONCE))}
+    ${table("Answered, and other runs", oldestFirst.filter((r) => r.state !== "asking").reverse())}`;
+}
+
+export default function Approvals({ query }) {
+  const runs = useGet("/runs", { handle: query.seat }, { every: EVERY_S });
+  const wanted = (row) => !query.run || row.run_id === query.run;
+  return html`<${Page}
+    title="Approvals"
+    about="What waits for a person, oldest first, from the store that all nodes share."
+  >
+    ${(query.seat || query.run) && html`<${Filters}><${Chips} names=${["seat", "run"]} /><//>`}
+    <${Loaded} of=${runs}>${({ rows }) => html`<${Runs} rows=${rows.filter(wanted)} />`}<//>
+  <//>`;
+}

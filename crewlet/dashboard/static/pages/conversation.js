@@ -1,0 +1,150 @@
+// One conversation: what people wrote, and what the seats asked and answered, in order.
+
+import { get, useGet } from "../api.js";
+import { Badge, Card, Facts, Failure, Loaded, Page, SeatLink, Time } from "../components.js";
+import { duration, number } from "../format.js";
+import { groupBy, html, useEffect, useState } from "../lib.js";
+import { href } from "../router.js";
+import { IdLink, NoRows, Said, SourceLink, costOf, textOf, tokensOf } from "./parts/bits.js";
+import { coverageOf } from "./parts/paging.js";
+import { Refresh } from "./parts/period.js";
+import { Outcome } from "./parts/turns-table.js";
+
+const PAGE = 100;
+const SEATS_SEARCHED = 8;
+const HIDDEN = new Set(["turn_completed", "sandbox_run_started", "notifications_coalesced"]);
+
+function notification({ row, event }) {
+  const { sender, event_type: type, body } = event.notification ?? {};
+  const head = html`<b>${textOf(sender) || row.source}</b>${" "}
+    <a href=${href("events", row.id)}>${textOf(type) || row.type}</a> to${" "}
+    <${SeatLink} handle=${row.seat} />`;
+  return { side: "outside", head, text: body ?? row.summary };
+}
+
+function seatSays(row, words, text) {
+  const head = html`<b><${SeatLink} handle=${row.seat} /></b> ${words}${" "}
+    <${IdLink} to="turns" id=${row.turn_id} short />`;
+  return { side: "seat", head, text };
+}
+
+function ended({ row, event }) {
+  const tokens = tokensOf(event.spend);
+  const figures = [duration(Number(event.duration_s)), tokens && `${number(tokens)} tokens`];
+  const words = html`<${Outcome} outcome=${textOf(event.outcome)} failed=${row.failed} />${" "}
+    ${figures.filter(Boolean).join(", ")}, turn`;
+  return seatSays(row, words, event.answer || event.reason);
+}
+
+function other({ row, event }) {
+  const head = html`<a href=${href("events", row.id)}>${row.type}</a>${" "}
+    ${row.failed && html`<${Badge} tone="bad">failed<//>`}`;
+  return { side: "", head, text: event.text || row.summary };
+}
+
+const ENTRIES = new Map([
+  ["external_notification", notification],
+  ["agent_turn_completed", ended],
+  ["agent_turn_started", ({ row }) => seatSays(row, "started, with no end recorded: turn")],
+  [
+    "a2a_message_sent",
+    ({ row, event }) => seatSays(row, `to ${textOf(event.recipient)}, in turn`, event.text),
+  ],
+  [
+    "sandbox_clarification_requested",
+    ({ row, event }) => seatSays(row, "asks a person, in turn", event.question),
+  ],
+]);
+
+function Entry({ row, event }) {
+  const { side, head, text } = (ENTRIES.get(row.type) ?? other)({ row, event: event ?? {} });
+  return html`<li class=${side}>
+    <${Time} at=${row.at} />
+    <div class="message">
+      <p class="muted">${head}</p>
+      ${text && html`<${Said} text=${text} />`}
+      <p class="source"><${SourceLink} event=${event} /></p>
+    </div>
+  </li>`;
+}
+
+/** Read what the page's turns asked other seats. Those events name no conversation. */
+function useAsks(page) {
+  const [state, setState] = useState({});
+  useEffect(() => {
+    const rows = (page?.rows ?? []).map(({ row }) => row).filter((row) => row.turn_id);
+    const turns = new Set(rows.map((row) => row.turn_id));
+    const reads = [...groupBy(rows, (row) => row.seat)].map(([seat, own]) => {
+      const period = { since: own.at(-1).at, until: own[0].at };
+      return { seat, type: "a2a_message_sent", ...period, limit: 500 };
+    });
+    const wanted = reads.filter(({ since, until }) => since !== until).slice(0, SEATS_SEARCHED);
+    let current = true;
+    (async () => {
+      const found = [];
+      for (const query of wanted) found.push(...(await get("/events/details", query)).rows);
+      return { rows: found.filter(({ row }) => turns.has(row.turn_id)) };
+    })()
+      .catch((error) => ({ error }))
+      .then((result) => current && setState({ page, ...result }));
+    return () => (current = false);
+  }, [page]);
+  return state.page === page ? state : {};
+}
+
+function Timeline({ id, page, cursor }) {
+  const asks = useAsks(page);
+  const ends = page.rows.filter(({ row }) => row.type === "agent_turn_completed");
+  const closed = new Set(ends.map(({ row }) => row.parent_span_id));
+  const hidden = ({ row }) =>
+    HIDDEN.has(row.type) || (row.type === "agent_turn_started" && closed.has(row.span_id));
+  const entries = [...page.rows.toReversed(), ...(asks.rows ?? [])]
+    .filter((one) => !hidden(one))
+    .sort((a, b) => new Date(a.row.at) - new Date(b.row.at));
+  return html`${page.cursor &&
+    html`<a href=${href("conversations", id, { cursor: page.cursor })}>Earlier messages</a>`}
+    <${Failure} error=${asks.error} />
+    ${entries.length
+      ? html`<ol class="timeline" aria-label="Messages">
+          ${entries.map((one) => html`<${Entry} key=${one.row.id} ...${one} />`)}
+        </ol>`
+      : html`<${NoRows} plural="messages" page=${page}>Events are kept for 30 days.<//>`}
+    ${cursor && html`<a href=${href("conversations", id)}>Latest messages</a>`}`;
+}
+
+function Totals({ row }) {
+  const turns = (query) => href("turns", { conversation: row.key, ...query });
+  const seat = (handle, index) => html`${index > 0 && ", "}<${SeatLink} handle=${handle} />`;
+  const facts = [
+    ["Seats", row.seats.map(seat)],
+    ["Turns", html`<a href=${turns()}>${number(row.turns)}</a>`],
+    row.failed > 0 && ["Failed", html`<a href=${turns({ failed: true })}>${row.failed}</a>`],
+    row.tokens > 0 && ["Tokens", number(row.tokens)],
+    ["Cost", costOf(row.spend)],
+    ["First turn", html`<${Time} at=${row.first_at} />`],
+    ["Last turn", html`<${Time} at=${row.last_at} />`],
+    ["Work item", row.work_item],
+  ];
+  return html`<${Card}><${Facts} items=${facts} /><//>`;
+}
+
+export default function Conversation({ params: { id }, query: { cursor } }) {
+  const totals = useGet("/conversations", { conversation: id, limit: 1 });
+  const events = useGet("/events/details", { conversation: id, limit: PAGE, cursor });
+  const subjects = (events.data?.rows ?? []).map(({ event }) => event?.notification?.subject);
+  const all = html`<a href=${href("events", { conversation: id })}>All events</a>`;
+  return html`<${Page}
+    title=${id}
+    about=${textOf(subjects.find(Boolean))}
+    actions=${html`<${Refresh} />`}
+    coverage=${coverageOf(totals.data, events.data)}
+  >
+    ${!events.error && html`<${Failure} error=${totals.error} retry=${totals.reload} />`}
+    ${totals.data?.rows[0] && html`<${Totals} row=${totals.data.rows[0]} />`}
+    <${Card} title="Messages" actions=${all}>
+      <${Loaded} of=${events}>
+        ${(page) => html`<${Timeline} id=${id} page=${page} cursor=${cursor} />`}
+      <//>
+    <//>
+  <//>`;
+}

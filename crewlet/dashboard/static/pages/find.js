@@ -1,0 +1,54 @@
+// Finds out what a bare id names, and opens it if it names one thing.
+
+import { useGet } from "../api.js";
+import { Card, Empty, Failure, Loaded, Page } from "../components.js";
+import { html, useEffect } from "../lib.js";
+import { href, navigate } from "../router.js";
+
+const IN_HISTORY = ["turn", "event", "trace", "conversation", "seat"];
+
+export default function Find({ query }) {
+  const id = (query.id ?? "").trim();
+  const found = useGet(id ? "/find" : null, { id });
+  const kinds = IN_HISTORY.filter((kind) => found.data?.kinds.includes(kind));
+  // Runs and asks are in the coordination store, not in the record.
+  const elsewhere = Boolean(found.data) && !kinds.length;
+  const runs = useGet(elsewhere ? "/runs" : null);
+  const asks = useGet(elsewhere ? "/asks" : null, { all: true });
+  const places = [
+    ...kinds.map((kind) => [kind, href(`${kind}s`, id)]),
+    runs.data?.rows.some((row) => row.run_id === id) && ["run", href("approvals", { run: id })],
+    asks.data?.rows.some((row) => row.channel === id) && ["ask", href("asks", { channel: id })],
+  ].filter(Boolean);
+  const only = places.length === 1 && places[0][1];
+  useEffect(() => {
+    if (only) navigate(only, { replace: true });
+  }, [only]);
+  function result({ coverage }) {
+    if (only || runs.loading || asks.loading) return html`<p class="loading">Loading…</p>`;
+    if (places.length) {
+      return html`<ul class="found">
+        ${places.map(([kind, link]) => html`<li><a href=${link}>Open the ${kind}</a></li>`)}
+      </ul>`;
+    }
+    const sure = coverage.complete && !runs.error && !asks.error;
+    return html`<${Failure} error=${runs.error ?? asks.error} />
+      <${Empty} title=${sure ? "Nothing has this id" : "Nothing that could be read has this id"}>
+        The id must be whole, and the record keeps 30 days.${" "}
+        <a href=${href("events", { text: id })}>Search the events for this text</a>
+      <//>`;
+  }
+  return html`<${Page}
+    title="Find"
+    about=${html`<span class="mono">${id}</span>`}
+    coverage=${found.data?.coverage}
+  >
+    <${Card}>
+      ${!id &&
+      html`<${Empty}>
+        Press <code>/</code> and enter the id of a turn, event, trace, conversation, seat, run or ask.
+      <//>`}
+      <${Loaded} of=${found}>${result}<//>
+    <//>
+  <//>`;
+}

@@ -1,0 +1,63 @@
+// Reads a listing page by page, and the footer that loads older rows.
+
+import { get, useGet } from "../../api.js";
+import { Failure } from "../../components.js";
+import { counted } from "../../format.js";
+import { html, useMemo, useState } from "../../lib.js";
+
+const PAGE = 100;
+
+/** Combine the coverage of several answers. A node's worst report counts. */
+export function coverageOf(...answers) {
+  const parts = answers.map((answer) => answer?.coverage).filter(Boolean);
+  if (!parts.length) return null;
+  const badness = (node) => (node.answered ? (node.error ? 1 : 0) : 2);
+  const nodes = new Map();
+  for (const node of parts.flatMap((part) => part.nodes)) {
+    if (!nodes.has(node.id) || badness(node) > badness(nodes.get(node.id))) {
+      nodes.set(node.id, node);
+    }
+  }
+  return { nodes: [...nodes.values()], complete: parts.every((part) => part.complete) };
+}
+
+/** Like `useGet`, but `data` has the rows of all pages so far and `more()` reads the next. */
+export function usePages(path, filter) {
+  const query = { ...filter, limit: PAGE };
+  const first = useGet(path, query);
+  const [stored, setStored] = useState({});
+  // Older pages continue one first page, so a new first page discards them.
+  const older = first.data && stored.after === first.data ? stored : {};
+  const data = useMemo(() => {
+    if (!first.data) return undefined;
+    const pages = [first.data, ...(older.pages ?? [])];
+    const rows = pages.flatMap((page) => page.rows);
+    return { rows, cursor: pages.at(-1).cursor, coverage: coverageOf(...pages) };
+  }, [first.data, older.pages]);
+  async function more() {
+    if (older.busy || !data.cursor) return;
+    const kept = { after: first.data, pages: older.pages ?? [] };
+    setStored({ ...kept, busy: true });
+    const next = await get(path, { ...query, cursor: data.cursor }).then(
+      (page) => ({ ...kept, pages: [...kept.pages, page] }),
+      (error) => ({ ...kept, error }),
+    );
+    setStored((now) => (now.after === kept.after ? next : now));
+  }
+  return { ...first, data, more, busy: older.busy, moreError: older.error };
+}
+
+export function More({ of, noun }) {
+  const { rows, cursor } = of.data;
+  if (!rows.length && !cursor) return null;
+  return html`<${Failure} error=${of.moreError} />
+    <div class="more">
+      <span class="muted" role="status">
+        ${cursor ? `The newest ${counted(rows.length, noun)}` : counted(rows.length, noun)}
+      </span>
+      ${cursor &&
+      html`<button type="button" aria-busy=${of.busy} onClick=${of.more}>
+        ${rows.length ? "Load older" : "Search further back"}
+      </button>`}
+    </div>`;
+}

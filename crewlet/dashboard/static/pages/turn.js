@@ -1,0 +1,112 @@
+// One turn: its result, its steps within the trace, and its input, answer and events.
+
+import { useGet } from "../api.js";
+import { Card, Empty, Facts, Failure, Loaded, Page, SeatLink, Tabs, Time } from "../components.js";
+import { duration, number } from "../format.js";
+import { html, useEffect, useMemo, useState } from "../lib.js";
+import { href } from "../router.js";
+import { ConversationLink, NotHere, Said, costOf } from "./parts/bits.js";
+import { EventsTable } from "./parts/events-table.js";
+import { coverageOf } from "./parts/paging.js";
+import { Refresh } from "./parts/period.js";
+import { around, treeOf } from "./parts/steps.js";
+import { Tree } from "./parts/tree.js";
+import { Outcome, wokenBy } from "./parts/turns-table.js";
+
+const RUNNING_EVERY_S = 3;
+
+/** Add the turn's events that the trace lacks, because it was cut or an attempt has another. */
+function eventsOf(turn, trace) {
+  const inTrace = trace?.rows ?? [];
+  const known = new Set(inTrace.map(({ row }) => row.id));
+  const phases = new Map(turn.phases.map((one) => [one.span_id, { ...one, phase: one.name }]));
+  const others = turn.events.filter((row) => !known.has(row.id));
+  return [...inTrace, ...others.map((row) => ({ row, event: phases.get(row.span_id) }))];
+}
+
+function Summary({ turn }) {
+  const facts = [
+    ["Outcome", html`<${Outcome} outcome=${turn.outcome} failed=${turn.failed} />`],
+    ["Seat", html`<${SeatLink} handle=${turn.seat} />`],
+    ["Started", html`<${Time} at=${turn.started_at} />`],
+    turn.duration_s !== null && ["Took", duration(turn.duration_s)],
+    ["Attempts", number(turn.attempts)],
+    turn.tokens > 0 && ["Tokens", number(turn.tokens)],
+    ["Cost", costOf(turn.spend)],
+    ["Woken by", wokenBy(turn)],
+    turn.conversation && ["Conversation", html`<${ConversationLink} id=${turn.conversation} />`],
+    !turn.conversation && ["Work item", turn.work_item],
+    ["Node", turn.nodes.join(", ")],
+  ];
+  return html`<${Card}>
+    <${Facts} items=${facts} />
+    ${turn.reason &&
+    html`<div class="banner ${turn.failed ? "bad" : "warn"}"><${Said} text=${turn.reason} /></div>`}
+  <//>`;
+}
+
+function Input({ turn }) {
+  if (!turn.input.length) {
+    return html`<${Empty}>The events that woke this turn are not in the record.<//>`;
+  }
+  return turn.input.map(
+    ({ row, text }) =>
+      html`<div class="message">
+        <p class="muted">
+          <${Time} at=${row.at} /> <a href=${href("events", row.id)}>${row.type}</a>
+        </p>
+        <${Said} text=${text || row.summary} />
+      </div>`,
+  );
+}
+
+function Answer({ turn }) {
+  if (turn.answer) return html`<div class="message"><${Said} text=${turn.answer} /></div>`;
+  const waits = ["running", "suspend"].includes(turn.summary.outcome);
+  return html`<${Empty}>${waits ? "No answer yet." : "This turn gave no answer."}<//>`;
+}
+
+const TABS = new Map([
+  ["input", Input],
+  ["answer", Answer],
+  ["events", ({ turn }) => html`<${EventsTable} rows=${turn.events} />`],
+]);
+
+function Details({ turn, trace, tab }) {
+  const { id, trace_id: traceId } = turn.summary;
+  const roots = useMemo(() => around(treeOf(eventsOf(turn, trace.data)), id), [turn, trace.data]);
+  const tabs = { input: "Input", answer: "Answer", events: `Events (${turn.events.length})` };
+  const whole = traceId && html`<a href=${href("traces", traceId)}>Whole trace</a>`;
+  const omitted = Math.max(turn.omitted, trace.data?.omitted ?? 0);
+  return html`<${Summary} turn=${turn.summary} />
+    <${Card} title="Steps" actions=${whole}>
+      <${Failure} error=${trace.error} retry=${trace.reload} />
+      ${trace.loading
+        ? html`<p class="loading">Loading…</p>`
+        : html`<${Tree} roots=${roots} current=${id} omitted=${omitted} />`}
+    <//>
+    <${Card}><${Tabs} tabs=${tabs} /><${TABS.get(tab) ?? Input} turn=${turn} /><//>`;
+}
+
+export default function Turn({ params, query }) {
+  const [every, setEvery] = useState(0);
+  const turn = useGet(`/turns/${encodeURIComponent(params.id)}`, null, { every });
+  const summary = turn.data?.summary;
+  const tracePath = summary?.trace_id && `/events/trace/${encodeURIComponent(summary.trace_id)}`;
+  const trace = useGet(tracePath || null, null, { every });
+  const running = summary?.outcome === "running";
+  useEffect(() => setEvery(running ? RUNNING_EVERY_S : 0), [running]);
+  return html`<${Page}
+    title=${summary ? `Turn of ${summary.seat}` : "Turn"}
+    about=${html`<span class="mono">${params.id}</span>`}
+    actions=${html`<${Refresh} />`}
+    coverage=${coverageOf(turn.data, trace.data)}
+  >
+    <${Loaded} of=${turn}>
+      ${(data) =>
+        data.summary
+          ? html`<${Details} turn=${data} trace=${trace} tab=${query.tab} />`
+          : html`<${NotHere} noun="turn" />`}
+    <//>
+  <//>`;
+}

@@ -1,0 +1,32 @@
+// The turns of the fleet, the latest first.
+
+import { Card, CheckFilter, Filters, Loaded, Page, TextFilter } from "../components.js";
+import { html } from "../lib.js";
+import { NoRows, pick } from "./parts/bits.js";
+import { More, usePages } from "./parts/paging.js";
+import { PeriodFilter, Refresh, usePeriod } from "./parts/period.js";
+import { TurnsTable } from "./parts/turns-table.js";
+
+export default function Turns({ query }) {
+  const filter = { ...pick(query, ["seat", "conversation", "failed"]), ...usePeriod(query) };
+  const turns = usePages("/turns", filter);
+  const empty = (page) =>
+    html`<${NoRows} plural="turns" page=${page}>
+      <code>crewlet send HANDLE TEXT</code> gives a seat a task.
+    <//>`;
+  return html`<${Page} title="Turns" actions=${html`<${Refresh} />`} coverage=${turns.data?.coverage}>
+    <${Filters}>
+      <${TextFilter} name="seat" label="Seat" />
+      <${TextFilter} name="conversation" label="Conversation" />
+      <${PeriodFilter} />
+      <${CheckFilter} name="failed" label="Failed only" />
+    <//>
+    <${Card}>
+      <${Loaded} of=${turns}>
+        ${(page) =>
+          html`<${TurnsTable} rows=${page.rows} empty=${empty(page)} />
+            <${More} of=${turns} noun="turn" />`}
+      <//>
+    <//>
+  <//>`;
+}
