@@ -32,4 +32,7 @@ class Origins:
 
     def allows_origin(self, origin: str, host: str) -> bool:
         """The port counts: a page on another port of this machine is sent the same cookies."""
-        return bool(origin) and origin.lower() in (f"http://{host.lower()}", self._public)
+        own = f"http://{host.lower()}"
+        if self._public == own.replace("http", "https", 1):  # its plain twin could be forged
+            own = self._public
+        return bool(origin) and origin.lower() in (own, self._public)

@@ -11,6 +11,7 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 from msgspec import Struct, convert, field
 
@@ -31,9 +32,7 @@ NODE_ID_VARIABLE: Final = "CREWLET_NODE_ID"
 DASHBOARD_PORT: Final = 18400
 """Far from 8400, because the nodes of one machine often use the ports that follow it."""
 
-_URL: Final = re.compile(
-    r"https?://(\[[0-9a-fA-F:]+:[0-9a-fA-F]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?/?"
-)
+_URL: Final = re.compile(r"https?://(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?/?")
 _URL_RULE: Final = "write a scheme and a host without a path, such as https://crewlet.example.com"
 LONGEST_DRAIN_S: Final = 3600
 _ID_RULE: Final = "use lower-case letters, digits, '-' and '_', at most 63"
@@ -252,7 +251,7 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
                 f"node.labels: {shown(name)} is not a valid name: "
                 "use lower-case letters, digits and '_'"
             )
-    if settings.dashboard and (url := settings.dashboard.url) and not _URL.fullmatch(url):
+    if settings.dashboard and (url := settings.dashboard.url) and not _is_origin(url):
         raise ConfigError(f"dashboard.url: {shown(url)} is not valid: {_URL_RULE}")
     if own_broker:
         _check_roles(settings.stream, node.roles)
@@ -307,7 +306,7 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
 def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings | None:
     if block is None:
         return None
-    if (url := block.line("url")) and not _URL.fullmatch(url):
+    if (url := block.line("url")) and not _is_origin(url):
         report.add(*block.at("url"), f"{block.written('url')} is not valid: {_URL_RULE}")
     return DashboardSettings(
         enabled=block.flag("enabled", default=True),
@@ -315,6 +314,13 @@ def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings
         port=int(block.number("port", 0)) if "port" in block.values else None,
         url=url,
     )
+
+
+def _is_origin(url: str) -> bool:
+    try:
+        return bool(_URL.fullmatch(url)) and urlsplit(url).port != 0
+    except ValueError:  # an invalid IPv6 address or port
+        return False
 
 
 def _stream(

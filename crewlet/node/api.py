@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from actors.admin import Refused
 from crewlet.api.authenticator import Authenticator
-from crewlet.api.desk import Desk
 from crewlet.api.origins import WILDCARDS, Origins
 from crewlet.api.tokens import Role
 from crewlet.company.node_file import DASHBOARD_PORT, DashboardSettings
@@ -19,6 +18,7 @@ from crewlet.web import WebServer
 if TYPE_CHECKING:
     from starlette.types import ASGIApp
 
+    from crewlet.api.desk import Desk
     from crewlet.node.node import Node
 
 LINK_S: Final = 60.0
@@ -38,6 +38,8 @@ class NodeApi:
 
     @cached_property
     def desk(self) -> Desk:
+        from crewlet.api.desk import Desk  # late, because its table imports this package
+
         return Desk(VerbDispatcher(self._node, operations_of(self._node)).verbs())
 
     @property
@@ -84,6 +86,6 @@ class NodeApi:
             self.desk,
             Login(self.authenticator, node.company.name),
             Origins(self._settings),
-            stream=lambda socket, query: node.live.serve(socket, query),  # noqa: PLW0108
+            stream=node.live.serve,
             metrics=lambda: node.metrics.exposition(),  # noqa: PLW0108
         )

@@ -28,7 +28,7 @@ from crewlet.errors import CrewletError, NodeRefused
 from crewlet.node.child_processes import end_children, reap_orphans
 from crewlet.node.console import USUAL as USUAL
 from crewlet.node.console import Console, Progress
-from crewlet.node.dashboard_line import dashboard_line
+from crewlet.node.dashboard_lines import dashboard_lines
 from crewlet.node.garbage import collected_seldom
 from crewlet.node.node import Node
 from crewlet.node.safe_output import safe_output
@@ -155,7 +155,7 @@ async def _serve(node: Node, file: CompanyFile | None, data: Path, quiet: bool, 
     starting.result()
     reap_orphans()
     console = Console(quiet)
-    dashboard = "" if quiet else await dashboard_line(node)
+    dashboard = [] if quiet else await dashboard_lines(node)
     if node.reconcile.notice:
         console.warn(node.reconcile.notice)
     progress = Progress(console, node, data)
@@ -171,8 +171,8 @@ async def _serve(node: Node, file: CompanyFile | None, data: Path, quiet: bool, 
     key = node.edge.secret("github") if file is None and not node.reconcile.notice else None
     if key:
         beside.append(asyncio.ensure_future(_demo_relay(node, data, key, console, quiet).run()))
-    if dashboard:
-        console.line(dashboard)
+    for line in dashboard:
+        console.line(line)
     if key:
         console.line("")
     await stopping

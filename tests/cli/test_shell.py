@@ -258,6 +258,8 @@ LINES = {
     "inbox peek": "inbox peek dev",
     "channel show": "channel show a2a-0123456789ab",
     "ask": "ask dev hello --turn turn-0",
+    "token create": "token create ci",
+    "token revoke": "token revoke none",
     "dlq show": "dlq show 17",
     "dlq replay": "dlq replay 17",
     "dlq drop": "dlq drop 17 --yes",
@@ -267,6 +269,8 @@ LINES = {
 ENDLESS = {"trace on": "trace on dev"}
 OF_A_RUN = {"run show", "run complete", "run fail", "run ask", "run take"}
 REFUSED = {
+    "dashboard",
+    "token revoke",
     "run answer",
     "tools show",
     "tools call",

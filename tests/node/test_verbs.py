@@ -74,6 +74,10 @@ GOOD: dict[str, dict[str, object]] = {
     "trace.off": {"handle": "dev"},
     "why": {"handle": "dev"},
     "top": {},
+    "token.create": {"name": "n1"},
+    "token.ls": {},
+    "token.revoke": {"name": "n1"},
+    "dashboard": {},
     "webhook.test": {"source": "dev", "text": "a secret thing"},
     "answer": {"event_id": "e1", "timeout_s": 1},
     "seats.local": {"handles": ["dev"]},
@@ -122,7 +126,9 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 assert event.value("verb", str, "") == verb
                 assert event.value("outcome", str, "") in ("done", "refused")
                 assert "secret" not in str(event), verb
-                wanted = {"send": "dev", "dlq.drop": "17", "dlq.replay": ""}.get(verb)
+                wanted = {"send": "dev", "dashboard": "", "dlq.drop": "17", "dlq.replay": ""}.get(
+                    verb
+                )
                 if (
                     verb.startswith(("seat.", "run.", "tools.", "trace.", "webhook."))
                     or verb == "tell"

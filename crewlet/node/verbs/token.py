@@ -49,7 +49,7 @@ class TokenVerbs:
             "token.create": Operation(NewToken, self.create, lambda a: a.name, people_only=True),
             "token.ls": Operation(Nothing, self.ls),
             "token.revoke": Operation(OfToken, self.revoke, _known_name, people_only=True),
-            "dashboard": Operation(NewLink, self.dashboard, lambda a: a.role, people_only=True),
+            "dashboard": Operation(NewLink, self.dashboard, lambda _: "", people_only=True),
         }
 
     async def create(self, args: NewToken, caller: Caller) -> Rows:

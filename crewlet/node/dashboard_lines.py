@@ -1,4 +1,4 @@
-"""The last line of the greeting of `crewlet up`: the dashboard's address or a login link."""
+"""The end of the greeting of `crewlet up`: the dashboard's address or a login link."""
 
 from __future__ import annotations
 
@@ -16,19 +16,20 @@ STORE_S: Final = 3.0
 STDOUT: Final = 1
 
 
-async def dashboard_line(node: Node) -> str:
-    """Return the line; empty if the node serves no dashboard."""
+async def dashboard_lines(node: Node) -> list[str]:
+    """Return no lines if the node serves no dashboard."""
     if not node.api.url:
-        return ""
+        return []
     if _read_by_a_person():
         with suppress(StoreUnavailable, TimeoutError):
             async with asyncio.timeout(STORE_S):
                 link = await node.api.link(valid_s=LINK_MINUTES * 60, by=_user())
-            return (
+            return [
                 f"login        the link works once, within {LINK_MINUTES} minutes; "
-                f"for another: crewlet dashboard\ndashboard    {link}"
-            )
-    return f"dashboard    {node.api.url}  (for a login link: crewlet dashboard)"
+                "for another: crewlet dashboard",
+                f"dashboard    {link}",
+            ]
+    return [f"dashboard    {node.api.url}  (for a login link: crewlet dashboard)"]
 
 
 def _read_by_a_person() -> bool:
