@@ -107,14 +107,47 @@ _RESERVED: Final[dict[str, Category]] = {
     "decision_resolved": "decision",
     "contribution_requested": "decision",
     "contribution_received": "decision",
+    "backup_requested": "lifecycle",
+    "episode_written": "learning",
+    "persist_decider_completed": "learning",
+    "counterparty_profile_updated": "learning",
+    "reflection_completed": "learning",
+    "prefetch_summary": "learning",
+    "knowledge_read": "learning",
+    "subagent_batched": "system",
+    "phase.tool_skill_blocked": "system",
+    "skill_telemetry_write_failed": "system",
 }
-"""Reserved for extensions that make decisions through events. The engine publishes none of them:
-its seats discuss decisions in chat and request them through work items."""
+"""Reserved for extensions. The engine publishes none of them, and stores them if an extension does.
+Its own seats discuss decisions in chat and request them through work items."""
+
+_LEARNING_PREFIXES: Final = ("skill_", "compaction_")
+
+NOT_STORED: Final[dict[str, str]] = {
+    RAW_WEBHOOK: "`inbound_delivery` has the same bytes and the result of their routing",
+    A2A_REQUEST: "`a2a_message_sent` has the question",
+    A2A_MESSAGE: "`a2a_message_sent` has the answer, and `a2a_channel_closed` a failure",
+    "sandbox_answer_given": "`sandbox_run_answered` records an answer that a run has taken",
+    "agent_spawned": "it would repeat for each seat at every start and move",
+    "agent_terminated": "it would repeat for each seat at every stop and move",
+    "agent_turn_progress": "`agent_phase_completed` has the rounds and tool calls",
+    "budget_meters": "it is a current reading, which `crewlet budget ls` gives",
+}
+"""The types that are left out of the event store on purpose, each with its reason."""
+
+NOT_IN_FEED: Final = (AUXILIARY_SPEND,)
+"""Stored and counted as spend, but not activity: a filter with `feed_only` leaves them out."""
 
 
 def category(event_type: str) -> Category | None:
     """Return the category of a published or reserved type, or None for any other."""
-    return _CATEGORY_OF.get(event_type) or _RESERVED.get(event_type)
+    found = _CATEGORY_OF.get(event_type) or _RESERVED.get(event_type)
+    return found or ("learning" if event_type.startswith(_LEARNING_PREFIXES) else None)
+
+
+def reserved_types() -> tuple[str, ...]:
+    """Return the reserved types. `*` stands for any ending."""
+    return (*_RESERVED, *(f"{prefix}*" for prefix in _LEARNING_PREFIXES))
 
 
 def published_types() -> tuple[str, ...]:

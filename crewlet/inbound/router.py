@@ -35,6 +35,7 @@ from crewlet.inbound.rate_limit import RateLimiter
 from crewlet.inbound.recipients import Recipient, Routing, recipients
 from crewlet.queue import Publisher
 from crewlet.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
+from crewlet.record.deliveries import attachment
 from crewlet.sources import Notification, Skip
 from crewlet.sources.skip_reasons import (
     ALREADY_ACCEPTED,
@@ -253,11 +254,12 @@ class Router:
             Event.new(
                 types.INBOUND_DELIVERY,
                 id=derived_id(event.id, "delivery"),
-                at=self._clock.now(),
+                at=event.timestamp,  # with the id, the same key if it is routed again
                 trace=event.trace.child(),
                 source=raw.vendor,
                 body=body,
-            )
+            ),
+            attached=attachment(raw),
         )
         if raw.delivery:
             try:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from crewlet.events import types
 from crewlet.record.rows import Filter, Key, micros
 from crewlet.record.schema import packed
 
@@ -15,6 +16,7 @@ _TEXT: Final = (
     "(instr(lower(summary), :text) OR instr(lower(type), :text) "
     "OR instr(lower(conversation), :text))"
 )
+_IN_FEED: Final = " AND ".join(f"type != '{name}'" for name in types.NOT_IN_FEED)
 
 
 class Conditions(Struct, frozen=True):
@@ -46,6 +48,8 @@ def conditions_of(wanted: Filter) -> Conditions:
     terms = {name: "failed = 1" if name == "failed" else f"{name} = :{name}" for name in values}
     if wanted.text:
         terms["text"], values["text"] = _TEXT, wanted.text.encode().lower().decode()
+    if wanted.feed_only:
+        terms["feed"] = _IN_FEED
     indexed = f"{terms.pop(index)} AND " if index in terms else ""
     return Conditions(f"by_{index}", indexed, "".join(f"{t} AND " for t in terms.values()), values)
 

@@ -9,17 +9,33 @@ from msgspec import Raw, Struct
 
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
+from crewlet.record.summaries import summary_of
 
 KEEP_DAYS: Final = 30
 MAX_ROWS: Final = 500
 """The most rows that one read returns."""
-MAX_SUMMARY: Final = 300
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
 
 SEAT_FIELDS: Final = ("agent_role", "handle", "recipient_handle")
 """The body fields that name an event's seat. The first that is not empty counts."""
+
+_RUN_REPORTS: Final = {types.RUN_COMPLETED, types.RUN_FAILED, types.RUN_CLARIFICATION_REQUESTED}
+"""Without a turn, these are reports to a control mailbox. The seat publishes their result."""
+
+_FAILURES: Final = {
+    types.RUN_FAILED,
+    types.DEAD_LETTER_STORED,
+    types.TURN_GUARD_BREACH,
+    types.LLM_UNAVAILABLE,
+    types.BUDGET_EXHAUSTED,
+}
+_FAILED_OUTCOMES: Final = {
+    types.OPERATOR_ACTED: ("refused", "failed"),
+    types.ANSWER_NOT_POSTED: ("refused",),
+    types.SCHEDULED_TASK_FIRED: ("no_mailbox",),
+}
 
 RecordState: TypeAlias = Literal["ok", "full", "broken", "unwritable", "absent"]
 
@@ -93,7 +109,7 @@ class Filter(Struct, frozen=True, kw_only=True):
     """Selects the rows that meet all conditions. `since` is inclusive and `until` exclusive.
 
     `text` is searched literally in the summary, the type and the conversation, ignoring the case
-    of ASCII letters. `failed=False` selects all rows.
+    of ASCII letters. `failed=False` selects all rows. `feed_only` leaves out `types.NOT_IN_FEED`.
     """
 
     seat: str = ""
@@ -108,6 +124,7 @@ class Filter(Struct, frozen=True, kw_only=True):
     until: datetime | None = None
     text: str = ""
     failed: bool = False
+    feed_only: bool = False
 
     def matches(self, row: EventRow) -> bool:
         """Return whether the store would select this row."""
@@ -126,6 +143,7 @@ class Filter(Struct, frozen=True, kw_only=True):
             all(wanted in ("", found) for wanted, found in pairs)
             and (self.since is None or micros(row.at) >= micros(self.since))
             and (self.until is None or micros(row.at) < micros(self.until))
+            and not (self.feed_only and row.type in types.NOT_IN_FEED)
             and (row.failed or not self.failed)
             and any(self.text.encode().lower() in text.encode().lower() for text in searched)
         )
@@ -187,26 +205,58 @@ class RecordHealth(Struct, frozen=True, kw_only=True):
     detail: str = ""
 
 
+class _Handle(Struct):
+    handle: str = ""
+
+
+class _Conversation(Struct):
+    conversation_identity: str = ""
+
+
+class _Turn(Struct):
+    """The part of the `turn` in a `turn_completed` that its row needs."""
+
+    turn_id: str = ""
+    seat: _Handle | None = None
+    conversation: _Conversation | None = None
+
+
 def row_of(event: Event) -> EventRow | None:
-    """Return the row of an event, or None if events of its type are not stored."""
+    """Return the row of an event, or None if the event is not stored."""
     category = types.category(event.type)
-    if category is None:
+    if category is None or (event.type in _RUN_REPORTS and "turn_id" not in event.body):
         return None
+    seat = next(filter(None, (event.value(name, str, "") for name in SEAT_FIELDS)), "")
+    turn_id = event.value("turn_id", str, "")
+    conversation = event.value("conversation_key", str, "") or event.extra(
+        "conversation_identity", str, ""
+    )
+    if event.type == types.TURN_COMPLETED and "turn" in event.body:
+        turn = event.value("turn", _Turn, _Turn())
+        seat, turn_id = (turn.seat or _Handle()).handle, turn.turn_id
+        conversation = (turn.conversation or _Conversation()).conversation_identity
     return EventRow(
         id=event.id,
         at=event.timestamp,
         type=event.type,
         category=category,
-        seat=next(filter(None, (event.value(name, str, "") for name in SEAT_FIELDS)), ""),
+        seat=seat,
         source=event.source,
         actor=event.actor,
         trace_id=event.trace.trace_id,
         span_id=event.trace.span_id,
         parent_span_id=event.trace.parent_span_id,
-        turn_id=event.value("turn_id", str, ""),
-        conversation=event.value("conversation_key", str, "")
-        or event.extra("conversation_identity", str, ""),
+        turn_id=turn_id,
+        conversation=conversation,
         node=event.node,
-        failed=event.value("failed", bool, False),
-        summary=event.summary[:MAX_SUMMARY],
+        failed=_failed(event),
+        summary=summary_of(event, seat),
     )
+
+
+def _failed(event: Event) -> bool:
+    if event.type == types.CONFIG_REVISION_APPLIED:
+        return not event.value("applied", bool, True)
+    if event.type in _FAILED_OUTCOMES:
+        return event.value("outcome", str, "") in _FAILED_OUTCOMES[event.type]
+    return event.type in _FAILURES or event.value("failed", bool, False)

@@ -15,7 +15,12 @@ from crewlet.record.rows import Filter, Key, NoEventStore, ReadTooSlow, micros, 
 from crewlet.record.store import EventStore
 from tests.record.samples import NOON, SetClock, event, walk
 
-KINDS = (types.AGENT_TURN_STARTED, types.AGENT_TURN_COMPLETED, types.TASK_ASSIGNED)
+KINDS = (
+    types.AGENT_TURN_STARTED,
+    types.AGENT_TURN_COMPLETED,
+    types.TASK_ASSIGNED,
+    types.AUXILIARY_SPEND,
+)
 TRACES = ("ab" * 16, "cd" * 16, "not hex")
 FILTERS = [
     Filter(),
@@ -28,6 +33,7 @@ FILTERS = [
     Filter(trace=TRACES[2]),
     Filter(category="task", text="NEEDLE"),
     Filter(failed=True),
+    Filter(feed_only=True),
     Filter(source="github", category="system"),
     Filter(type=KINDS[0], since=NOON - timedelta(days=1, seconds=30), until=NOON),
 ]
@@ -67,7 +73,7 @@ def run(test, events, folder=None):
     asyncio.run(main())
 
 
-# C@pytest.mark.certifies(184, 185)
+@pytest.mark.certifies(165, 184, 185)
 @pytest.mark.parametrize("late", [False, True])
 def test_a_walk_sees_each_matching_row_once_also_if_pages_stop_early(late, monkeypatch):
     events = mixed(1)
@@ -103,7 +109,7 @@ def test_counts_equal_rows():
     run(test, [*events, *events[:40]])
 
 
-# C@pytest.mark.certifies(183, 186)
+@pytest.mark.certifies(183, 186)
 def test_files_are_private_and_events_come_back_whole_after_a_restart(tmp_path):
     trace = Trace.root()
     events = [
