@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 from msgspec import UNSET, Struct, UnsetType, field
 
+from crewlet.alarms.alarm import Alarm
 from crewlet.events.phases import Spend
 from crewlet.history.answers import Coverage
 from crewlet.record.rows import EventRow
@@ -72,7 +73,7 @@ class Snapshot(Struct, frozen=True, kw_only=True, tag="snapshot"):
     events: tuple[EventRow, ...]
     series: tuple[Point, ...]
     spend: Spend | None
-    alarms: tuple[Any, ...]
+    alarms: tuple[Alarm, ...]
     coverage: Coverage | None
     missed: Missed | None = None
 
@@ -92,7 +93,7 @@ class Delta(Struct, frozen=True, kw_only=True, tag="delta"):
     series: tuple[Point, ...] = ()
     counts: Counts | UnsetType = UNSET
     spend: Spend | UnsetType | None = UNSET
-    alarms: tuple[Any, ...] | UnsetType = UNSET
+    alarms: tuple[Alarm, ...] | UnsetType = UNSET
     coverage: Coverage | UnsetType | None = UNSET
 
 

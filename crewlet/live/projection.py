@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import astuple, replace
 
+from crewlet.alarms.alarm import Alarm
 from crewlet.events import Event, types
 from crewlet.events.phases import Spend
 from crewlet.history.answers import Coverage
@@ -45,7 +46,7 @@ class Projection:
 
     def __init__(self, node: str, company: str, seats: Iterable[LiveSeat] = ()) -> None:
         self.company = company
-        self.alarms: tuple[Any, ...] = ()
+        self.alarms: tuple[Alarm, ...] = ()
         self.coverage: Coverage | None = None
         self._node = node
         self._seq = 0

@@ -44,6 +44,9 @@ HEAD_BYTES: Final = 64 * 1024
 FRAME_BYTES: Final = 64 * 1024
 """Maximum size of a WebSocket message from a client."""
 
+SOCKET_PROTOCOL: Final[Any] = "crewlet.web.socket_protocol:BoundedSocketProtocol"
+"""Given by name, so that it is imported only by a server with WebSockets."""
+
 PORT_SETTING: Final = "with --port or as `api.port`"
 
 log = structlog.get_logger()
@@ -284,7 +287,7 @@ def _config(app: ASGIApp, *, sockets: bool = False) -> uvicorn.Config:
     config = uvicorn.Config(
         app,
         http=BoundedProtocol,
-        ws="websockets-sansio" if sockets else "none",
+        ws=SOCKET_PROTOCOL if sockets else "none",
         ws_max_size=FRAME_BYTES,
         ws_per_message_deflate=False,  # it would compress each frame once for each tab
         lifespan="off",
