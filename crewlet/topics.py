@@ -108,6 +108,11 @@ def inbound() -> Mailbox:
     return Mailbox(topic=INBOUND, group="notify-inbound")
 
 
+def custody() -> Mailbox:
+    """The mailbox of the events of nodes without data, with one group for all data nodes."""
+    return Mailbox(topic="crewlet.record_custody.batches", group="data-nodes")
+
+
 def dead_letter(mailbox: Mailbox) -> str:
     """The dead-letter topic of a mailbox.
 

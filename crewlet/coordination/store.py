@@ -113,6 +113,9 @@ creates it."""
 TOKENS: Final = Bucket("tokens")
 """The digests of API tokens and browser sessions. Like MEMORY, it is created on first use."""
 
+CUSTODY: Final = Bucket("custody", age_s=7 * 24 * 3600.0)
+"""The data node that stores each batch of a leaf's events. It is created on first use."""
+
 BUCKETS: Final = (
     LEASES,
     LEDGER,

@@ -41,6 +41,12 @@ def _rows(outcome: Outcome) -> Iterator[tuple[str, str]]:
     for name in ("lost", "doubled", "unexpected", "stale", "both"):
         which = getattr(verdicts, name)
         yield name, f"{len(which)}" + (f"  {which[:5]}" if which else "")
+    record = outcome.record
+    yield (
+        "record",
+        f"{record.published} events published, {record.listed} listed, {record.counted} counted, "
+        f"{record.named} named as lost by a killed node, {len(record.missing)} missing",
+    )
     yield "still stored", str(sum(outcome.undeleted.values()))
     for wrong in outcome.wrong:
         yield "WRONG", wrong

@@ -18,6 +18,7 @@ from tests.chaos.checks import Turn, Verdicts, judge, ownerless, percentiles
 from tests.chaos.fleet import TTL_S, Fleet, draw_ms
 from tests.chaos.nemesis import Nemesis
 from tests.chaos.plan import Budget, draw
+from tests.chaos.record import RecordVerdicts, check_record
 from tests.chaos.stuck import stuck
 
 PUBLISHERS = 8
@@ -61,6 +62,7 @@ class Outcome(Struct):
     said: dict[str, int]
     revisions: dict[str, int]
     undeleted: dict[str, int]
+    record: RecordVerdicts = field(default_factory=RecordVerdicts)
 
     @property
     def wrong(self) -> list[str]:
@@ -74,7 +76,7 @@ class Outcome(Struct):
             found.append("the seats did not come to rest in the end")
         if len(set(self.revisions.values())) != 1:
             found.append(f"the nodes do not work by one revision: {self.revisions}")
-        return found + self.surprises
+        return found + self.record.wrong + self.surprises
 
 
 Say = Callable[[str], None]
@@ -115,7 +117,10 @@ async def play(wanted: Wanted, folder: Path, say: Say = lambda _: None) -> Outco
             for line in await stuck(fleet):
                 say(line)
         took_s = time.monotonic() - began
-        return _outcome(wanted, fleet, nemesis, healed, settled, took_s, revisions, undeleted)
+        outcome = _outcome(wanted, fleet, nemesis, healed, settled, took_s, revisions, undeleted)
+        say("comparing the record with the broker's events")
+        outcome.record = await check_record(fleet)
+        return outcome
 
 
 class Load:

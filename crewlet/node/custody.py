@@ -1,0 +1,43 @@
+"""Starts a node's part in custody: a leaf hands its events over, and its members take them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from contextlib import AsyncExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from crewlet.record.custody import Custody, CustodyReader
+from crewlet.record.custody_handover import Handover
+from crewlet.record.custody_staging import StagingFolder, StagingInMemory
+from crewlet.record.store import EventStore
+
+if TYPE_CHECKING:
+    from crewlet.node.node import Node
+
+
+def hand_over(node: Node, store: EventStore, data: Path | None, closers: AsyncExitStack) -> None:
+    """Send what the node publishes to the members. Its own store keeps only the gaps."""
+    handover = Handover(node.broker, store.gaps, node.clock, data and data / "handed-over")
+    node.queue.add_recorder(handover.add)
+    closers.push_async_callback(handover.finish)
+    _run(handover.run(), closers)
+
+
+def take_custody(node: Node, store: EventStore, data: Path | None, closers: AsyncExitStack) -> None:
+    staging = StagingInMemory() if data is None else StagingFolder(data / "custody")
+    custody = Custody(node.node_id, staging, node.broker.store, store)
+    reader = CustodyReader(node.broker, custody, node.clock)
+    closers.push_async_callback(reader.release)
+    _run(reader.run(), closers)
+
+
+def _run(work: Coroutine[Any, Any, None], closers: AsyncExitStack) -> None:
+    task = asyncio.create_task(work, name="custody")
+
+    async def cancel() -> None:
+        task.cancel()
+        await asyncio.wait([task])
+
+    closers.push_async_callback(cancel)

@@ -1,0 +1,33 @@
+"""Faults of exported spans, and of custody for nodes without data."""
+
+from __future__ import annotations
+
+import secrets
+
+from crewlet.record.custody import Custody
+from crewlet.telemetry.tracing import EventIds
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("traces")
+
+
+@TIER.fault(
+    "tests/telemetry/test_tracing.py::test_the_collector_gets_the_tree_of_the_events", lines=(206,)
+)
+def random_span_ids(patch: Patches) -> None:
+    """Exported spans get random ids, so their children name parents that do not exist."""
+
+    def random(self: EventIds) -> int:
+        return secrets.randbits(64)
+
+    patch.set(EventIds, "generate_span_id", random)
+
+
+@TIER.fault("tests/record/test_custody.py::test_each_event_ends_in_exactly_one_store", lines=(196,))
+def unclaimed_batch(patch: Patches) -> None:
+    """Every node that receives a batch inserts it, so a repeated batch is counted twice."""
+
+    async def always(self: Custody, id: str) -> bool:
+        return True
+
+    patch.set(Custody, "_owns", always)
