@@ -39,6 +39,7 @@ from tests.mutants.catalogue import (
     spending,
     teeth,
     toolbox,
+    traces,
     twin,
 )
 from tests.mutants.mutant import Mutant
@@ -81,6 +82,7 @@ TIERS = (
     teeth,
     halves,
     spending,
+    traces,
 )
 
 MUTANTS: dict[str, Mutant] = {mutant.name: mutant for tier in TIERS for mutant in tier.TIER.mutants}
