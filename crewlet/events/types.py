@@ -135,8 +135,9 @@ NOT_STORED: Final[dict[str, str]] = {
 }
 """The types that are left out of the event store on purpose, each with its reason."""
 
-NOT_IN_FEED: Final = (AUXILIARY_SPEND,)
-"""Stored and counted as spend, but not activity: a filter with `feed_only` leaves them out."""
+NOT_IN_FEED: Final = (AUXILIARY_SPEND, TASK_ASSIGNED, EXTERNAL_NOTIFICATION, TURN_COMPLETED)
+"""Stored types that the live feed never has: the first is not activity, and the others go only to
+mailboxes. A filter with `feed_only` leaves them out."""
 
 
 def category(event_type: str) -> Category | None:

@@ -170,7 +170,8 @@ class Node:
         )
         self.queue = Publisher(self.broker, node_id=self.node_id, clock=self.clock)
         self.telemetry = Telemetry(self, self._closers)
-        self.record = open_record(self, self._folder and self._folder.path, self._closers)
+        data = self._folder.path if self._folder is not None else None
+        self.record = open_record(self, data, self._closers)
         for listener in self._early_listeners:
             self.queue.add_listener(listener)
         self.edge = WebhookEdge(

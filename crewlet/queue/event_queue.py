@@ -8,7 +8,7 @@ work independently of `quiesce`. Local calls also work while the broker is down.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
 import structlog
@@ -107,10 +107,18 @@ class EventQueue(Publisher):
     # -- publishing -------------------------------------------------------------------
 
     async def publish(
-        self, topic: str, event: Event, *, message_id: str = "", within_s: float = 60.0
+        self,
+        topic: str,
+        event: Event,
+        *,
+        message_id: str = "",
+        within_s: float = 60.0,
+        attached: Mapping[str, object] | None = None,
     ) -> Published:
         self._check_live()
-        return await super().publish(topic, event, message_id=message_id, within_s=within_s)
+        return await super().publish(
+            topic, event, message_id=message_id, within_s=within_s, attached=attached
+        )
 
     async def subscribe_stream(self, pattern: str, handler: Listener) -> Subscription:
         self._check_live()

@@ -50,7 +50,10 @@ class Gaps:
                     since, until = min(since, start), max(until, end)
                 else:
                     others.append(gap)
-            self.all = (*others, Gap(moment(since), moment(until), reason))[-MAX_GAPS:]
+            if len(others) >= MAX_GAPS:  # the oldest are joined, so that none is forgotten
+                times = [at for gap in others[:2] for at in (gap.since, gap.until)]
+                others[:2] = [Gap(min(times), max(times), "several earlier gaps")]
+            self.all = (*others, Gap(moment(since), moment(until), reason))
 
     def lost(self, since: int, until: int, reason: str, *, dropped: int = 0) -> None:
         """Add a gap whose events the broker may still have, and ask for a refill."""

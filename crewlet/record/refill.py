@@ -58,6 +58,7 @@ class Refill:
                 await asyncio.sleep(AFTER_TROUBLE_S)
             elif await self._refill(since):
                 self._store.gaps.end_refill()
+                await self._store.flush()  # saves that no refill is due
                 retry_s = RETRY_S
                 await asyncio.sleep(AFTER_TROUBLE_S)
             else:

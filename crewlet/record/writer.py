@@ -26,6 +26,8 @@ from crewlet.record.schema import DAY, MINUTE, Entry
 RETRY_S: Final = 30.0
 TIDY_S: Final = 1.0
 OVERLAP: Final = 2 * MINUTE
+LONGEST_SLEEP: Final = 7 * DAY
+"""A shorter jump forward looks like a laptop that slept, which has missed no event of its own."""
 MEMORY_BYTES: Final = 64 * MIB
 TURNS_KEPT: Final = 20_000
 
@@ -283,7 +285,8 @@ class Writer:
             else f"the clock jumped back by {length}; earlier events have later times"
         )
         log.warning("record_clock_jumped", detail=reason)
-        self._gaps.note(min(now, now - jump), max(now, now - jump), reason)
+        if not 0 < jump < LONGEST_SLEEP:
+            self._gaps.note(min(now, now - jump), max(now, now - jump), reason)
 
     def _publish_state(self) -> None:
         if self._full:

@@ -1,0 +1,70 @@
+"""The store of `crewlet up`: refilled from JetStream after a kill and after the loss of a file."""
+
+import asyncio
+import json
+import shutil
+
+import pytest
+
+from actors.system import SystemClock
+from crewlet.events import decode, types
+from crewlet.record.rows import Filter
+from crewlet.record.store import EventStore
+from crewlet.record.writer import KILLED
+from tests.end_to_end.harness import Company, issue, until
+from tests.record.samples import walk
+
+pytestmark = pytest.mark.long
+
+
+def stored(company):
+    """Return the rows, the deliveries and the gaps, read from a copy of the store."""
+    copy = company.folder / "copy"
+    shutil.rmtree(copy, ignore_errors=True)
+    shutil.copytree(company.data / "record", copy)
+
+    async def read():
+        store = EventStore(copy, SystemClock())
+        rows = await walk(store.page)
+        deliveries, _ = await store.page(Filter(category="webhook"))
+        bodies = await store.bodies([row.key for row in deliveries])
+        await store.stop()
+        return rows, [decode(bytes(one.body)) for one in bodies], store.health().gaps
+
+    return asyncio.run(read())
+
+
+def refilled(company):
+    path = company.data / "record" / "gaps.json"
+    return path.exists() and json.loads(path.read_text())["refill_from"] is None
+
+
+@pytest.mark.certifies(163, 182)
+def test_a_killed_node_and_a_lost_store_are_refilled(tmp_path):
+    company, sent = Company(tmp_path), json.dumps(issue(), indent=3).encode()
+    with company.running() as node:
+        for _ in range(2):
+            assert node.post("issues", None, body=sent, delivery="d1") == 202
+        for _ in range(300):  # more than one page of a refill
+            node.call("seat.pause", handle="qa")
+            node.call("seat.resume", handle="qa")
+        until(lambda: node.events("agent_turn_completed"), 60)
+        node.send("dev", "last")
+        node.kill()
+    node = company.start(wait=False)
+    try:
+        until(node.try_status, 60)
+        until(lambda: len(node.events("agent_turn_completed")) == 2 and refilled(company), 60)
+    finally:
+        node.end()
+    rows, (delivery,), gaps = stored(company)
+    assert delivery.value("text", str, "").encode() == sent
+    assert [(gap.reason, gap.refill) for gap in gaps] == [(KILLED, "done")]
+    assert sum(row.type == types.SEAT_RESUMED for row in rows) == 300
+    shutil.rmtree(company.data / "record")
+    with company.running():
+        until(lambda: refilled(company), 60)
+    lost = {row.key: row.type for row in rows}
+    for row in stored(company)[0]:
+        lost.pop(row.key, None)
+    assert set(lost.values()) <= {types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION}
