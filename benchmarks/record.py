@@ -25,6 +25,7 @@ from benchmarks.rounds import compare, in_turns
 from crewlet import Node, Turn
 from crewlet.events import Event, Trace, encode, types
 from crewlet.events.ids import new_id
+from crewlet.record.days import DayFiles
 from crewlet.record.rows import Filter
 from crewlet.record.schema import COLUMNS
 from crewlet.record.store import EventStore
@@ -134,7 +135,8 @@ async def _on_a_node(report: Report, folder: Path, size: Size) -> None:
 async def _pages(report: Report, folder: Path, size: Size) -> None:
     """Read from one day, so that the bare query can use one open connection."""
     record_data.fill(folder, size.stored, 1, datetime.now(UTC))
-    store, db = EventStore(folder, SystemClock()), apsw.Connection(str(next(folder.glob("*.db"))))
+    store, files = EventStore(folder, SystemClock()), DayFiles(folder)
+    db = apsw.Connection(str(files.path(files.days()[0])))
     for name, where, wanted in (
         ("newest", "", Filter()),
         ("failed", "WHERE failed = 1", Filter(failed=True)),

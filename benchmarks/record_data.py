@@ -16,7 +16,7 @@ import apsw
 
 from crewlet.record.days import DayFiles
 from crewlet.record.rows import Filter, Key, micros
-from crewlet.record.schema import DAY, MINUTE, TABLES
+from crewlet.record.schema import DAY, HOUR, MINUTE, TABLES
 from crewlet.record.store import EventStore
 
 SEATS: Final = 3000
@@ -43,6 +43,8 @@ INSERT INTO body SELECT no, CAST(printf('{{"id":"%s","type":"%s",%s"text":"%.*c"
   '"timestamp":"2026-01-01T00:00:00Z",', {BODY_BYTES - 125}, 'a') AS BLOB) FROM event;
 INSERT INTO origin VALUES ('node-1');
 INSERT INTO tally SELECT at - at % {MINUTE}, type, category, failed, count(*) FROM event
+  GROUP BY 1, 2, 3, 4;
+INSERT INTO hour_tally SELECT at - at % {HOUR}, type, category, failed, sum(events) FROM tally
   GROUP BY 1, 2, 3, 4;
 INSERT INTO spend SELECT :start + (n * 5 + 3) * :gap, seat, 'model', 'github ' || item,
   1, 900, 100, 0, 0.001, 0 FROM turns;

@@ -13,11 +13,11 @@ from typing import Final
 
 import apsw
 
+from crewlet.record.read_pool import BUSY_MS, ReadPool
 from crewlet.record.rows import moment
 from crewlet.record.schema import DAY, TABLES, VERSION
 
 OPEN_DAYS: Final = 3
-BUSY_MS: Final = 250
 CACHE_KIB: Final = 16 * 1024
 WAL_BYTES: Final = 32 * 2**20
 CHECKPOINT_PAGES: Final = 4000
@@ -39,6 +39,7 @@ class DayFiles:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self._open: dict[int, apsw.Connection] = {}
+        self._readers = ReadPool()
 
     def path(self, day: int) -> Path:
         return self.folder / f"{day_name(day)}.db"
@@ -66,20 +67,12 @@ class DayFiles:
 
     @contextlib.contextmanager
     def reading(self, day: int) -> Iterator[apsw.Connection | None]:
-        """Open a day for one read. Yield None if the file is gone or has no tables yet."""
-        path = self.path(day)
-        try:
-            db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY, statementcachesize=8)
-        except apsw.CantOpenError:
-            if path.exists():
-                raise
-            yield None
-            return
-        try:
-            db.set_busy_timeout(BUSY_MS)
-            yield db if _has_tables(db) else None
-        finally:
-            db.close(True)
+        """Lend a connection for one read. Yield None if the file is gone or has no tables yet."""
+        with self._readers.lent(day, self.path(day)) as db:
+            yield db if db is not None and _has_tables(db) else None
+
+    def close_idle_readers(self) -> None:
+        self._readers.close_idle()
 
     def writing(self, day: int) -> apsw.Connection:
         """Return the writer's connection to a day, and create the file if it is missing."""
@@ -119,11 +112,13 @@ class DayFiles:
         return db
 
     def close(self, day: int) -> None:
+        self._readers.close(day)
         if (db := self._open.pop(day, None)) is not None:
             with contextlib.suppress(apsw.Error):  # the log stays and is read at the next open
                 db.close(True)
 
     def close_all(self) -> None:
+        self._readers.close()
         for day in list(self._open):
             self.close(day)
 

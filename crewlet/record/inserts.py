@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import apsw
 
-from crewlet.record.schema import MINUTE, SUMS, Entry, columns_of
+from crewlet.record.schema import SUMS, TALLIES, Entry, columns_of
 
 _SIZES: Final = (256, 64, 16, 4, 1)
 """Rows of one statement. Each statement gives up the interpreter lock, and a busy event loop takes
@@ -42,11 +42,12 @@ def insert(db: apsw.Connection, entries: Sequence[Entry], item_of: Callable[[str
 
 
 def _add_to_sums(db: apsw.Connection, new: Sequence[Entry], item_of: Callable[[str], str]) -> None:
-    tally = Counter(
-        (one.at - one.at % MINUTE, one.row.type, one.row.category, int(one.row.failed))
-        for one in new
-    )
-    _rows(db, "INTO tally", [(*key, count) for key, count in tally.items()], _ADD_TALLY)
+    for table, unit in TALLIES.items():
+        tally = Counter(
+            (one.at - one.at % unit, one.row.type, one.row.category, int(one.row.failed))
+            for one in new
+        )
+        _rows(db, f"INTO {table}", [(*key, count) for key, count in tally.items()], _ADD_TALLY)
     _rows(db, "OR IGNORE INTO origin", [(node,) for node in {one.row.node for one in new}])
     spend = [
         (

@@ -25,7 +25,7 @@ from crewlet.record.rows import (
     SpendRow,
     StoredEvent,
 )
-from crewlet.record.schema import COLUMNS, DAY, MINUTE, SUMS, packed, read_event, read_row
+from crewlet.record.schema import COLUMNS, DAY, SUMS, TALLIES, packed, read_event, read_row
 
 T = TypeVar("T")
 
@@ -212,17 +212,12 @@ class Reader:
         return events
 
     def counts(self, wanted: Filter, step: int) -> list[Bucket]:
-        """Count whole minutes from the tally if it has the filter's columns, the rest from rows."""
+        """Count from the tallies if they have the filter's columns, else from the rows."""
         where = conditions_of(wanted)
         low, high = span_of(wanted)
-        end = high.microseconds
-        source = f"event INDEXED BY {where.index}"
-        parts = [("1", source, low, end)]
-        first, last = -(-low // MINUTE) * MINUTE, end // MINUTE * MINUTE
-        tallied = where.values.keys() <= {"type", "category", "failed"} and step % MINUTE == 0
-        if tallied and first < last:
-            parts = [("1", source, low, first), ("events", "tally", first, last)]
-            parts.append(("1", source, last, end))
+        tallied = where.values.keys() <= {"type", "category", "failed"}
+        tallies = [table for table, unit in TALLIES.items() if tallied and step % unit == 0]
+        parts = _parts(low, high.microseconds, tallies, f"event INDEXED BY {where.index}")
         counts, failures = Counter[int](), Counter[int]()
         for each, table, since, until in parts:
             sql = (
@@ -294,6 +289,20 @@ class Reader:
                 db.set_progress_handler(None)
 
         return self._on(day, read) or []
+
+
+def _parts(
+    since: int, until: int, tallies: Sequence[str], rows: str
+) -> list[tuple[str, str, int, int]]:
+    """Split a period into (count of a row, table, since, until), using the coarsest tables."""
+    if not tallies:
+        return [("1", rows, since, until)]
+    unit, finer = TALLIES[tallies[0]], tallies[1:]
+    first, last = -(-since // unit) * unit, until // unit * unit
+    if first >= last:
+        return _parts(since, until, finer, rows)
+    edges = _parts(since, first, finer, rows) + _parts(last, until, finer, rows)
+    return [("events", tallies[0], first, last), *edges]
 
 
 def _has_origin(db: apsw.Connection, node: str) -> bool:

@@ -16,13 +16,15 @@ from crewlet.record.rows import EventRow, StoredEvent, micros, moment, row_of
 
 VERSION: Final = 1
 MINUTE: Final = 60_000_000
-DAY: Final = 1440 * MINUTE
+HOUR: Final = 60 * MINUTE
+DAY: Final = 24 * HOUR
+TALLIES: Final = {"hour_tally": HOUR, "tally": MINUTE}
 COMPRESS_ABOVE: Final = 1024
 
 SUMS: Final = ("rounds", "input", "output", "cached", "cost", "unpriced")
 
-# Listings never touch `body`. `tally` and `day_spend` hold sums, so that a histogram or a month of
-# spend reads no events. The id index has only a prefix, which saves 28 bytes an event.
+# Listings never touch `body`. The tallies and `day_spend` hold sums, so that a histogram or a month
+# of spend reads no events. The id index has only a prefix, which saves 28 bytes an event.
 TABLES: Final = f"""
 CREATE TABLE event (
   no INTEGER PRIMARY KEY, at INTEGER NOT NULL, id TEXT NOT NULL, type TEXT NOT NULL,
@@ -41,6 +43,8 @@ CREATE INDEX by_type ON event(type, at);
 CREATE INDEX by_category ON event(category, at);
 CREATE TABLE origin (node TEXT PRIMARY KEY) WITHOUT ROWID;
 CREATE TABLE tally (at INTEGER, type TEXT, category TEXT, failed INTEGER, events INTEGER,
+  PRIMARY KEY (at, type, category, failed)) WITHOUT ROWID;
+CREATE TABLE hour_tally (at INTEGER, type TEXT, category TEXT, failed INTEGER, events INTEGER,
   PRIMARY KEY (at, type, category, failed)) WITHOUT ROWID;
 CREATE TABLE spend (at INTEGER, seat TEXT, model TEXT, item TEXT, {", ".join(SUMS)});
 CREATE INDEX spend_by_time ON spend(at);

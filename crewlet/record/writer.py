@@ -261,6 +261,7 @@ class Writer:
         self._tidied_s = steady_s
         if jump := self._retention.jump(now, steady_s):
             self._note_jump(now, jump)
+        self._days.close_idle_readers()
         for day in self._days.vanished():
             self._days.remove(day)
             self._gaps.lost(day * DAY, max(now, day * DAY), f"{day_name(day)}.db was deleted")

@@ -99,7 +99,7 @@ def test_counts_equal_rows():
 
     async def test(store):
         for wanted in FILTERS:
-            for step in (7, 60, 3600):
+            for step in (7, 60, 3600, 86400):
                 found = [r for r in rows if wanted.matches(r)]
                 starts = [micros(r.at) // (step * 10**6) * step * 10**6 for r in found]
                 buckets = await store.counts(wanted, step)

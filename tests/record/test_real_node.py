@@ -11,7 +11,7 @@ from crewlet.events import decode, types
 from crewlet.record.rows import Filter
 from crewlet.record.store import EventStore
 from crewlet.record.writer import KILLED
-from tests.end_to_end.harness import Company, issue, until
+from tests.end_to_end.harness import Company, comment, until
 from tests.record.samples import walk
 
 pytestmark = pytest.mark.long
@@ -41,10 +41,10 @@ def refilled(company):
 
 @pytest.mark.certifies(163, 182)
 def test_a_killed_node_and_a_lost_store_are_refilled(tmp_path):
-    company, sent = Company(tmp_path), json.dumps(issue(), indent=3).encode()
+    company, sent = Company(tmp_path), json.dumps(comment(1, "@octo-dev look"), indent=3).encode()
     with company.running() as node:
         for _ in range(2):
-            assert node.post("issues", None, body=sent, delivery="d1") == 202
+            assert node.post("issue_comment", None, body=sent, delivery="d1") == 202
         for _ in range(300):  # more than one page of a refill
             node.call("seat.pause", handle="qa")
             node.call("seat.resume", handle="qa")
