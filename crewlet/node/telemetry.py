@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from crewlet.node.node import Node
 
-FLUSH_S: Final = 2.0
+FLUSH_S: Final = 1.5
 """How long a stop waits for the collector."""
 
 POLL_S: Final = 0.01

@@ -182,6 +182,7 @@ def test_leaving_the_block_leaves_nothing_behind(tmp_path: Path, how: str, code:
     assert not _embed(tmp_path, "look"), "neither turn is run by the next node"
 
 
+@pytest.mark.long
 @pytest.mark.field("C29")
 def test_a_collector_that_does_not_answer_delays_nothing(tmp_path: Path) -> None:
     """One collector refuses the connection; the other accepts it and never replies."""
