@@ -3,14 +3,16 @@
 import { useGet } from "../api.js";
 import { ActButton, Badge, Card, Empty, Facts, Loaded, Page, Prose } from "../components.js";
 import { Coverage, SeatLink, Table, Tabs, Time } from "../components.js";
-import { duration, money, number } from "../format.js";
+import { duration, number } from "../format.js";
 import { html } from "../lib.js";
 import { coverage, live } from "../live.js";
 import { href } from "../router.js";
 import { State } from "../states.js";
+import { costOf } from "./parts/bits.js";
+import { TurnsTable } from "./parts/turns-table.js";
 
 const REFRESH = { every: 5 };
-const TURNS_SHOWN = 25;
+const TURNS_SHOWN = 15;
 const MAIL_SHOWN = 50;
 
 /** Holds that end when their cause does. `seat.release` refuses them. */
@@ -91,30 +93,10 @@ function Why({ handle }) {
 
 const partial = (answer) => !answer.coverage.complete && html`<${Coverage} ...${answer} />`;
 
-const TURN_COLUMNS = [
-  {
-    title: "Started",
-    cell: (turn) => html`<a href=${href("turns", turn.id)}><${Time} at=${turn.started_at} /></a>`,
-  },
-  {
-    title: "Outcome",
-    cell: ({ failed, ended_at, outcome }) =>
-      html`<${Badge} tone=${failed ? "bad" : ended_at ? "good" : "info"}>${outcome}<//>`,
-  },
-  {
-    title: "Conversation",
-    cell: ({ conversation: key }) => key && html`<a href=${href("conversations", key)}>${key}</a>`,
-  },
-  { title: "Woken by", cell: (turn) => turn.woken_by, minor: true },
-  { title: "Took", cell: (turn) => duration(turn.duration_s), number: true },
-  { title: "Tokens", cell: (turn) => number(turn.tokens), number: true },
-];
-
 function Turns({ handle }) {
   return html`<${Loaded} of=${useGet("/turns", { seat: handle, limit: TURNS_SHOWN }, REFRESH)}>
     ${(page) => html`${partial(page)}
-      <${Table} label="Turns" columns=${TURN_COLUMNS} rows=${page.rows}
-        empty="No turn of this seat is recorded." />
+      <${TurnsTable} rows=${page.rows} empty="No turn of this seat is recorded." />
       <div class="actions">
         <a class="button" href=${href("turns", { seat: handle })}>All turns</a>
         <a class="button" href=${href("events", { seat: handle })}>All events</a>
@@ -152,11 +134,6 @@ function Asks({ handle }) {
     ${({ rows }) => html`<${Table} label="Asks" columns=${ASK_COLUMNS} rows=${own(rows)}
       empty="This seat has not asked a colleague, or been asked, in the last seven days." />`}
   <//>`;
-}
-
-function costOf({ cost_usd, unpriced_rounds }) {
-  if (!unpriced_rounds) return money(cost_usd);
-  return cost_usd ? `at least ${money(cost_usd)}` : "no price";
 }
 
 const spendColumns = (title) => [
