@@ -7,6 +7,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from msgspec import Struct
 
+from crewlet.alarms import Alarm
 from crewlet.api.tokens import Role
 from crewlet.history import answers
 from crewlet.node.dead_letters import LetterRow, ReplayRow
@@ -90,7 +91,7 @@ ENDPOINTS: Final = (
     Endpoint("/dead-letters", "dlq.list", "Dead letters", LetterRow),
     Endpoint("/dead-letters/{id}", "dlq.show", "A dead letter"),
     Endpoint("/budgets", "budget.ls", "Budgets", BudgetRow),
-    Endpoint("/alarms", "alarms", "Alarms"),
+    Endpoint("/alarms", "alarms", "The alarms of the fleet", Alarm),
     _act("send", "Send a task to a seat"),
     _act("seat.pause", "Pause a seat", Done),
     _act("seat.resume", "Resume a paused seat", Done),

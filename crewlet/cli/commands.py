@@ -9,6 +9,7 @@ from typing import Any, Final
 import click
 
 from crewlet.cli import groups
+from crewlet.cli.alarms import alarms
 from crewlet.cli.apply import apply
 from crewlet.cli.budget import budget
 from crewlet.cli.channel import ask, channel
@@ -37,6 +38,7 @@ OPERATING: Final = (
     seat,
     run,
     *plain,
+    alarms,
     top,
     trace,
     inbox,

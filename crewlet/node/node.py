@@ -44,6 +44,7 @@ from crewlet.inbound.followers import Followers
 from crewlet.inbound.lookup import Look, Lookups
 from crewlet.inbound.router import Router
 from crewlet.node.agents import build_agent_services
+from crewlet.node.alarms import NodeAlarms
 from crewlet.node.api import NodeApi
 from crewlet.node.current_company import CurrentCompany
 from crewlet.node.data_folder import DataFolder
@@ -53,6 +54,7 @@ from crewlet.node.ingress import WebhookEdge, check_storage
 from crewlet.node.joint_stop import wait_for_stopping_peers
 from crewlet.node.live import LiveStream
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes
+from crewlet.node.metrics import NodeMetrics
 from crewlet.node.pauses import Pauses, PauseWatch, SeatHolds
 from crewlet.node.reconcile import RevisionReconciler
 from crewlet.node.record import open_record
@@ -134,6 +136,7 @@ class Node:
         self._web = WebServer() if web else None
         self.api = NodeApi(self)
         self.live = LiveStream(self)
+        self.alarms = NodeAlarms(self)
         self._admin = admin
         self._apply = apply
         self._strategy = strategy
@@ -170,6 +173,7 @@ class Node:
         )
         self.queue = Publisher(self.broker, node_id=self.node_id, clock=self.clock)
         self.telemetry = Telemetry(self, self._closers)
+        self.metrics = NodeMetrics(self)
         data = self._folder.path if self._folder is not None else None
         self.record = open_record(self, data, self._closers)
         for listener in self._early_listeners:
@@ -232,6 +236,7 @@ class Node:
                 self.reconcile.add_listener(listener.follow)
         self._closers.push_async_callback(self.reconcile.stop)
         await self.reconcile.start()
+        self.metrics.start(self._closers)
         self._closers.push_async_callback(self.api.stop)
         await self.api.start()
         self._closers.push_async_callback(self.live.stop)

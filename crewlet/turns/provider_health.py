@@ -76,6 +76,11 @@ class ProviderHealth:
         current = self._outages.get(handle)
         return None if current is None or current.lifted else current.outage
 
+    def known(self, handle: str) -> Outage | None:
+        """The seat's outage, also while its hold is lifted for a try."""
+        current = self._outages.get(handle)
+        return None if current is None else current.outage
+
     def classify_failure(self, handle: str, handler: Handler, message: str) -> Blame:
         """Count a failure and decide whether the provider or the message caused it."""
         now = self._clock.monotonic()

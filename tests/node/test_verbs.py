@@ -74,6 +74,8 @@ GOOD: dict[str, dict[str, object]] = {
     "trace.off": {"handle": "dev"},
     "why": {"handle": "dev"},
     "top": {},
+    "alarms": {},
+    "alarms.local": {},
     "token.create": {"name": "n1"},
     "token.ls": {},
     "token.revoke": {"name": "n1"},

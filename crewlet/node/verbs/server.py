@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from actors.admin import Caller, Endpoint, Verb
 from crewlet.mcp_server.operator_tools import OperatorTools, serve_operator
+from crewlet.node.verbs.alarms import AlarmVerbs
 from crewlet.node.verbs.answer import AnswerVerbs
 from crewlet.node.verbs.budget import BudgetVerbs
 from crewlet.node.verbs.channel import ChannelVerbs
@@ -54,6 +55,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **InspectionVerbs(node).table(),
         **TraceVerbs(node).table(),
         **WhyVerbs(node).table(),
+        **AlarmVerbs(node).table(),
         **ScheduleVerbs(node).table(),
         **BudgetVerbs(node).table(),
         **WorkspaceVerbs(node).table(),

@@ -1,0 +1,63 @@
+"""`crewlet alarms`: what is wrong in the fleet, and the way out."""
+
+from __future__ import annotations
+
+import json
+import textwrap
+from pathlib import Path
+from typing import Final
+
+import click
+
+from crewlet.cli.exits import FAILED, PARTIAL, Failed
+from crewlet.cli.node_client import ask
+from crewlet.cli.options import node_option, output_option
+from crewlet.cli.output import Output
+from crewlet.cli.terminal import visible
+from crewlet.wording import counted
+
+EPILOG: Final = """\b
+Examples:
+  crewlet alarms
+  crewlet alarms --check -o json
+"""
+
+
+@click.command(epilog=EPILOG, short_help="Show what is wrong in the fleet, and the way out.")
+@click.option("--check", is_flag=True, help="Exit with 1 if there is an alarm.")
+@node_option
+@output_option
+def alarms(check: bool, data: Path, out: Output) -> None:
+    """Show what is wrong in the fleet, since when, and the way out.
+
+    The most important alarm comes first. If a node does not answer, the others' alarms are shown,
+    the node is named and the exit code is 4.
+    """
+    rows: list[bytes] = []
+    partial = None
+    try:
+        for row in ask(data, "alarms"):
+            rows.append(row)
+    except Failed as failed:
+        if failed.code != PARTIAL:
+            raise
+        partial = failed
+    if out.format == "table":
+        click.echo("\n\n".join(map(_paragraph, rows)) or "no alarms")
+    else:
+        out.rows(rows, ())
+    if partial is not None:
+        raise partial
+    if check and rows:
+        raise Failed(counted(len(rows), "alarm"), FAILED)
+
+
+def _paragraph(row: bytes) -> str:
+    """A table would cut the way out, which is the part that people copy."""
+    alarm = json.loads(row)
+    where = f" on {alarm['node']}" if alarm["node"] else ""
+    since = alarm["since"][:19].replace("T", " ")
+    body = "\n".join(map(visible, (alarm["text"], f"way out: {alarm['fix']}")))
+    return (
+        visible(f"{alarm['code']}{where}, since {since} UTC") + "\n" + textwrap.indent(body, "  ")
+    )

@@ -1,0 +1,149 @@
+"""A node's metrics: counters as it publishes, gauges when they are asked for.
+
+Each node reports only its own seats, so that a sum over nodes counts everything once. What belongs
+to no node (dead letters, seats without a node, the router's mailbox) is reported by the live node
+with the lowest id.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from crewlet.alarms import CODES
+from crewlet.alarms.facts import Backlog, FleetFacts
+from crewlet.telemetry import instruments as names
+from crewlet.telemetry.metrics import Counts, Values
+from crewlet.version import __version__
+
+if TYPE_CHECKING:
+    from crewlet.node.node import Node
+    from crewlet.node.survey import Mail
+
+REFRESH_S: Final = 15.0
+"""How often the gauges are read for OTLP, whose exporter cannot wait for the event loop."""
+
+log = structlog.get_logger(__name__)
+
+
+class NodeMetrics:
+    """Runs a task only if there is a meter."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._counts = Counts()
+        self._read: Values = {}
+        self._reading: asyncio.Task[None] | None = None
+        self._refreshing: asyncio.Task[None] | None = None
+        node.queue.add_listener(self._counts.on_publish)
+        if node.telemetry.meter is not None:
+            from crewlet.telemetry.meter import connect
+
+            self._counts.forward = connect(node.telemetry.meter, node.node_id, self._values)
+
+    def start(self, closers: AsyncExitStack) -> None:
+        """Call this once the node's seats run."""
+        closers.push_async_callback(self._stop)
+        if self._counts.forward is not None:
+            self._refreshing = asyncio.create_task(self._refresh_always())
+
+    async def exposition(self) -> bytes:
+        """Return the answer to a Prometheus scrape."""
+        from crewlet.telemetry.prometheus import exposition
+
+        await self._refresh()
+        return exposition(self._values(), self._counts.histograms)
+
+    def _values(self) -> Values:
+        """Also called in the exporter's thread: `dict.copy` is atomic, and `_read` is replaced."""
+        counters = {one: series.copy() for one, series in self._counts.counters.items()}
+        return {**self._read, **counters}
+
+    async def _stop(self) -> None:
+        """Keep the counters for the last export. The gauges of a stopped node would be wrong."""
+        if tasks := [task for task in (self._refreshing, self._reading) if task is not None]:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+        self._read = self._totals()
+
+    async def _refresh_always(self) -> None:
+        while True:
+            try:
+                await self._refresh()
+            except Exception:
+                log.exception("metrics_not_read")
+            await asyncio.sleep(REFRESH_S)
+
+    async def _refresh(self) -> None:
+        """Scrapes that overlap share one reading."""
+        if self._reading is None or self._reading.done():
+            self._reading = asyncio.create_task(self._take_reading())
+        await asyncio.shield(self._reading)
+
+    async def _take_reading(self) -> None:
+        node, survey = self._node, self._node.alarms.survey
+        mail = await survey.mail()
+        own, fleet, states = await asyncio.gather(
+            survey.of_node(mail, ages=True),
+            self._fleet_facts(mail),
+            survey.states(survey.seats_of(node.node_id)),
+        )
+        seats = Counter({"idle": 0, "working": 0, **Counter(states.values())})
+        alarms, backlogs = list(node.alarms.of_node(own)), list(own.backlogs or ())
+        shared: Values = {}
+        if fleet is not None:
+            unowned = (seat.handle for seat in survey.seats_of(None))
+            seats.update(
+                "unplaceable" if one in fleet.unplaceable else "no_owner" for one in unowned
+            )
+            alarms += node.alarms.of_fleet(fleet)
+            backlogs += fleet.backlogs
+            shared = {names.DEAD_LETTERS: {(): fleet.dead.count if fleet.dead else 0}}
+        raised = Counter(alarm.code for alarm in alarms)
+        self._read = {
+            **self._totals(),
+            **shared,
+            **({} if mail is None else self._mail(backlogs)),
+            names.SEATS: {(state,): count for state, count in seats.items()},
+            names.RUNNING: {(): len(own.turns)},
+            names.RECORD_SIZE: {(): own.record.bytes},
+            names.ALARM: {(code,): raised[code] for code in CODES},
+            names.INFO: {(node.node_id, node.company.name, __version__): 1},
+        }
+
+    async def _fleet_facts(self, mail: Mail | None) -> FleetFacts | None:
+        """Return None unless this node reports for the fleet."""
+        if mail is None or not await reports_for_fleet(self._node):
+            return None
+        return await self._node.alarms.survey.of_fleet(mail, ages=True)
+
+    def _mail(self, backlogs: Sequence[Backlog]) -> Values:
+        now = self._node.clock.now()
+        oldest = min((one.oldest for one in backlogs if one.oldest is not None), default=now)
+        return {
+            names.WAITING: {(): sum(one.waiting for one in backlogs)},
+            names.IN_FLIGHT: {(): sum(one.in_flight for one in backlogs)},
+            names.OLDEST: {(): max(0.0, (now - oldest).total_seconds())},
+        }
+
+    def _totals(self) -> Values:
+        """Return the counters that other parts of the node keep."""
+        node, record = self._node, self._node.record.health()
+        return {
+            names.REFUSED: {(row.source, row.code): row.count for row in node.edge.refusals.rows()},
+            names.WRITTEN: {(): record.written},
+            names.DROPPED: {(): record.dropped},
+            names.READS: {(): node.history.reads if hasattr(node, "history") else 0},
+            names.PARTIAL: {(): node.history.partial if hasattr(node, "history") else 0},
+        }
+
+
+async def reports_for_fleet(node: Node) -> bool:
+    live = (row.id for row in await node.fleet.nodes() if row.state not in ("silent", "gone"))
+    return min(live, default="") == node.node_id
