@@ -20,7 +20,7 @@ WATCH = """(renders) => new Promise((resolve) => {
 
 def test_the_overview_keeps_few_rows_and_few_renders(open_tab):
     with loaded_site() as running:
-        for number in range(6):
+        for number in range(40):
             running.call("seat.pause", handle=f"dev-{number:04}")
         tab = open_tab(running)
         main = tab.go("/")
@@ -40,5 +40,6 @@ def test_the_overview_keeps_few_rows_and_few_renders(open_tab):
         assert main.locator(".seats tbody tr").count() <= 32
         tab.page.evaluate("scrollTo(0, 0)")
         tab.shot("overview-large")
-        main.get_by_role("link", name="2 more").click()
-        main.get_by_text("6 of 3,000 seats").wait_for()
+        main.locator(".cause").get_by_role("link", name="more").click()
+        main.get_by_text("of 3,000 seats").wait_for()
+        assert set(main.locator(".seats .badge").all_inner_texts()) == {"paused"}

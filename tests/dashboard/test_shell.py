@@ -275,7 +275,8 @@ def test_a_seat_is_paused_by_keyboard_and_held_told_and_sent_a_task(open_tab, ow
     main.locator(".summary").get_by_text("working").wait_for()
     button(main, "Tell").click()
     main.get_by_role("textbox").fill("Mind the tests")
-    tab.page.wait_for_response("**/why")  # a refresh must not clear what was typed
+    for _ in range(2):  # a refresh must not clear what was typed
+        tab.page.wait_for_event("response", lambda response: response.url.endswith("/why"))
     assert main.get_by_role("textbox").input_value() == "Mind the tests"
     confirm(tab, "Tell")
     verbs = ("seat.pause", "seat.resume", "seat.hold", "seat.release", "send", "seat.tell")

@@ -73,9 +73,7 @@ export function Loaded({ of, children }) {
   return html`<${Failure} error=${of.error} retry=${of.reload} />
     ${of.loading && html`<p class="loading" role="status">Loading…</p>`}
     ${of.data?.partial &&
-    html`<p class="banner warn" role="status">
-      <strong>This list is incomplete: </strong><${Prose} text=${of.data.partial.message} />
-    </p>`}
+    html`<p class="banner warn" role="status"><${Prose} text=${of.data.partial.message} /></p>`}
     ${of.data != null && children(of.data)}`;
 }
 

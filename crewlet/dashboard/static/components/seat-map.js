@@ -9,7 +9,7 @@ const NAMED_UNITS = 16; // with more, the names would take more room than the se
 const NAME_PX = 22;
 const MAX_STEP = 34;
 const MIN_STEP = 6;
-const AREA_HEIGHT = 380;
+const AREA_HEIGHT = 600;
 
 /** Each tone has a colour and a mark, so that colour is not the only sign. */
 const KINDS = {

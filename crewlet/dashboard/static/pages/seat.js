@@ -140,7 +140,7 @@ const spendColumns = (title) => [
   { title, cell: (group) => group.key },
   { title: "Requests", cell: (group) => number(group.rounds), number: true },
   { title: "Tokens", cell: (group) => number(group.tokens), number: true },
-  { title: "Cost", cell: costOf, number: true },
+  { title: "Cost", cell: (group) => costOf(group) ?? "–", number: true },
 ];
 
 function Spend({ handle }) {
