@@ -31,6 +31,7 @@ class LeaseCache:
         self._timing = timing
         self._nodes: dict[str, Lease] = {}
         self._silent_at: dict[str, float] = {}
+        self._seen_at: dict[str, float] = {}
         self._held: dict[str, Lease] = {}
         self._gone_until: dict[str, float] = {}
         self._unsure_until: dict[str, float] = {}
@@ -46,6 +47,7 @@ class LeaseCache:
             return False
         rows[key] = lease
         if rows is self._nodes:
+            self._seen_at[key] = now
             self._silent_at[key] = now + patience_s(lease.about, self._timing.ttl_s)
             return known is None or _differs(known, lease)
         if not lease.released:
@@ -96,6 +98,10 @@ class LeaseCache:
 
     def sessions(self) -> list[Lease]:
         return [self._nodes[node] for node in sorted(self._nodes)]
+
+    def seen_at(self, node: str) -> float:
+        """Return when the latest row of a node in `sessions` arrived."""
+        return self._seen_at[node]
 
     def is_live(self, node: str, now: float) -> bool:
         """True if the node's session is unreleased and was seen renewed within the TTL."""

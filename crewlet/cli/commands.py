@@ -15,7 +15,7 @@ from crewlet.cli.budget import budget
 from crewlet.cli.channel import ask, channel
 from crewlet.cli.dashboard import dashboard
 from crewlet.cli.dlq import dlq
-from crewlet.cli.events import events
+from crewlet.cli.events import event, events
 from crewlet.cli.exits import OK, USAGE
 from crewlet.cli.fleet import drain, lease, node, status
 from crewlet.cli.groups import OrderedGroup, below, unknown
@@ -26,9 +26,11 @@ from crewlet.cli.runner import run_in, say
 from crewlet.cli.schedule import schedule
 from crewlet.cli.seat import seat, seats
 from crewlet.cli.send import send
+from crewlet.cli.spend import spend
 from crewlet.cli.token import token
 from crewlet.cli.tools import tools
 from crewlet.cli.top import top
+from crewlet.cli.turn import turn
 from crewlet.cli.webhook import webhook
 from crewlet.cli.workspace import workspace
 
@@ -44,6 +46,9 @@ OPERATING: Final = (
     inbox,
     consumer,
     events,
+    event,
+    turn,
+    spend,
     webhook,
     dlq,
     tools,

@@ -1,16 +1,18 @@
-"""`crewlet events`: shows past events and follows new ones."""
+"""`crewlet events`: searches past events and follows new ones. `crewlet event show`."""
 
 from __future__ import annotations
 
 import json
-import re
 import sys
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import click
+import msgspec
 
+from crewlet.cli import history
+from crewlet.cli.exits import PARTIAL, Failed
+from crewlet.cli.groups import OrderedGroup
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import node_option, output_option
 from crewlet.cli.output import Output, encode
@@ -21,10 +23,12 @@ EPILOG = """\b
 Examples:
   crewlet events                                 the last 20
   crewlet events --seat dev --since 1h           what happened to one seat
+  crewlet events --failed --text timeout         failures that mention a timeout
   crewlet events --follow                        from now on, until Ctrl-C or the node's stop
   crewlet events --follow --type 'agent_turn_*'  matching types only
   crewlet events --follow -o jsonl | jq .type
 \b
+If a node's events are missing, the command names the node and exits with 4.
 With --follow, the command exits with 0 when the node stops or the output is closed.
 """
 
@@ -38,7 +42,21 @@ COLUMNS: Final = (
 ON_A_TERMINAL: Final = (Column("second", "time (utc)", least=14), COLUMNS[1], COLUMNS[4])
 
 MOST: Final = 10_000
-SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+
+CATEGORIES: Final = (
+    "lifecycle",
+    "task",
+    "a2a",
+    "decision",
+    "notification",
+    "learning",
+    "system",
+    "webhook",
+)
+"""Those of crewlet.events.types, which is too slow to import here."""
+
+FROM_THE_BROKER: Final = frozenset({"follow", "last", "type", "seat", "since"})
+"""With only these arguments, `--follow` reads the broker alone and waits for no other node."""
 
 
 @click.command(epilog=EPILOG)
@@ -50,64 +68,69 @@ SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
     metavar="N",
     help="Number of past events; default 20, all with --since, else 0 with --follow.",
 )
-@click.option(
-    "--type",
-    "kind",
-    default="*",
-    metavar="GLOB",
-    help="Only this type. A pattern searches the newest 1,000 events.",
-)
-@click.option("--seat", metavar="HANDLE", help="Only events about this seat, of the newest 10,000.")
-@click.option(
-    "--since",
-    metavar="WHEN",
-    callback=lambda context, option, value: None if value is None else _moment(value),
-    help="Only events since 30s, 10m, 2h or 1d ago, or since an ISO time (UTC by default).",
-)
+@click.option("--type", default="*", metavar="GLOB", help="Only the types that match.")
+@click.option("--category", type=click.Choice(CATEGORIES), help="Only this category.")
+@click.option("--seat", metavar="HANDLE", help="Only events about this seat.")
+@click.option("--conversation", metavar="KEY", help="Only events of this conversation.")
+@click.option("--turn", metavar="ID", help="Only events of this turn.")
+@click.option("--trace", metavar="ID", help="Only events of this trace.")
+@click.option("--text", metavar="TEXT", help="Search the summary, type and conversation.")
+@click.option("--failed", is_flag=True, help="Only failures.")
+@history.window_options("events")
+@click.option("--cursor", metavar="CURSOR", help="Continue with older events; '' starts paging.")
 @node_option
 @output_option
-def events(
-    follow: bool,
-    last: int | None,
-    kind: str,
-    seat: str | None,
-    since: datetime | None,
-    data: Path,
-    out: Output,
-) -> None:
-    """Show past events and follow new ones.
+def events(follow: bool, last: int | None, data: Path, out: Output, **filters: Any) -> None:
+    """Search the events of the whole fleet, and follow new ones.
 
     Events are only a record; reading them does not affect any mailbox.
     """
+    if follow and (filters["cursor"] or filters["until"]):
+        raise click.UsageError("--follow shows new events; leave out --cursor and --until")
     if last is None:
-        last = MOST if since else 0 if follow else 20
-    args: dict[str, object] = {"follow": follow, "last": last, "type": kind}
-    if seat is not None:
-        args["seat"] = seat
-    if since is not None:
-        args["since"] = since.isoformat()
+        last = MOST if filters["since"] else 0 if follow else 20
+    args = {**history.given(filters), "follow": follow, "last": last}
     if follow and sys.stderr.isatty():
         (status,) = map(json.loads, ask(data, "status"))
         company = visible(status["company"])
         click.echo(f"crewlet: following the events of {company}; Ctrl-C stops", err=True)
-    rows = ask(data, "events", args, follow=follow)
+    head: dict[str, Any] = {"cursor": "", "coverage": {"nodes": [], "complete": True}}
+    if follow and set(args) <= FROM_THE_BROKER:
+        rows = ask(data, "events", args, follow=True)
+    else:
+        rows = ask(data, "history.search", args, follow=follow)
+        head = json.loads(next(rows, b"null")) or head
+    if follow and (missing := history.missing(head["coverage"])):
+        click.echo(f"crewlet: {visible(missing)}", err=True)
     columns = ON_A_TERMINAL if sys.stdout.isatty() else COLUMNS
     shown = out.stream(map(_table_row, rows) if out.format == "table" else rows, columns)
-    if not shown and out.format == "table" and last:
+    if not shown and out.format == "table" and last and not head["cursor"]:
         click.echo("crewlet: no matching event is stored", err=True)
-    if shown == MOST and not follow:
-        click.echo(f"crewlet: only the newest {MOST:,} events can be shown", err=True)
+    if not follow:
+        if "cursor" in args or shown < last or shown == MOST or sys.stderr.isatty():
+            history.say_cursor(head["cursor"], "events")
+        history.check_complete(head["coverage"])
 
 
-def _moment(text: str) -> datetime:
-    """Parse an age such as `2h`, or an ISO date or time."""
-    try:
-        if age := re.fullmatch(r"(\d+)([smhd])", text):
-            return datetime.now(UTC) - timedelta(seconds=int(age[1]) * SECONDS[age[2]])
-        moment = datetime.fromisoformat(text)
-    except (ValueError, OverflowError):
-        raise click.BadParameter("write 30s, 10m, 2h, 1d, or a time: 2030-01-31T09:00") from None
-    return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+@click.command(
+    "show", epilog="\b\nExamples:\n  crewlet event show 5f0c1e2a-7b1d-4c55-9a0e-3d6f8b2c4e71\n"
+)
+@click.argument("id")
+@node_option
+@output_option
+def show(id: str, data: Path, out: Output) -> None:
+    """Show one event with its payload."""
+    row, answer = history.read(data, "event", {"id": id})
+    if answer["event"] is not None:
+        out.one(bytes(msgspec.json.decode(row, type=dict[str, msgspec.Raw])["event"]))
+    elif answer["row"] is not None:
+        out.one(encode(answer["row"]))
+        raise Failed("the payload is too large to send between processes", PARTIAL)
+    history.check_complete(answer["coverage"])
+
+
+event = OrderedGroup("event", help="One recorded event.", commands=[show])
+event.listing = events
 
 
 def _table_row(row: bytes) -> bytes:

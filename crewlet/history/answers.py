@@ -11,7 +11,7 @@ from crewlet.events.phases import Round, Spend, ToolUse
 from crewlet.record.rows import EventRow
 
 Reason: TypeAlias = Literal[
-    "", "no_answer", "version", "unreadable", "read_failed", "no_event_store", "gone", "gaps"
+    "", "no_answer", "version", "unreadable", "read_failed", "no_event_store", "gone", "gaps", "cut"
 ]
 
 

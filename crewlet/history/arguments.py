@@ -24,7 +24,9 @@ class Window(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class EventFilter(Window, frozen=True, kw_only=True):
-    """Events that match all given fields. `type` may be a pattern such as `agent_*`."""
+    """Events that match all given fields. `type` may be a pattern such as `agent_*`.
+
+    `feed_only` leaves out the types that the live stream does not have."""
 
     seat: Text = ""
     conversation: Text = ""
@@ -36,6 +38,7 @@ class EventFilter(Window, frozen=True, kw_only=True):
     node: Text = ""
     text: Text = ""
     failed: bool = False
+    feed_only: bool = False
 
 
 class EventsArgs(EventFilter, frozen=True, kw_only=True):
@@ -67,7 +70,7 @@ class ConversationsArgs(Window, frozen=True, kw_only=True):
 
 
 class TurnsArgs(ConversationsArgs, frozen=True, kw_only=True):
-    """A page of the turns that started in the window. `failed`: those whose last attempt failed."""
+    """A page of the turns that started in the window; with `failed`, that failed in it."""
 
     failed: bool = False
 

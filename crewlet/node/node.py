@@ -50,6 +50,7 @@ from crewlet.node.current_company import CurrentCompany
 from crewlet.node.data_folder import DataFolder
 from crewlet.node.fleet import FleetService
 from crewlet.node.fleet_spec import FleetSpecBuilder, singletons_of
+from crewlet.node.history import start_history
 from crewlet.node.ingress import WebhookEdge, check_storage
 from crewlet.node.joint_stop import wait_for_stopping_peers
 from crewlet.node.live import LiveStream
@@ -188,6 +189,7 @@ class Node:
         self._leases = BucketLeases(self.broker.store)
         self._lease_cache = LeaseCache(self._timing)
         self.fleet = FleetService(self, self._lease_cache)
+        self.history = await start_history(self, self._lease_cache, self._folder, self._closers)
         self.reconcile = RevisionReconciler(
             self.current,
             node_id=self.node_id,

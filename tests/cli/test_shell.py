@@ -224,6 +224,8 @@ def test_the_examples_of_the_help_are_command_lines(example: str):
 LINES = {
     "send": "send dev hello",
     "webhook test": "webhook test jira",
+    "event show": "event show e1",
+    "turn show": "turn show t1",
     "seat show": "seat show dev",
     "seat hold": "seat hold dev",
     "seat release": "seat release dev",
@@ -277,6 +279,8 @@ REFUSED = {
     "webhook test",
     "seat keep",
     "seat tell",
+    "event show",
+    "turn show",
     "dlq show",
     "dlq replay",
     "dlq drop",

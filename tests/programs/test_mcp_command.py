@@ -28,7 +28,13 @@ def test_an_assistant_reads_the_node_with_the_official_client_and_cannot_act(tmp
                 return result.is_error, result.content[0].text
 
             names = [tool.name for tool in (await client.list_tools()).tools]
-            assert names == ["events", "seats", "status", "why"]
+            assert [name for name in names if not name.startswith("history_")] == [
+                "events",
+                "seats",
+                "status",
+                "why",
+            ]
+            assert json.loads((await call("history_events", limit=1))[1])["coverage"]["complete"]
             assert json.loads((await call("status"))[1])["company"] == "Acme"
             assert len((await call("seats"))[1].splitlines()) == 3
             assert len((await call("events", last=1))[1].splitlines()) == 1

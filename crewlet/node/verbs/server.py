@@ -18,6 +18,7 @@ from crewlet.node.verbs.conversation_log import LogVerbs
 from crewlet.node.verbs.dead_letters import DeadLetterVerbs
 from crewlet.node.verbs.dispatcher import VerbDispatcher, explained
 from crewlet.node.verbs.fleet import FleetVerbs
+from crewlet.node.verbs.history import HistoryVerbs
 from crewlet.node.verbs.inspection import InspectionVerbs
 from crewlet.node.verbs.memory import MemoryVerbs
 from crewlet.node.verbs.notes import NoteVerbs
@@ -62,6 +63,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **WebhookVerbs(node).table(),
         **ToolVerbs(node).table(),
         **TopVerbs(node).table(),
+        **HistoryVerbs(node).table(),
         **TokenVerbs(node).table(),
     }
 

@@ -1,0 +1,83 @@
+"""`crewlet turn`: lists the fleet's turns and draws one as a tree."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from crewlet.cli import history
+from crewlet.cli import stdout as sink
+from crewlet.cli.groups import OrderedGroup
+from crewlet.cli.options import node_option, output_option
+from crewlet.cli.output import Output, encode
+from crewlet.cli.table import Column
+from crewlet.cli.turn_tree import drawn
+
+LS_EPILOG: Final = """\b
+Examples:
+  crewlet turn ls --seat dev --since 1h
+  crewlet turn ls --failed -o json
+"""
+
+COLUMNS: Final = (
+    Column("started", "started (utc)"),
+    Column("id", "turn"),
+    Column("seat"),
+    Column("outcome"),
+    Column("took", spare=1),
+    Column("tokens", spare=2),
+    Column("usd", spare=3),
+    Column("about", free=True),
+)
+
+
+@click.command(epilog=LS_EPILOG)
+@click.option("--seat", metavar="HANDLE", help="Only the turns of this seat.")
+@click.option("--conversation", metavar="KEY", help="Only the turns of this conversation.")
+@click.option("--failed", is_flag=True, help="Only turns that failed.")
+@history.window_options("turns")
+@click.option(
+    "-n", "--last", "limit", type=click.IntRange(1, 500), default=20, help="Turns on a page."
+)
+@click.option("--cursor", metavar="CURSOR", help="Continue with older turns.")
+@node_option
+@output_option
+def ls(data: Path, out: Output, **args: Any) -> None:
+    """List the turns of the whole fleet, the latest first."""
+    _, page = history.read(data, "turns", args)
+    rows = map(_table_row, page["rows"]) if out.format == "table" else page["rows"]
+    out.rows(map(encode, rows), COLUMNS)
+    history.say_cursor(page["cursor"], "turns")
+    history.check_complete(page["coverage"])
+
+
+def _table_row(row: Mapping[str, Any]) -> Mapping[str, object]:
+    conversation = "" if row["conversation"].startswith("event:") else row["conversation"]
+    return {
+        **row,
+        "started": row["started_at"][5:19].replace("T", " "),
+        "took": history.seconds(row["duration_s"]),
+        "tokens": f"{row['tokens']:,}" if row["tokens"] else "",
+        "usd": history.dollars(row["spend"]),
+        "about": row["reason"] or row["work_item"] or conversation or row["woken_as"],
+    }
+
+
+@click.command(epilog="\b\nExamples:\n  crewlet turn show 5f0c1e2a-7b1d-4c55-9a0e-3d6f8b2c4e71\n")
+@click.argument("id")
+@node_option
+@output_option
+def show(id: str, data: Path, out: Output) -> None:
+    """Draw a turn as a tree, with its times and tokens."""
+    row, answer = history.read(data, "turn", {"id": id})
+    if out.format != "table":
+        out.one(row)
+    elif answer["summary"] is not None:
+        sink.write_text(drawn(answer))
+    history.check_complete(answer["coverage"])
+
+
+turn = OrderedGroup("turn", help="Past and running turns.", commands=[ls, show])
