@@ -78,7 +78,7 @@ class Projection:
             self._recent_spend.append((row.at, spend))
             if self._spend is not None:
                 self._spend = _sum((self._spend, spend))
-        if event.type == types.AUXILIARY_SPEND:  # docs/contract.md 165
+        if event.type in types.NOT_IN_FEED:  # docs/contract.md 165
             return
         self._new.append(row)
         self._arrived += 1
@@ -162,7 +162,7 @@ class Projection:
 
         The history and the broadcast overlap, so each second takes the larger of their counts."""
         known = {row.id for row in (*self._feed, *self._new)}
-        added = [row for row in rows if row.id not in known and row.type != types.AUXILIARY_SPEND]
+        added = [row for row in rows if row.id not in known and row.type not in types.NOT_IN_FEED]
         self._feed = sorted((*self._feed, *added), key=lambda row: row.key)[-FEED:]
         for point in points:
             live = self._points.get(point.at) or Point(point.at)

@@ -119,6 +119,7 @@ def test_tabs_share_one_subscription_listing_and_encoding_and_none_is_left(monke
             await asyncio.sleep(12)
             assert first.texts[-1] is second.texts[-1]
         assert (subscribed.count(topics.EVENTS), listed.count(topics.INBOXES)) == (1, 3)
+        await asyncio.sleep(0.1)
         decoded = counted_calls(monkeypatch, publisher, "decode")
         await publish_for(node, 6)
         assert (decoded, listed.count(topics.INBOXES)) == ([], 3)
