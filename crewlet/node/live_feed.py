@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 
 TICK_S: Final = 0.25
 LISTING_S: Final = 5.0
+ALARMS_S: Final = 15.0
+"""The alarms cost each node a listing of its own. An act or a dead letter has them read sooner."""
+
 SLOW_S: Final = 60.0
 """How often the spend and the dead letters are read."""
 
@@ -61,7 +64,8 @@ class LiveFeed:
         self._subscription: Subscription | None = None
         self._subscribed_at = node.clock.now()
         self._seeded = False
-        self._list_at = self._dead_at = self._spend_at = node.clock.monotonic()
+        now = node.clock.monotonic()
+        self._list_at = self._dead_at = self._spend_at = self._alarms_at = now
         self._dead: Mapping[str, int] | None = None
         self._pauses: dict[str, datetime | None] = {}
 
@@ -93,13 +97,13 @@ class LiveFeed:
 
     def _on_event(self, topic: str, event: Event) -> None:
         self._projection.apply(event)
-        if event.type == types.DEAD_LETTER_STORED or (
-            event.type == types.OPERATOR_ACTED and event.value("verb", str, "").startswith("dlq.")
-        ):
-            self._dead_at = self._node.clock.monotonic()
+        if event.type in (types.DEAD_LETTER_STORED, types.OPERATOR_ACTED):
+            self._dead_at = self._alarms_at = self._node.clock.monotonic()
 
     async def _read_alarms(self) -> None:
-        self._projection.alarms = tuple(await self._node.api.desk.local("alarms", {}))
+        if self._node.clock.monotonic() >= self._alarms_at:
+            self._alarms_at = self._node.clock.monotonic() + ALARMS_S
+            self._projection.alarms = tuple(await self._node.api.desk.local("alarms", {}))
 
     # -- the history ------------------------------------------------------------------
 

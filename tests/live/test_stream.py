@@ -118,11 +118,12 @@ def test_tabs_share_one_subscription_listing_and_encoding_and_none_is_left(monke
         async with connected(node) as first, connected(node) as second:
             await asyncio.sleep(12)
             assert first.texts[-1] is second.texts[-1]
-        assert (subscribed.count(topics.EVENTS), listed.count(topics.INBOXES)) == (1, 3)
+        listings = 3 + 1  # for the counts, and for the alarms
+        assert (subscribed.count(topics.EVENTS), listed.count(topics.INBOXES)) == (1, listings)
         await asyncio.sleep(0.1)
         decoded = counted_calls(monkeypatch, publisher, "decode")
         await publish_for(node, 6)
-        assert (decoded, listed.count(topics.INBOXES)) == ([], 3)
+        assert (decoded, listed.count(topics.INBOXES)) == ([], listings)
 
     on_nodes(test)
 
@@ -177,3 +178,21 @@ def test_queries_are_answered_by_id_and_a_bad_frame_keeps_the_socket():
             assert len(client.of("delta")) >= 23
 
     on_nodes(test)
+
+
+def test_a_cut_from_the_broker_is_shown_and_what_it_hid_is_read_from_the_history():
+    async def test(one, two):
+        async with connected(one.node) as client:
+            one.node.broker.disconnect()
+            hidden = await publish(two.node)
+            await asyncio.sleep(16)
+            assert not client.latest("coverage")["complete"]
+            assert "broker_away" in [alarm["code"] for alarm in client.latest("alarms")]
+            assert client.latest("counts")["waiting"] is None
+            one.node.broker.reconnect()
+            await asyncio.sleep(21)
+            assert client.latest("coverage")["complete"]
+            assert hidden in [row["id"] for row in client.of("snapshot")[-1]["events"]]
+            assert (client.latest("alarms"), client.latest("counts")["waiting"]) == ([], 0)
+
+    on_nodes(test, "n1", "n2")
