@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -11,9 +12,9 @@ import click
 import msgspec
 
 from crewlet.cli import history
-from crewlet.cli.exits import PARTIAL, Failed
+from crewlet.cli.exits import PARTIAL, REFUSED, Failed
 from crewlet.cli.groups import OrderedGroup
-from crewlet.cli.node_client import ask
+from crewlet.cli.node_client import UnknownVerb, ask
 from crewlet.cli.options import node_option, output_option
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import Column
@@ -55,6 +56,8 @@ CATEGORIES: Final = (
 )
 """Those of crewlet.events.types, which is too slow to import here."""
 
+NO_HEAD: Final = {"cursor": "", "coverage": {"nodes": [], "complete": True}}
+
 FROM_THE_BROKER: Final = frozenset({"follow", "last", "type", "seat", "since"})
 """With only these arguments, `--follow` reads the broker alone and waits for no other node."""
 
@@ -94,12 +97,7 @@ def events(follow: bool, last: int | None, data: Path, out: Output, **filters: A
         (status,) = map(json.loads, ask(data, "status"))
         company = visible(status["company"])
         click.echo(f"crewlet: following the events of {company}; Ctrl-C stops", err=True)
-    head: dict[str, Any] = {"cursor": "", "coverage": {"nodes": [], "complete": True}}
-    if follow and set(args) <= FROM_THE_BROKER:
-        rows = ask(data, "events", args, follow=True)
-    else:
-        rows = ask(data, "history.search", args, follow=follow)
-        head = json.loads(next(rows, b"null")) or head
+    head, rows = _search(data, args, follow=follow)
     if follow and (missing := history.missing(head["coverage"])):
         click.echo(f"crewlet: {visible(missing)}", err=True)
     columns = ON_A_TERMINAL if sys.stdout.isatty() else COLUMNS
@@ -110,6 +108,22 @@ def events(follow: bool, last: int | None, data: Path, out: Output, **filters: A
         if "cursor" in args or shown < last or shown == MOST or sys.stderr.isatty():
             history.say_cursor(head["cursor"], "events")
         history.check_complete(head["coverage"])
+
+
+def _search(
+    data: Path, args: Mapping[str, object], *, follow: bool
+) -> tuple[Mapping[str, Any], Iterator[bytes]]:
+    """Return the cursor and the coverage, and the events. A node of an older version has only the
+    broker's events."""
+    plain = set(args) <= FROM_THE_BROKER
+    if not (follow and plain):
+        try:
+            rows = ask(data, "history.search", args, follow=follow)
+            return json.loads(next(rows, b"null")) or NO_HEAD, rows
+        except UnknownVerb:
+            if not plain:
+                raise Failed("this node's version has no history; upgrade it", REFUSED) from None
+    return NO_HEAD, ask(data, "events", args, follow=follow)
 
 
 @click.command(

@@ -28,6 +28,10 @@ START_S: Final = 15.0
 POLL_S: Final = 0.1
 
 
+class UnknownVerb(Failed):
+    """The node runs a version that lacks the verb."""
+
+
 def ask(
     data: Path, verb: str, args: Mapping[str, object] | None = None, *, follow: bool = False
 ) -> Iterator[bytes]:
@@ -51,7 +55,8 @@ def ask(
     except NotRunning:
         raise Failed(not_running(data), REFUSED) from None
     except CallFailed as error:
-        raise Failed(error.failure.message, error.failure.exit) from None
+        kind = UnknownVerb if error.failure.code == "unknown_verb" else Failed
+        raise kind(error.failure.message, error.failure.exit) from None
     except NoAnswer as error:
         raise Failed(f"the node on {data} did not reply completely: {error}", FAILED) from None
     except ValueError as error:
