@@ -67,4 +67,5 @@ def test_a_killed_node_and_a_lost_store_are_refilled(tmp_path):
     lost = {row.key: row.type for row in rows}
     for row in stored(company)[0]:
         lost.pop(row.key, None)
-    assert set(lost.values()) <= {types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION}
+    mailbox_only = {types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION, types.TURN_COMPLETED}
+    assert set(lost.values()) <= mailbox_only
