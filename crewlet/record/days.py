@@ -101,6 +101,7 @@ class DayFiles:
             db.pragma("journal_mode", "WAL")
             db.pragma("synchronous", "NORMAL")
             db.pragma("cache_size", -CACHE_KIB)
+            db.pragma("temp_store", "MEMORY")  # for the journal of each multi-row statement
             db.pragma("journal_size_limit", WAL_BYTES)
             db.pragma("wal_autocheckpoint", CHECKPOINT_PAGES)
             if not ready:

@@ -7,10 +7,12 @@ import shutil
 import pytest
 
 from actors.system import SystemClock
+from crewlet.broker.server.space import space_of
 from crewlet.events import decode, types
 from crewlet.record.rows import Filter
 from crewlet.record.store import EventStore
-from crewlet.record.writer import KILLED
+from crewlet.record.writer import FULL, KILLED, needed
+from tests.broker.test_full_disk import small_disk  # noqa: F401
 from tests.end_to_end.harness import Company, comment, until
 from tests.record.samples import walk
 
@@ -69,3 +71,22 @@ def test_a_killed_node_and_a_lost_store_are_refilled(tmp_path):
         lost.pop(row.key, None)
     mailbox_only = {types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION, types.TURN_COMPLETED}
     assert set(lost.values()) <= mailbox_only
+
+
+@pytest.mark.certifies(182)
+def test_mail_is_worked_on_a_real_disk_that_is_too_full_for_the_store(tmp_path, small_disk):  # noqa: F811
+    company, ballast = Company(tmp_path), small_disk / "ballast"
+    company.data = small_disk / "data"
+    gaps = company.data / "record" / "gaps.json"
+    with company.running() as node:
+        space = space_of(small_disk)
+        ballast.write_bytes(bytes(space.free - needed(space) + 2**19))
+        node.send("dev", "while full")
+        until(company.lines, 60)
+        until(lambda: FULL in gaps.read_text(), 60)
+        assert not space_of(small_disk).low
+        ballast.unlink()
+        until(lambda: refilled(company), 100)
+    rows, _, found = stored(company)
+    assert [(gap.reason, gap.refill) for gap in found] == [(FULL, "done")]
+    assert sum(row.type == types.AGENT_TURN_COMPLETED for row in rows) == 1
