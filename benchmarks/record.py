@@ -137,6 +137,7 @@ async def _pages(report: Report, folder: Path, size: Size) -> None:
     record_data.fill(folder, size.stored, 1, datetime.now(UTC))
     store, files = EventStore(folder, SystemClock()), DayFiles(folder)
     db = apsw.Connection(str(files.path(files.days()[0])))
+    db.set_busy_timeout(5000)
     for name, where, wanted in (
         ("newest", "", Filter()),
         ("failed", "WHERE failed = 1", Filter(failed=True)),
