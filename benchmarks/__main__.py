@@ -19,6 +19,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "publish": "a durable publish to its acknowledgement, beside bare nats-py",
     "turns": "from a webhook to a settled turn: rate and latency, beside DBOS and Temporal",
     "agents": "a model round, a tool call and a log, beside pydantic-ai and openai-agents",
+    "record": "the event store: its write rate, its cost in a publish and a turn, and a page",
     "completion": "the fenced write that records a finished turn",
     "idle": "CPU and memory of idle seats",
     "boot": "start and stop of a node with a thousand seats",

@@ -20,7 +20,7 @@ from crewlet.record.store import EventStore
 
 EVENTS = 10_000_000
 SLOW = {"text that is not there": 1500, "spend of a month": 1500}
-"""The search ends at its time budget. The spend has 180,000 groups, and is not a page."""
+"""The search ends at its time budget. The spend has 174,000 groups."""
 
 
 @pytest.mark.long

@@ -32,6 +32,7 @@ from tests.mutants.catalogue import (
     protocol,
     queue,
     reading,
+    record,
     revisions,
     router,
     runs,
@@ -84,6 +85,7 @@ TIERS = (
     teeth,
     halves,
     spending,
+    record,
     traces,
 )
 
