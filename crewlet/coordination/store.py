@@ -110,8 +110,9 @@ MEMORY: Final = Bucket("memory")
 """The seats' notes. It is not among BUCKETS, which a node creates at its start: the first note
 creates it."""
 
-TOKENS: Final = Bucket("tokens")
-"""The digests of API tokens and browser sessions. Like MEMORY, it is created on first use."""
+TOKENS: Final = Bucket("tokens", log=OWNERSHIP)
+"""The digests of API tokens and browser sessions. They share the log of the leases, so an
+account with a limit on streams needs no further one."""
 
 CUSTODY: Final = Bucket("custody", age_s=7 * 24 * 3600.0)
 """The data node that stores each batch of a leaf's events. It is created on first use."""

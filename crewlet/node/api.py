@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from actors.admin import Refused
 from crewlet.api.authenticator import Authenticator
@@ -81,11 +81,11 @@ class NodeApi:
         from crewlet.api.app import make_api
         from crewlet.api.guard import Login
 
-        node: Any = self._node
+        node = self._node
         return make_api(
             self.desk,
             Login(self.authenticator, node.company.name),
             Origins(self._settings),
             stream=node.live.serve,
-            metrics=lambda: node.metrics.exposition(),  # noqa: PLW0108
+            metrics=node.metrics.exposition,
         )

@@ -8,7 +8,7 @@ import os
 from contextlib import suppress
 from typing import Final
 
-from crewlet.errors import StoreUnavailable
+from crewlet.errors import CrewletError
 from crewlet.node.node import Node
 
 LINK_MINUTES: Final = 15
@@ -21,7 +21,7 @@ async def dashboard_lines(node: Node) -> list[str]:
     if not node.api.url:
         return []
     if _read_by_a_person():
-        with suppress(StoreUnavailable, TimeoutError):
+        with suppress(CrewletError, TimeoutError):
             async with asyncio.timeout(STORE_S):
                 link = await node.api.link(valid_s=LINK_MINUTES * 60, by=_user())
             return [

@@ -88,11 +88,11 @@ class Node:
 
     `turn` is the handler of every seat that has none of its own in the company file. `reflect` is
     called with each finished turn. `lookups` find, by source, the conversations that payloads do
-    not name. `web=False` opens no port and `admin=False` no socket. `folder` is where handlers are
-    imported from and commands run. `watchdog` exits the process with code 75 if the event loop is
-    blocked for longer than the leases last. `apply` makes `company` the active revision
-    (docs/guide/revisions.md). `strategy` decides placement and must be the same on every node
-    (docs/guide/fleet.md)."""
+    not name. `web=False` opens no webhook port and `admin=False` no socket. `folder` is where
+    handlers are imported from and commands run. `watchdog` exits the process with code 75 if the
+    event loop is blocked for longer than the leases last. `apply` makes `company` the active
+    revision (docs/guide/revisions.md). `strategy` decides placement and must be the same on every
+    node (docs/guide/fleet.md)."""
 
     def __init__(
         self,

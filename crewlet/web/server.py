@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import http
+import logging
 import socket
 import sys
 from collections.abc import Callable
@@ -302,7 +303,14 @@ def _config(app: ASGIApp, *, sockets: bool = False) -> uvicorn.Config:
         h11_max_incomplete_event_size=HEAD_BYTES,
     )
     config.load()
+    if sockets:
+        logging.getLogger("uvicorn.error").addFilter(_is_no_refused_handshake)
     return config
+
+
+def _is_no_refused_handshake(record: logging.LogRecord) -> bool:
+    """uvicorn logs this error also after the application has refused a WebSocket properly."""
+    return record.msg != "ASGI callable returned without completing handshake."
 
 
 async def _bind(host: str, port: int, setting: str = PORT_SETTING) -> socket.socket:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.catalogue import (
     a2a,
+    api,
     approvals,
     batch,
     budget,
@@ -47,6 +48,7 @@ from tests.mutants.catalogue import (
 from tests.mutants.mutant import Mutant
 
 TIERS = (
+    api,
     consumer,
     budget,
     batch,
