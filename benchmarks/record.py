@@ -44,7 +44,7 @@ class Size:
     stored: int
 
 
-FULL: Final = Size(rounds=15, inserts=4000, publishes=200, turns_a_seat=4, stored=150_000)
+FULL: Final = Size(rounds=9, inserts=4000, publishes=200, turns_a_seat=4, stored=150_000)
 QUICK: Final = Size(rounds=1, inserts=200, publishes=10, turns_a_seat=1, stored=3000)
 
 
