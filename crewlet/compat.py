@@ -273,7 +273,7 @@ NAMES: Final = {
     "crewlet.inbound.steps.admission": {"Admission": "CheckSeatLease"},
     "crewlet.inbound.steps.answers": {"AGAIN_S": "ANSWER_RETRY_S", "Answers": "OfferRunAnswers"},
     "crewlet.inbound.steps.coalesced": {"Coalesced": "CoalesceMessages"},
-    "crewlet.inbound.steps.holds": {"Holds": "CheckHolds"},
+    "crewlet.inbound.steps.holds": {"Holds": "CheckHolds", "nobody_works_it": "missing_handler"},
     "crewlet.inbound.steps.worked": {"WorkedBefore": "SkipCompleted"},
     "crewlet.inbound.suspending": {"Suspending": "TurnSuspender"},
     "crewlet.inbound.suspicion": {"Suspicions": "PoisonDetector"},

@@ -124,7 +124,7 @@ class AskService:
             await self._queue.publish(topics.inbox(channel.target), wakes.request(channel))
         except NoMailbox:
             why = (
-                f"{channel.target} has no mailbox, so nobody would ever read it: "
+                f"{channel.target} has no mailbox, so it cannot be asked: "
                 f"`crewlet seat attach {channel.target}` makes one"
             )
             await self._closing.end(channel.id, Withdrawn(self._clock.now(), why))

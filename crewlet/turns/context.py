@@ -90,7 +90,7 @@ class NodeTurnContext:
         if self.over:
             raise AskRefused("the turn is over: ask before it ends")
         if self._asks is None:
-            raise AskRefused("this node has nobody to ask: it runs without colleagues")
+            raise AskRefused("cannot ask: this node runs without colleagues")
         channel = await self._asks.ask(self._asker, number, handle, brief)
         if self.session is not None:
             await self.session.expect(channel)

@@ -29,7 +29,7 @@ from crewlet.turns.steps import (
     OfferRunAnswers,
     SkipCompleted,
     drop_duplicates,
-    nobody_works_it,
+    missing_handler,
 )
 
 STOPPED: Final = "a person paused the seat and stopped its turn"
@@ -68,7 +68,7 @@ def steps_of(services: Services) -> Sequence[Step]:
     return (
         drop_duplicates,
         CheckSeatLease(services.clock),
-        CheckHolds(services.holds, nobody_works_it, services.runs.holding),
+        CheckHolds(services.holds, missing_handler, services.runs.holding),
         SkipCompleted(services.ledger, services.queue, services.clock, services.outboxes),
         TakeVerdicts(services.runs, services.company, services.clock),
         OfferRunAnswers(services.runs, services.company),

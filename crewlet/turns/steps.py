@@ -197,7 +197,7 @@ class CheckHolds:
         return None
 
 
-async def nobody_works_it(work: PendingTurn) -> str:
+async def missing_handler(work: PendingTurn) -> str:
     """Hold a seat that has no handler. The revision that adds a handler lifts the hold."""
     return NO_HANDLER if work.handler is None else ""
 
