@@ -1,0 +1,113 @@
+"""`alarms` on running nodes, in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from actors.admin import Refused
+from crewlet.turn import Turn, Unavailable
+from tests.node.operated import COMPANY, Operated, on_nodes
+from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
+
+UNPLACEABLE = COMPANY + "  - {name: Gpu, handle: gpu, placement: {labels: {gpu: a100}}}\n"
+
+
+async def codes(one: Operated):
+    return [(row["code"], row["node"], row["seat"]) for row in await one.ask("alarms")]
+
+
+async def incomplete(one: Operated):
+    rows = []
+    with pytest.raises(Refused) as refused:
+        async for row in one.rows("alarms"):
+            rows.append(row)
+    assert refused.value.failure.exit == 4
+    return [(row.code, row.node) for row in rows], refused.value.failure.message
+
+
+@pytest.mark.field("G3")
+def test_every_node_shows_the_alarms_of_the_fleet_once_until_their_cause_is_gone():
+    async def test(one: Operated, two: Operated) -> None:
+        assert await codes(one) == [("seats_unplaceable", "", "gpu")]
+        await one.one("send", handle="dev", text="hi")
+        await asyncio.sleep(UNTIL_DEAD_S)
+        two.node.edge.refusals.add("github", 401, "bad_signature", "wrong signature")
+        two.node.edge.refusals.add("unknown", 404, "unknown_source", "no such path")
+        wanted = [
+            ("seats_unplaceable", "", "gpu"),
+            ("dead_letters", "", "dev"),
+            ("webhooks_refused", "n2", ""),
+        ]
+        assert await codes(one) == await codes(two) == wanted
+        (letter,) = await one.ask("dlq.list")
+        await two.one("dlq.drop", ids=[letter["id"]])
+        assert await codes(one) == [wanted[0], wanted[2]]
+        await two.one("node.label", labels={"gpu": "a100"})
+        await asyncio.sleep(901)
+        assert await codes(one) == []
+
+    on_nodes(test, "n1", "n2", turn=fails, company=UNPLACEABLE)
+
+
+def test_a_provider_alarm_lasts_through_the_turns_that_try_again():
+    down = [True]
+
+    async def turn(_: Turn):
+        await asyncio.sleep(10)
+        return Unavailable("status 503") if down else "done"
+
+    async def test(one: Operated) -> None:
+        await one.one("send", handle="dev", text="hi")
+        await asyncio.sleep(12)
+        first = await one.one("alarms")
+        assert (first["code"], first["seat"]) == ("held_by_provider", "dev")
+        for _ in range(15):
+            await asyncio.sleep(3)
+            assert await one.one("alarms") == first
+        down.clear()
+        await asyncio.sleep(120)
+        assert await codes(one) == []
+
+    on_nodes(test, turn=turn)
+
+
+def test_mail_is_stalled_at_a_detached_seat_and_not_at_a_paused_one():
+    async def test(one: Operated) -> None:
+        await one.ask("seat.detach", handle="dev")
+        await one.ask("seat.pause", handle="ops")
+        for handle in ("dev", "ops"):
+            await one.one("send", handle=handle, text="hi")
+        await asyncio.sleep(200)
+        assert await codes(one) == []
+        await asyncio.sleep(101)
+        assert await codes(one) == [("mail_stalled", "n1", "dev")]
+
+    on_nodes(test)
+
+
+def test_a_node_that_does_not_answer_is_named_and_a_stopped_one_is_not():
+    async def test(one: Operated, two: Operated) -> None:
+        await two.dispatcher.stop()
+        found, message = await incomplete(one)
+        assert found == [("node_silent", "n2")] and "n2" in message
+        await two.node.stop()
+        await asyncio.sleep(5)
+        assert await codes(one) == []
+
+    on_nodes(test, "n1", "n2")
+
+
+def test_a_node_whose_broker_hangs_says_so_in_time(monkeypatch):
+    async def test(one: Operated) -> None:
+        with monkeypatch.context() as patch:
+            patch.setattr(one.node.broker, "list", lambda _: asyncio.Event().wait())
+            async with asyncio.timeout(9):
+                assert await codes(one) == [("broker_away", "n1", "")]
+            async with asyncio.timeout(9):
+                text = await one.node.metrics.exposition()
+        assert b'crewlet_alarm{code="broker_away"} 1.0' in text
+        assert b"\ncrewlet_mail_waiting " not in text  # unknown is not 0
+
+    on_nodes(test)

@@ -1,0 +1,121 @@
+"""The alarm rules, on facts alone."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from crewlet.alarms import CODES
+from crewlet.alarms.facts import Backlog, DeadLetters, FleetFacts, NodeFacts, Refusal
+from crewlet.alarms.rules import dated, fleet_alarms, node_alarms
+from crewlet.broker.health import SERVER_DOWN, STORAGE_FULL, Trouble
+from crewlet.record.rows import Gap, RecordHealth
+from crewlet.turns.outage import Outage
+from crewlet.turns.running import RunningTurn
+
+NOW = datetime(2030, 1, 31, 9, tzinfo=UTC)
+
+
+def ago(minutes):
+    return NOW - timedelta(minutes=minutes)
+
+
+def alarms_of(**facts):
+    if facts.keys() <= {"silent", "unplaceable", "dead"}:
+        return fleet_alarms(FleetFacts(now=NOW, **facts))
+    return node_alarms(NodeFacts(node="n1", now=NOW, **facts))
+
+
+def outage(hold, minutes=9, **more):
+    return Outage(since=ago(minutes), reason="status 429", at=NOW, wait_s=5, hold=hold, **more)
+
+
+def mail(seat="dev", **changed):
+    known = {"waiting": 2, "in_flight": 0, "oldest": ago(9)}
+    return {"backlogs": (Backlog(seat=seat, **{**known, **changed}),)}
+
+
+def refusal(minutes):
+    known = {"source": "github", "status": 401, "count": 3, "reason": "wrong signature"}
+    return {"refusals": (Refusal(since=ago(9), last=ago(minutes), **known),)}
+
+
+def dropped(count, minutes):
+    return {"record": RecordHealth(dropped=count, gaps=(Gap(ago(9), ago(minutes), "too slow"),))}
+
+
+DEAD = DeadLetters(count=2, since=ago(9), seats=("dev",), id="17", reason="no disk")
+
+RAISED = [
+    ("broker_away", NOW, {"connected": False}),
+    ("broker_away", NOW, {"connected": False, "trouble": Trouble(SERVER_DOWN, "down", "wait")}),
+    ("storage_full", NOW, {"trouble": Trouble(STORAGE_FULL, "full", "free space")}),
+    ("node_silent", NOW, {"silent": ("n2",)}),
+    ("node_behind", NOW, {"behind": "3: no module x"}),
+    ("seats_unplaceable", NOW, {"unplaceable": {"dev": "n1: no gpu"}}),
+    ("handler_stuck", ago(9), {"turns": (RunningTurn("t", "dev", "c", ago(9), "timed out"),)}),
+    ("mail_stalled", ago(9), mail()),
+    ("mail_stalled", ago(9), mail(state="detached", in_flight=1)),
+    ("mail_stalled", ago(9), mail(seat="")),
+    ("held_by_setup", ago(9), {"outages": {"dev": outage("setup")}}),
+    ("held_by_provider", ago(9), {"outages": {"dev": outage("provider")}}),
+    ("held_by_budget", ago(9), {"outages": {"dev": outage("budget")}}),
+    ("dead_letters", ago(9), {"dead": DEAD}),
+    ("webhooks_refused", ago(9), refusal(1)),
+    ("record_full", NOW, {"record": RecordHealth(state="full", detail="free space")}),
+    ("record_broken", NOW, {"record": RecordHealth(state="broken", detail="delete it")}),
+    ("record_unwritable", NOW, {"record": RecordHealth(state="unwritable", detail="chown")}),
+    ("record_dropping", ago(9), dropped(5, 1)),
+    ("history_partial", NOW, {"reads": 3, "partial_reads": 1}),
+]
+
+QUIET = [
+    {},
+    {"reads": 3},
+    {"turns": (RunningTurn("t", "dev", "c", ago(600)),)},
+    mail(oldest=ago(4)),
+    mail(oldest=None),
+    mail(last_turn=ago(1)),
+    mail(in_flight=1),
+    *(mail(state=state) for state in ("paused", "held", "run", "working", "slot", "provider")),
+    refusal(16),
+    dropped(5, 6),
+    dropped(0, 1),
+]
+
+
+@pytest.mark.parametrize(("code", "since", "facts"), RAISED)
+def test_a_cause_raises_one_alarm_with_its_start_and_a_way_out(code, since, facts):
+    (alarm,) = alarms_of(**facts)
+    assert (alarm.code, alarm.since) == (code, since)
+    assert alarm.text and alarm.fix
+
+
+def test_every_code_has_a_case():
+    assert {code for code, _, _ in RAISED} == set(CODES)
+
+
+@pytest.mark.parametrize("facts", QUIET)
+def test_normal_work_and_past_trouble_raise_nothing(facts):
+    assert alarms_of(**facts) == []
+
+
+def test_an_outage_of_many_seats_is_one_alarm_since_the_first():
+    outages = {f"s{n}": outage("setup", n + 1, fix="set API_KEY") for n in range(3000)}
+    (alarm,) = alarms_of(outages=outages)
+    assert (alarm.count, alarm.seat, alarm.since) == (3000, "", ago(3000))
+    assert "and 2,995 more" in alarm.text and len(alarm.text) < 200
+    assert alarm.fix.startswith("set API_KEY; `crewlet seat release s2999 setup`")
+
+
+def test_the_most_important_alarm_comes_first():
+    found = alarms_of(reads=1, partial_reads=1, connected=False, **refusal(1), **mail())
+    codes = ["broker_away", "mail_stalled", "webhooks_refused", "history_partial"]
+    assert [alarm.code for alarm in found] == codes
+
+
+def test_an_alarm_without_a_known_start_keeps_the_time_when_it_was_first_seen():
+    before = node_alarms(NodeFacts(node="n1", now=ago(3), connected=False))
+    found = dated(alarms_of(connected=False, behind="3", **mail()), before, NOW)
+    assert [alarm.since for alarm in found] == [ago(3), NOW, ago(9)]
