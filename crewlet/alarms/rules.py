@@ -24,6 +24,9 @@ REFUSED: Final = timedelta(minutes=15)
 DROPPED: Final = timedelta(minutes=5)
 """How long these alarms stay after the last refusal or dropped event."""
 
+PARTIAL_SHARE: Final = 0.05
+"""The share of partial history reads above which the alarm is raised."""
+
 NAMED: Final = 5
 """Maximum number of seats that a text lists."""
 
@@ -210,7 +213,7 @@ def _record(facts: NodeFacts) -> Iterator[Alarm]:
 
 
 def _history(facts: NodeFacts) -> Iterator[Alarm]:
-    if facts.partial_reads:
+    if facts.partial_reads > PARTIAL_SHARE * facts.reads:
         yield Alarm(
             code="history_partial",
             since=facts.now,

@@ -27,6 +27,7 @@ async def incomplete(one: Operated):
     return [(row.code, row.node) for row in rows], refused.value.failure.message
 
 
+@pytest.mark.certifies(470)
 @pytest.mark.field("G3")
 def test_every_node_shows_the_alarms_of_the_fleet_once_until_their_cause_is_gone():
     async def test(one: Operated, two: Operated) -> None:
@@ -87,6 +88,7 @@ def test_mail_is_stalled_at_a_detached_seat_and_not_at_a_paused_one():
     on_nodes(test)
 
 
+@pytest.mark.certifies(470)
 def test_a_node_that_does_not_answer_is_named_and_a_stopped_one_is_not():
     async def test(one: Operated, two: Operated) -> None:
         await two.dispatcher.stop()

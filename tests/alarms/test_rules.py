@@ -73,6 +73,7 @@ RAISED = [
 QUIET = [
     {},
     {"reads": 3},
+    {"reads": 60, "partial_reads": 3},
     {"turns": (RunningTurn("t", "dev", "c", ago(600)),)},
     mail(oldest=ago(4)),
     mail(oldest=None),
@@ -85,6 +86,7 @@ QUIET = [
 ]
 
 
+@pytest.mark.certifies(200)
 @pytest.mark.parametrize(("code", "since", "facts"), RAISED)
 def test_a_cause_raises_one_alarm_with_its_start_and_a_way_out(code, since, facts):
     (alarm,) = alarms_of(**facts)
@@ -96,6 +98,7 @@ def test_every_code_has_a_case():
     assert {code for code, _, _ in RAISED} == set(CODES)
 
 
+@pytest.mark.certifies(200)
 @pytest.mark.parametrize("facts", QUIET)
 def test_normal_work_and_past_trouble_raise_nothing(facts):
     assert alarms_of(**facts) == []

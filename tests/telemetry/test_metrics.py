@@ -57,6 +57,7 @@ async def use_everything(one: Operated):
     await asyncio.sleep(20)
 
 
+@pytest.mark.certifies(471)
 def test_turns_messages_and_tokens_are_counted_without_naming_a_seat():
     async def turn(_):
         await asyncio.sleep(3)
@@ -82,6 +83,7 @@ def test_turns_messages_and_tokens_are_counted_without_naming_a_seat():
     on_nodes(test, turn=turn)
 
 
+@pytest.mark.certifies(471)
 @pytest.mark.field("G3")
 def test_a_sum_over_nodes_counts_everything_once_also_after_a_node_has_left():
     async def check(*nodes: Operated) -> None:

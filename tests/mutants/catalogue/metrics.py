@@ -1,0 +1,40 @@
+"""Faults in metrics and alarms."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from crewlet.node import metrics
+from crewlet.node.verbs.alarms import AlarmVerbs, Report
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("metrics")
+
+
+@TIER.fault(
+    "tests/telemetry/test_metrics.py"
+    "::test_a_sum_over_nodes_counts_everything_once_also_after_a_node_has_left",
+    lines=(471,),
+)
+def every_node_reports_for_the_fleet(patch: Patches) -> None:
+    """Each node reports the dead letters and the seats without a node, so sums are too high."""
+
+    async def always(node: Any) -> bool:
+        return True
+
+    patch.set(metrics, "reports_for_fleet", always)
+
+
+@TIER.fault(
+    "tests/alarms/test_fleet.py"
+    "::test_a_node_that_does_not_answer_is_named_and_a_stopped_one_is_not",
+    lines=(470,),
+)
+def a_silent_node_has_no_alarms(patch: Patches) -> None:
+    """A node that does not answer is taken for a healthy one."""
+    ask = AlarmVerbs._ask
+
+    async def trusting(self: AlarmVerbs, peer: str, caller: Any) -> list[Report]:
+        return await ask(self, peer, caller) or [Report(())]
+
+    patch.set(AlarmVerbs, "_ask", trusting)
