@@ -139,8 +139,8 @@ class NodeMetrics:
             names.REFUSED: {(row.source, row.code): row.count for row in node.edge.refusals.rows()},
             names.WRITTEN: {(): record.written},
             names.DROPPED: {(): record.dropped},
-            names.READS: {(): node.history.reads if hasattr(node, "history") else 0},
-            names.PARTIAL: {(): node.history.partial if hasattr(node, "history") else 0},
+            names.READS: {(): node.history.reads},
+            names.PARTIAL: {(): node.history.partial},
         }
 
 

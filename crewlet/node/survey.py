@@ -82,7 +82,7 @@ class Survey:
         if mail is not None:
             states = await self.states([seat for seat in seats if _has_mail(mail, seat.handle)])
             backlogs = await self._with_ages(self._backlogs(mail, states), ages=ages)
-        reads, partial_reads = node.history.recent_reads() if hasattr(node, "history") else (0, 0)
+        reads, partial_reads = node.history.recent_reads()
         return NodeFacts(
             node=node.node_id,
             now=node.clock.now(),
