@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import cache, partial
-from typing import Final
+from typing import Final, TypeAlias
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -24,6 +24,8 @@ from crewlet.api.static import serve_file
 from crewlet.api.table import ENDPOINTS, Endpoint
 from crewlet.web.responses import json_response
 
+Application: TypeAlias = ASGIApp
+
 PROMETHEUS: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
@@ -34,7 +36,7 @@ def make_api(
     *,
     stream: Stream,
     metrics: Callable[[], Awaitable[bytes]],
-) -> ASGIApp:
+) -> Application:
     described = cache(partial(document, desk.verbs))
 
     async def serve_metrics(request: Request) -> Response:

@@ -23,7 +23,7 @@ _REFUSALS: Final = {
 
 def document(verbs: Mapping[str, AnyVerb]) -> Json:
     served = [endpoint for endpoint in ENDPOINTS if endpoint.verb in verbs]
-    types = [Error, LoginCode, Session]
+    types: list[Any] = [Error, LoginCode, Session]
     types += [verbs[endpoint.verb].args for endpoint in served]
     types += [_answer(endpoint) for endpoint in served]
     refs, schemas = msgspec.json.schema_components(types, ref_template=_SCHEMAS + "{name}")

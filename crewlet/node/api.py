@@ -16,8 +16,7 @@ from crewlet.node.verbs.server import operations_of
 from crewlet.web import WebServer
 
 if TYPE_CHECKING:
-    from starlette.types import ASGIApp
-
+    from crewlet.api.app import Application
     from crewlet.api.desk import Desk
     from crewlet.node.node import Node
 
@@ -77,7 +76,7 @@ class NodeApi:
         await self._server.stop()
         await self.authenticator.stop()
 
-    def app(self) -> ASGIApp:
+    def app(self) -> Application:
         from crewlet.api.app import make_api
         from crewlet.api.guard import Login
 

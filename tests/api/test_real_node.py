@@ -32,7 +32,7 @@ CHECKS = (
 def test_schemathesis_finds_no_answer_that_breaks_the_document(tmp_path):
     pytest.importorskip("schemathesis", reason="schemathesis is missing: pip install '.[long]'")
     with site.running() as demo:
-        site.wait_for_the_demo(demo)
+        demo.cli("send", "dev", "Say hello")  # so that the history has a turn
         url = demo.link().partition("/#")[0]
         token = demo.cli("token", "create", "fuzz", "--role", "operator")["token"]
         command = [sys.executable, "-m", "schemathesis.cli", "run", f"{url}/openapi.json"]
