@@ -140,6 +140,9 @@ class HistoryVerbs:
         keys = sorted(key for key in found if edge is None or key >= edge)
         if len(keys) > args.last:
             keys, edge = keys[-args.last :], keys[-args.last]
+        # Events of one microsecond are shown in the order in which the broker stored them.
+        place = {event.id: at for at, event in enumerate(events)}
+        keys.sort(key=lambda key: (key.microseconds, place[key.id]))
         return SearchHead(cursor_of("events", edge), page.coverage), [found[key] for key in keys]
 
     async def _retained(self, args: Search, caller: Caller) -> list[Event]:
