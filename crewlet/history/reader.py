@@ -123,7 +123,7 @@ class FleetHistory:
     async def series(self, args: SeriesArgs) -> answers.Series:
         read = self._begin()
         until = _until(args, read)
-        since = max(read.floor, micros(args.since) if args.since else until - DAY)
+        since = min(max(read.floor, micros(args.since) if args.since else until - DAY), until)
         step_s = args.step_s or merge.step_for(until - since)
         starts = merge.bar_starts(since, until, step_s)
         if len(starts) > MAX_BARS:
@@ -166,7 +166,8 @@ class FleetHistory:
         if not marks:
             coverage = self._not_found(read, "turn", args.id)
         elif turns.is_from_start(marks):
-            coverage = self._coverage(read, min(micros(e.row.at) for e in (*inputs, *events)))
+            keys = (marks[0].key, *(each.row.key for each in inputs))
+            coverage = self._coverage(read, min(keys).microseconds)
         else:
             coverage = self._coverage(read, read.floor)
         return answers.TurnAnswer(

@@ -39,6 +39,7 @@ def crewlet(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str])
         yield run
 
 
+@pytest.mark.field("G4")
 def test_a_turn_is_listed_drawn_searched_and_charged(crewlet) -> None:
     (turn,) = json.loads(crewlet("turn ls --seat dev -o json").out)
     assert "1,234" in crewlet("turn ls").out
