@@ -5,6 +5,7 @@ import { ActButton, Badge, Card, Empty, Facts, Filters, Loaded, Page } from "../
 import { SeatLink, Table, Time } from "../components.js";
 import { counted } from "../format.js";
 import { html } from "../lib.js";
+import { coverage } from "../live.js";
 import { href } from "../router.js";
 import { Chips, ConversationLink, IdLink } from "./parts/bits.js";
 
@@ -126,6 +127,7 @@ const COLUMNS = [
 function Runs({ rows }) {
   const oldestFirst = rows.toSorted((a, b) => new Date(a.since) - new Date(b.since));
   const waiting = oldestFirst.filter((row) => row.state === "asking");
+  const others = oldestFirst.filter((row) => row.state !== "asking").reverse();
   const table = (title, some) =>
     some.length > 0 &&
     html`<${Card} title=${title}>
@@ -140,7 +142,7 @@ function Runs({ rows }) {
       <//>
     <//>`}
     ${waiting.slice(0, AT_ONCE).map(card)} ${table("Also waiting", waiting.slice(AT_ONCE))}
-    ${table("Answered, and other runs", oldestFirst.filter((r) => r.state !== "asking").reverse())}`;
+    ${table("Answered, and other runs", others)}`;
 }
 
 export default function Approvals({ query }) {
@@ -148,7 +150,8 @@ export default function Approvals({ query }) {
   const wanted = (row) => !query.run || row.run_id === query.run;
   return html`<${Page}
     title="Approvals"
-    about="What waits for a person, oldest first, from the store that all nodes share."
+    about="What waits for a person, the oldest first."
+    coverage=${coverage.use()}
   >
     ${(query.seat || query.run) && html`<${Filters}><${Chips} names=${["seat", "run"]} /><//>`}
     <${Loaded} of=${runs}>${({ rows }) => html`<${Runs} rows=${rows.filter(wanted)} />`}<//>

@@ -98,8 +98,8 @@ function OneAsk({ channel }) {
 function columnsOf(messages) {
   const texts = (ask) => textsOf(ask, messages.get(ask.channel));
   const ago = (ask) => new Date(Date.now() - ask.quiet_s * 1000).toISOString();
-  const question = (ask) =>
-    html`<a href=${href("asks", { channel: ask.channel })}>${texts(ask).question || ask.channel}</a>`;
+  const link = (ask) => href("asks", { channel: ask.channel });
+  const question = (ask) => html`<a href=${link(ask)}>${texts(ask).question || ask.channel}</a>`;
   const seats = (ask) =>
     html`<${SeatLink} handle=${ask.asker} /> asks <${SeatLink} handle=${ask.target} />`;
   return [

@@ -81,7 +81,7 @@ function Search({ query }) {
         ${(page) =>
           html`<${EventsTable}
               rows=${page.rows}
-              empty=${html`<${NoRows} plural="events" page=${page}>Events are kept for 30 days.<//>`}
+              empty=${html`<${NoRows} plural="events" page=${page} />`}
             />
             <${More} of=${events} noun="event" />`}
       <//>

@@ -46,7 +46,8 @@ export default function Find({ query }) {
     <${Card}>
       ${!id &&
       html`<${Empty}>
-        Press <code>/</code> and enter the id of a turn, event, trace, conversation, seat, run or ask.
+        Press <code>/</code> and enter the id of a turn, event, trace, conversation, seat, run
+        or ask.
       <//>`}
       <${Loaded} of=${found}>${result}<//>
     <//>

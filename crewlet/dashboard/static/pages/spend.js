@@ -153,7 +153,8 @@ function Budgets({ seat }) {
 export default function Spend({ query }) {
   const spend = useGet("/spend", { ...pick(query, ["seat"]), ...usePeriod(query) });
   const measure = query.measure === "cost" ? "cost_usd" : "tokens";
-  return html`<${Page} title="Spend" actions=${html`<${Refresh} />`} coverage=${spend.data?.coverage}>
+  const coverage = spend.data?.coverage;
+  return html`<${Page} title="Spend" actions=${html`<${Refresh} />`} coverage=${coverage}>
     <${Filters}>
       <${TextFilter} name="seat" label="Seat" />
       <${PeriodFilter} />

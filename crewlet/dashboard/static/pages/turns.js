@@ -14,7 +14,8 @@ export default function Turns({ query }) {
     html`<${NoRows} plural="turns" page=${page}>
       <code>crewlet send HANDLE TEXT</code> gives a seat a task.
     <//>`;
-  return html`<${Page} title="Turns" actions=${html`<${Refresh} />`} coverage=${turns.data?.coverage}>
+  const coverage = turns.data?.coverage;
+  return html`<${Page} title="Turns" actions=${html`<${Refresh} />`} coverage=${coverage}>
     <${Filters}>
       <${TextFilter} name="seat" label="Seat" />
       <${TextFilter} name="conversation" label="Conversation" />

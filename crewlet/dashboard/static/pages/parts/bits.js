@@ -45,7 +45,8 @@ export function Said({ text }) {
   const [open, setOpen] = useState(false);
   const whole = textOf(text);
   const long = whole.length > CLIPPED;
-  return html`<p class="said" dir="auto">${long && !open ? `${whole.slice(0, CLIPPED)}…` : whole}</p>
+  const shown = long && !open ? `${whole.slice(0, CLIPPED)}…` : whole;
+  return html`<p class="said" dir="auto">${shown}</p>
     ${long &&
     html`<button type="button" class="quiet" aria-expanded=${open} onClick=${() => setOpen(!open)}>
       ${open ? "Show less" : "Show all"}
@@ -76,7 +77,7 @@ export function Chips({ names }) {
 export function NoRows({ plural, page, children }) {
   const { segments, query } = route.use();
   if (page.cursor) {
-    return html`<${Empty} title="No ${plural} found so far">The search has not reached the end.<//>`;
+    return html`<${Empty} title="No ${plural} found so far">Older ones may match.<//>`;
   }
   if (!page.coverage.complete) {
     return html`<${Empty} title="No ${plural} in what could be read">

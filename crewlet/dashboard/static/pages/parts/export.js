@@ -18,7 +18,7 @@ function cell(value) {
   return `"${String(value ?? "").replace(FORMULA, "'").replaceAll('"', '""')}"`;
 }
 
-function csv(rows) {
+export function csv(rows) {
   const lines = rows.map((row) => COLUMNS.map((name) => cell(row[name])).join(","));
   // Without the byte order mark, Excel does not read the file as UTF-8.
   return `\ufeff${[COLUMNS.join(","), ...lines].join("\r\n")}\r\n`;

@@ -1,7 +1,7 @@
 // Builds the tree of a trace from its events. No I/O.
 //
-// A step is a webhook, a notification, an attempt of a turn, a phase, a model round, a tool call, an
-// ask or another event. Times are milliseconds since the epoch; `end` is null for an instant.
+// A step is a webhook, a notification, an attempt of a turn, a phase, a model round, a tool call,
+// an ask or another event. Times are milliseconds since the epoch; `end` is null for an instant.
 
 import { groupBy } from "../../lib.js";
 import { href } from "../../router.js";
@@ -61,7 +61,7 @@ function phase({ row, event }) {
 
 function turn({ row, event }, related) {
   const ends = related(`turn ${row.turn_id}`, "agent_turn_completed");
-  const ended = ends.find(({ row: end }) => [end.span_id, end.parent_span_id].includes(row.span_id));
+  const ended = ends.find((end) => end.row.parent_span_id === row.span_id);
   const attempt = event.resumed ? "resumed" : event.attempt > 1 && `attempt ${event.attempt}`;
   const outcome = ended ? ended.event.outcome : "no end recorded";
   return {
