@@ -358,8 +358,9 @@ def test_an_operator_approves_the_merge_of_the_demo_by_keyboard(open_tab):
         until(lambda: "merge" in board.read_text(), 60)
         acts = history(running, "details", type="operator_acted")["rows"]
         assert "run.answer" in [act["event"]["verb"] for act in acts]
-        resumed = [t for t in history(running, "turns", seat="qa")["rows"] if t["attempts"] > 0][0]
-        assert [s for s in steps(tab.go(f"/turns/{resumed['id']}")) if s[1] == "turn"]
+        [asked] = history(running, "events", type="sandbox_clarification_requested")["rows"]
+        tree = steps(tab.go(f"/turns/{asked['turn_id']}"))
+        assert [step[1:] for step in tree].count(("turn", "qa")) == 2
         tab.shot("turn-resumed")
 
 
