@@ -36,7 +36,7 @@ class Site:
         self.data = folder / "data"
         self.log = folder / "node.log"
         self._folder = folder
-        self._arguments = ["up", "--port", "0", "--quiet"]
+        self._arguments = ["up", "--port", "0"]  # a quiet demo opens no issue
         if company:
             (folder / "company.yaml").write_text(company)
             self._arguments.append("company.yaml")
