@@ -242,7 +242,11 @@ async def _logged(read: Awaitable[None]) -> None:
 async def _repeat(
     read: Callable[[], Awaitable[None]], every_s: float, first: asyncio.Event
 ) -> None:
+    """Start a read every `every_s`, with a short pause after one that takes longer."""
+    now = asyncio.get_running_loop().time
+    due = now()
     while True:
         await _logged(read())
         first.set()
-        await asyncio.sleep(every_s)
+        due = max(due + every_s, now() + every_s / 5)
+        await asyncio.sleep(due - now())

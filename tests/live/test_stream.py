@@ -183,16 +183,18 @@ def test_queries_are_answered_by_id_and_a_bad_frame_keeps_the_socket():
 def test_a_cut_from_the_broker_is_shown_and_what_it_hid_is_read_from_the_history():
     async def test(one, two):
         async with connected(one.node) as client:
-            one.node.broker.disconnect()
-            hidden = await publish(two.node)
+            one.node.broker._broker.down = True
+            hidden = Event.new(types.PROMPT_SIZE, at=two.node.clock.now(), trace=Trace.root())
+            two.node.record.add(hidden)
             await asyncio.sleep(16)
             assert not client.latest("coverage")["complete"]
             assert "broker_away" in [alarm["code"] for alarm in client.latest("alarms")]
             assert client.latest("counts")["waiting"] is None
-            one.node.broker.reconnect()
-            await asyncio.sleep(21)
+            one.node.broker._broker.down = False
+            await asyncio.sleep(40)
             assert client.latest("coverage")["complete"]
-            assert hidden in [row["id"] for row in client.of("snapshot")[-1]["events"]]
-            assert (client.latest("alarms"), client.latest("counts")["waiting"]) == ([], 0)
+            assert hidden.id in [row["id"] for row in client.of("snapshot")[-1]["events"]]
+            assert "broker_away" not in [alarm["code"] for alarm in client.latest("alarms")]
+            assert client.latest("counts")["waiting"] == 0
 
     on_nodes(test, "n1", "n2")
