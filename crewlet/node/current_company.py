@@ -28,6 +28,7 @@ class CurrentCompany:
         self.company = company
         self.status = RevisionStatus()
         self.build_handlers = build_handlers
+        self.fixed_facts: dict[str, str] = {}
         self.folder = Path()
         """Where `build_handlers` looks for relative paths and modules."""
 
@@ -45,10 +46,10 @@ class CurrentCompany:
         self.status = self.status.taken(revision)
 
     def facts(self) -> Mapping[str, str]:
-        """Return the facts for the node's lease row: its revision, and any that it refused."""
+        """Return the facts for the node's lease row: fixed ones, its revision, any it refused."""
         status = self.status
         facts = {REVISION: str(status.number)} if status.number else {}
         if status.wanted:
             reason = " ".join(status.reason.split())[:SHOWN]
             facts[BEHIND] = f"{status.state} at revision {status.wanted}: {reason}"
-        return facts
+        return {**self.fixed_facts, **facts}

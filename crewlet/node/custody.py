@@ -6,8 +6,10 @@ import asyncio
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
+from actors.fleet.lease import Lease
+from actors.fleet.spec import LEAVING, facts_of
 from crewlet.record.custody import Custody, CustodyReader
 from crewlet.record.custody_handover import Handover
 from crewlet.record.custody_staging import StagingFolder, StagingInMemory
@@ -16,10 +18,14 @@ from crewlet.record.store import EventStore
 if TYPE_CHECKING:
     from crewlet.node.node import Node
 
+HANDS_OVER: Final = "hands_over_events"
+"""The fact in a leaf's session row."""
+
 
 def hand_over(node: Node, store: EventStore, data: Path | None, closers: AsyncExitStack) -> None:
     """Send what the node publishes to the members. Its own store keeps only the gaps."""
     handover = Handover(node.broker, store.gaps, node.clock, data and data / "handed-over")
+    node.current.fixed_facts[HANDS_OVER] = "1"
     node.queue.add_recorder(handover.add)
     closers.push_async_callback(handover.finish)
     _run(handover.run(), closers)
@@ -31,6 +37,11 @@ def take_custody(node: Node, store: EventStore, data: Path | None, closers: Asyn
     reader = CustodyReader(node.broker, custody, node.clock)
     closers.push_async_callback(reader.release)
     _run(reader.run(), closers)
+
+
+def has_handed_over(session: Lease) -> bool:
+    """Whether an ended session was that of a leaf that drained, and so took no events with it."""
+    return HANDS_OVER in facts_of(session) and LEAVING in session.about
 
 
 def _run(work: Coroutine[Any, Any, None], closers: AsyncExitStack) -> None:

@@ -14,6 +14,7 @@ from crewlet.history.reader import FleetHistory
 from crewlet.history.roster import Departures
 from crewlet.history.scatter import Scatter
 from crewlet.history.wire import SECOND
+from crewlet.node.custody import has_handed_over
 from crewlet.node.data_folder import DataFolder
 from crewlet.record.rows import micros
 
@@ -40,7 +41,7 @@ async def start_history(
         ended = (
             (lease.node, lease.epoch, started + int(leases.seen_at(lease.node) * SECOND))
             for lease in others
-            if lease.released
+            if lease.released and not has_handed_over(lease)
         )
         present = (Member(lease.node) for lease in others if not lease.released)
         return [Member(node.node_id), *present, *departures.members(ended)]

@@ -18,7 +18,7 @@ from tests.chaos.checks import Turn, Verdicts, judge, ownerless, percentiles
 from tests.chaos.fleet import TTL_S, Fleet, draw_ms
 from tests.chaos.nemesis import Nemesis
 from tests.chaos.plan import Budget, draw
-from tests.chaos.record import RecordVerdicts
+from tests.chaos.record import RecordVerdicts, check_record
 from tests.chaos.stuck import stuck
 
 PUBLISHERS = 8
@@ -119,6 +119,7 @@ async def play(wanted: Wanted, folder: Path, say: Say = lambda _: None) -> Outco
         took_s = time.monotonic() - began
         outcome = _outcome(wanted, fleet, nemesis, healed, settled, took_s, revisions, undeleted)
         say("comparing the record with the broker's events")
+        outcome.record = await check_record(fleet)
         return outcome
 
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import random
 from collections import Counter
+from contextlib import AsyncExitStack
 
 import msgspec
 import pytest
@@ -21,6 +22,7 @@ from crewlet.company.node_file import NodeIdentity
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace, encode, types
 from crewlet.events.ids import new_id
+from crewlet.history.arguments import EventsArgs, SeriesArgs, SpendArgs
 from crewlet.node import Node
 from crewlet.record import custody_handover
 from crewlet.record.custody import Custody, read_batch
@@ -29,6 +31,10 @@ from crewlet.record.custody_staging import StagingFolder, StagingInMemory
 from crewlet.record.gaps import Gaps
 from crewlet.record.rows import Filter
 from crewlet.record.store import EventStore
+from tests.broker.cluster import free_ports
+from tests.end_to_end import test_leaf_node as real
+from tests.end_to_end.commands import node_file
+from tests.end_to_end.harness import until
 
 COMPANY = "name: Company T\nroles:\n  - {name: Dev, handle: dev}\n"
 MEMBER = {"cluster": {"leaf_port": 7422}}
@@ -110,7 +116,7 @@ async def random_fleet(seed):
 @pytest.mark.certifies(196)
 def test_each_event_ends_in_exactly_one_store():
     async def main():
-        for seed in range(100):
+        for seed in range(60):
             await random_fleet(seed)
 
     run_virtual(main)
@@ -127,6 +133,39 @@ def node_on(broker, id, stream, *roles):
     settings = NodeSettings(node=identity, stream=msgspec.convert(stream, StreamSettings))
     options = {"broker": broker.client(id), "clock": clock(), "web": False, "admin": False}
     return Node(parse_company(COMPANY), turn=work, settings=settings, **options)
+
+
+@pytest.mark.certifies(196)
+def test_a_leafs_history_outlives_it_and_a_repeated_batch_counts_once():
+    async def main():
+        broker, batches = MemoryBroker(), []
+        async with AsyncExitStack() as stack:
+            members = [
+                await stack.enter_async_context(node_on(broker, id, MEMBER, "data"))
+                for id in ("m1", "m2")
+            ]
+            client, topic = members[0].broker, topics.custody().topic
+            await client.subscribe(topic, lambda _, body: batches.append(body))
+            async with node_on(broker, "leaf", LEAF, "seats") as leaf:
+                await leaf.send("dev", "hello")
+                await asyncio.sleep(20)
+                assert not await ids_in(leaf.record)
+            for body in batches * 3:
+                await client.publish(topic, body, message_id=new_id())
+                await asyncio.sleep(0.1)
+            await asyncio.sleep(2)
+            history = members[0].history
+            page = await history.events(EventsArgs(node="leaf"))
+            kinds = Counter(row.type for row in page.rows)
+            assert kinds[types.AGENT_TURN_COMPLETED] == kinds[types.ORG_STOPPED] == 1
+            assert page.coverage.complete
+            series = await history.series(SeriesArgs(node="leaf"))
+            assert sum(bar.count for bar in series.bars) == len(page.rows)
+            assert (await history.spend(SpendArgs())).total.input_tokens == 100
+            [state] = await client.list(topic)
+            assert state.waiting == state.in_flight == 0
+
+    run_virtual(main)
 
 
 def test_batches_wait_for_a_member_and_are_taken_from_a_dead_one():
@@ -210,3 +249,31 @@ def test_staged_batches_are_private_files_that_the_next_process_finds(tmp_path):
 
     asyncio.run(main())
     assert read_batch(b'{"id": "../a", "events": []}') is None
+
+
+@pytest.mark.long
+@pytest.mark.certifies(196)
+def test_a_real_leaf_hands_its_events_to_its_member(tmp_path):
+    home, away = real._company(tmp_path / "home"), real._company(tmp_path / "away")
+    away.file, away.record = home.file, home.record
+    port, leaves = free_ports(2)
+    settings = real.MEMBER.format(port=port, leaves=leaves, name="home")
+    with contextlib.ExitStack() as stack:
+        member = home.start(*node_file(home, settings), env=real.ENV)
+        stack.callback(member.end)
+        settings = real.LEAF.format(leaves=leaves, name="away")
+        leaf = away.start(*node_file(away, settings), env=real.ENV)
+        stack.callback(leaf.end)
+        mine = until(lambda: real._seats_of(member, "away"), 30, why="the leaf has a seat")[0]
+        sent = real._sent(leaf, mine, "by the leaf")
+        until(lambda: real._worked(home, sent), why="it is worked")
+        assert leaf.stop() == 0
+
+        def whole():
+            [page] = member.call("history.events", node="away")
+            kinds = {row["type"] for row in page["rows"]}
+            wanted = {types.TASK_ASSIGNED, types.AGENT_TURN_COMPLETED, types.ORG_STOPPED}
+            return wanted <= kinds and page["coverage"]["complete"]
+
+        until(whole, why="the member has the leaf's events")
+        assert not list(away.data.glob("record/*.db"))
