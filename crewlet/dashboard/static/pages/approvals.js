@@ -2,7 +2,7 @@
 
 import { useGet, useOperator } from "../api.js";
 import { ActButton, Badge, Card, Empty, Facts, Filters, Loaded, Page } from "../components.js";
-import { SeatLink, Table, Time } from "../components.js";
+import { Prose, SeatLink, Table, Time } from "../components.js";
 import { counted } from "../format.js";
 import { html } from "../lib.js";
 import { coverage } from "../live.js";
@@ -93,7 +93,7 @@ function Waiting({ row }) {
     run.expires_at && ["Expires", html`<${Time} at=${run.expires_at} ago />`],
     run.conversation && ["Conversation", html`<${ConversationLink} id=${run.conversation} />`],
     run.turn_id && ["Turn", html`<${IdLink} to="turns" id=${run.turn_id} short />`],
-    ["Not notified", run.not_notified],
+    run.not_notified && ["Not notified", html`<${Prose} text=${run.not_notified} />`],
   ];
   const id = html`<span class="mono muted">${row.run_id}</span>`;
   return html`<${Card} class="waiting" title=${titleOf(run ?? row)} actions=${id}>

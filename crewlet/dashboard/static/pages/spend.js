@@ -54,7 +54,9 @@ function Group({ name, title, spend, measure }) {
       : spend[name].toSorted((a, b) => b[measure] - a[measure]);
   function key(row) {
     if (!row.key) return html`<span class="muted">none</span>`;
-    if (name !== "by_seat" || row.key === "(other)") return row.key;
+    if (name !== "by_seat" || row.key === "(other)") {
+      return html`<span title=${row.key}>${row.key}</span>`;
+    }
     return html`<a href=${href("turns", { seat: row.key })}>${row.key}</a>`;
   }
   const share = (row) => row[measure] / spend.total[measure] || 0;
@@ -62,7 +64,7 @@ function Group({ name, title, spend, measure }) {
     { title, cell: key },
     {
       title: "Share",
-      width: "28%",
+      width: "22%",
       minor: true,
       cell: (row) =>
         html`<div class="share">
@@ -96,17 +98,14 @@ function Totals({ spend, measure }) {
     ["Output", number(total.output_tokens)],
     ["Requests", number(total.rounds)],
   ];
-  const group = ([name, title]) =>
-    html`<${Group} name=${name} title=${title} spend=${spend} measure=${measure} />`;
   return html`<${Card} class="totals">
-      <${Facts} items=${facts} />
-      ${total.unpriced_rounds > 0 &&
-      html`<p class="muted">
-        The cost leaves out ${counted(total.unpriced_rounds, "request")} without a known price.
-      </p>`}
-      <${Days} spend=${spend} measure=${measure} />
-    <//>
-    <div class="groups">${GROUPS.map(group)}</div>`;
+    <${Facts} items=${facts} />
+    ${total.unpriced_rounds > 0 &&
+    html`<p class="muted">
+      The cost leaves out ${counted(total.unpriced_rounds, "request")} without a known price.
+    </p>`}
+    <${Days} spend=${spend} measure=${measure} />
+  <//>`;
 }
 
 const amount = (value, unit) => (unit === "USD" ? money(value) : `${number(value)} tokens`);
@@ -153,6 +152,8 @@ function Budgets({ seat }) {
 export default function Spend({ query }) {
   const spend = useGet("/spend", { ...pick(query, ["seat"]), ...usePeriod(query) });
   const measure = query.measure === "cost" ? "cost_usd" : "tokens";
+  const group = ([name, title]) =>
+    html`<${Group} name=${name} title=${title} spend=${spend.data} measure=${measure} />`;
   const coverage = spend.data?.coverage;
   return html`<${Page} title="Spend" actions=${html`<${Refresh} />`} coverage=${coverage}>
     <${Filters}>
@@ -162,5 +163,6 @@ export default function Spend({ query }) {
     <//>
     <${Loaded} of=${spend}>${(data) => html`<${Totals} spend=${data} measure=${measure} />`}<//>
     <${Budgets} seat=${query.seat} />
+    ${spend.data?.total.rounds > 0 && html`<div class="groups">${GROUPS.map(group)}</div>`}
   <//>`;
 }

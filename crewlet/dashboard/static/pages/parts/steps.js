@@ -179,8 +179,8 @@ function attach(steps) {
 function finish(step) {
   if (step.kind === "webhook") {
     // A delivery is recorded after its routing; its notifications have the time of its arrival.
-    step.end = step.start;
-    step.start = Math.min(step.start, ...step.children.map((child) => child.start));
+    const arrived = Math.min(...step.children.map((child) => child.start));
+    if (arrived < step.start) Object.assign(step, { start: arrived, end: step.start });
   }
   if (step.kind === "turn") {
     const phases = step.children.filter((child) => child.kind === "phase");
