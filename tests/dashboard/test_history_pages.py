@@ -13,7 +13,7 @@ import pytest
 
 from crewlet.api import static
 from tests.dashboard import busy_company, site
-from tests.dashboard.browser import HOSTILE
+from tests.dashboard.browser import HOSTILE, PHONE
 from tests.dashboard.busy_company import ROUNDS, asking
 from tests.end_to_end.commands import nats_server
 from tests.end_to_end.harness import until
@@ -172,11 +172,12 @@ def test_hostile_text_in_every_field_stays_text(open_tab, demo, structure):
     keep = ("trace_id", "turn_id", "handle", "run_id", "state", "seat", "channel", "channel_id")
     if structure == "kept":
         keep += ("type", "kind", "span_id", "parent_span_id", "id")
-    tab = open_tab(demo)
+    tab = open_tab(demo, viewport=PHONE)
     tab.hostile(keep)
     for page, route in routes_of(demo, "triage").items():
         assert "onerror" in tab.go(route).inner_text(), page
-        tab.shot(f"{page}-hostile-{structure}")
+
+        tab.check()
 
 
 @pytest.mark.certifies(440)

@@ -14,10 +14,11 @@ function classOf(column) {
     .join(" ");
 }
 
-function Spacer({ rows, span }) {
+// One cell without a colspan: a span would keep the columns that a phone hides.
+function Spacer({ rows }) {
   if (!rows) return null;
   return html`<tr class="spacer" aria-hidden="true">
-    <td colspan=${span} style=${{ height: `${rows * ROW_PX}px` }}></td>
+    <td style=${{ height: `${rows * ROW_PX}px` }}></td>
   </tr>`;
 }
 
@@ -60,9 +61,9 @@ export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed 
         <tr aria-rowindex="1">${shown.map(heading)}</tr>
       </thead>
       <tbody>
-        <${Spacer} key="above" rows=${first} span=${shown.length} />
+        <${Spacer} key="above" rows=${first} />
         ${rows.slice(first, end).map(line)}
-        <${Spacer} key="below" rows=${rows.length - end} span=${shown.length} />
+        <${Spacer} key="below" rows=${rows.length - end} />
       </tbody>
     </table>
   </div>`;
