@@ -21,7 +21,7 @@ PYTEST := $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m 'not long' \
 	--certified=.certified.json
 
 .DEFAULT_GOAL := help
-.PHONY: help up fleet test lint types imports tests thespian simulate certified mutants golden long chaos bench clean
+.PHONY: help up fleet test lint types imports tests thespian simulate certified mutants golden long chaos bench screenshot clean
 
 help:
 	@echo "make up         install into $(VENV) and run the demo company (Ctrl-C stops it)"
@@ -33,6 +33,7 @@ help:
 	@echo "make bench      run the benchmarks, with their baselines and other systems"
 	@echo "make chaos      run a real fleet under kills and network faults for 40 minutes"
 	@echo "make long       run the slow tests, a long simulation and the mutants"
+	@echo "make screenshot redraw docs/dashboard.png from the demo company (needs chromium)"
 	@echo "make clean      remove $(VENV), caches and build output"
 
 $(STAMP): EXTRAS := [test]
@@ -119,6 +120,10 @@ QUICK ?=
 bench: $(STAMP)
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[bench]'
 	for name in $(BENCH); do $(BIN)/python -m benchmarks $$name $(QUICK) || exit 1; done
+
+screenshot: $(STAMP)
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[long]'
+	$(BIN)/python -m tests.dashboard.screenshot
 
 clean:
 	rm -rf $(VENV) .tox .mypy_cache .ruff_cache .pytest_cache .hypothesis .certified.json build *.egg-info

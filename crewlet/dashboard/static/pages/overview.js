@@ -92,7 +92,7 @@ function Approvals() {
     <ul class="plain">
       ${waiting.slice(0, APPROVALS_SHOWN).map(
         (run) =>
-          html`<li class="waiting" key=${run.handle + run.run_id}>
+          html`<li class="awaited" key=${run.handle + run.run_id}>
             <div class="clamped"><${SeatLink} handle=${run.handle} />: ${run.text}</div>
             <div class="muted">
               asked ${run.waits_for} <${Time} at=${run.since} ago />
