@@ -70,11 +70,12 @@ class Survey:
 
     async def states(self, seats: Sequence[Seat]) -> dict[str, str]:
         """Return the `why` code of each of this node's `seats`."""
+        states = {seat.handle: "unknown" for seat in seats}
+        blank = LiveSeat(handle="", node=self._node.node_id)
         async with _within(DETAILS_S):
-            blank = LiveSeat(handle="", node=self._node.node_id)
-            rows = await rows_of(self._node, seats, {})
-            return {row.handle: with_state(blank, row.state).state for row in rows}
-        return {seat.handle: "unknown" for seat in seats}
+            for row in await rows_of(self._node, seats, {}):
+                states[row.handle] = with_state(blank, row.state).state
+        return states
 
     async def of_node(self, mail: Mail | None, *, ages: bool = False) -> NodeFacts:
         node, backlogs = self._node, None
