@@ -73,7 +73,7 @@ def silent(node: str, what: str, now: datetime) -> Alarm:
         since=now,
         node=node,
         text=f"{node} {what}, so its alarms are unknown",
-        fix="check its process and its network; `crewlet node ls` shows its state and its seats",
+        fix="unless it is starting or older, check its process and network (`crewlet node ls`)",
     )
 
 

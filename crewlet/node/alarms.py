@@ -35,7 +35,7 @@ class NodeAlarms:
         return self._dated("fleet", rules.fleet_alarms(facts), facts.now)
 
     def of_unanswered(self, nodes: Iterable[str]) -> list[Alarm]:
-        now, what = self._node.clock.now(), "did not answer, or runs a version without alarms"
+        now, what = self._node.clock.now(), "did not answer"
         return self._dated("unanswered", [rules.silent(node, what, now) for node in nodes], now)
 
     def _dated(self, kind: str, alarms: list[Alarm], now: datetime) -> list[Alarm]:

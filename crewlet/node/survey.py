@@ -41,6 +41,8 @@ PEEKED: Final = 200
 """Mailboxes whose oldest message is read: those of the seats that have had no turn for longest."""
 
 AT_A_TIME: Final = 20
+DESCRIBED: Final = 256
+"""Mailboxes that are read, and seats that are described, in one step."""
 
 RECOUNT_S: Final = 30.0
 """How long a count of the dead letters is reused while the newest one stays the same."""
@@ -69,12 +71,13 @@ class Survey:
         return [seat for seat in self._node.company.agents() if owner_of(seat.handle) == node_id]
 
     async def states(self, seats: Sequence[Seat]) -> dict[str, str]:
-        """Return the `why` code of each of this node's `seats`."""
+        """Return the `why` code of each of this node's `seats`; `unknown` if time ran out."""
         states = {seat.handle: "unknown" for seat in seats}
         blank = LiveSeat(handle="", node=self._node.node_id)
         async with _within(DETAILS_S):
-            for row in await rows_of(self._node, seats, {}):
-                states[row.handle] = with_state(blank, row.state).state
+            for start in range(0, len(seats), DESCRIBED):
+                for row in await rows_of(self._node, seats[start : start + DESCRIBED], {}):
+                    states[row.handle] = with_state(blank, row.state).state
         return states
 
     async def of_node(self, mail: Mail | None, *, ages: bool = False) -> NodeFacts:
