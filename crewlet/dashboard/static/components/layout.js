@@ -12,25 +12,17 @@ export function Coverage({ coverage }) {
   const missing = nodes.filter((node) => !node.answered || node.error);
   const answered = nodes.filter((node) => node.answered).map((node) => node.id);
   const count = `${answered.length} of ${counted(nodes.length, "node")} answered`;
-  const reasons = html`<ul>
-    ${missing.map(
-      (node) => html`<li><b>${node.id}</b>: <${Prose} text=${node.error || "no answer"} /></li>`,
-    )}
-  </ul>`;
-  if (coverage.complete && missing.length) {
-    // An old gap or a departed node lasts for weeks, and must not look like an outage.
-    return html`<details class="coverage">
-      <summary>${count}, ${counted(missing.length, "note")}</summary>
-      ${reasons}
-    </details>`;
-  }
-  if (coverage.complete) {
+  if (coverage.complete && !missing.length) {
     const names = answered.length <= 4 ? `: ${answered.join(", ")}` : "";
     return html`<p class="coverage" title=${answered.join(", ")}>${count}${names}</p>`;
   }
   return html`<div class="coverage partial banner warn" role="status">
     <strong>This page may be incomplete: ${count}.</strong>
-    ${reasons}
+    <ul>
+      ${missing.map(
+        (node) => html`<li><b>${node.id}</b>: <${Prose} text=${node.error || "no answer"} /></li>`,
+      )}
+    </ul>
   </div>`;
 }
 
