@@ -74,7 +74,8 @@ class Projection:
             return
         self._seen[row.id] = None
         if event.type in _SPENDING:
-            spend = event.value("spend", Spend, Spend())
+            # The history does not sum tool calls, so their count would drop at each refresh.
+            spend = replace(event.value("spend", Spend, Spend()), tool_calls=0)
             self._recent_spend.append((row.at, spend))
             if self._spend is not None:
                 self._spend = _sum((self._spend, spend))
@@ -187,12 +188,14 @@ class Projection:
         self._feed, self._new = [*self._feed, *new][-FEED:], []
         if len(self._seen) > 2 * SEEN:
             self._seen = dict.fromkeys(islice(self._seen, len(self._seen) - SEEN, None))
-        values = {"spend": self._spend, "alarms": self.alarms, "coverage": self.coverage}
+        values: dict[str, Any] = {
+            "spend": self._spend,
+            "alarms": self.alarms,
+            "coverage": self.coverage,
+        }
         if changed or not self._sent:
             values["counts"] = self._counts()
-        news: dict[str, Any] = {
-            key: value for key, value in values.items() if self._sent.get(key, ...) != value
-        }
+        news = {key: value for key, value in values.items() if self._sent.get(key, ...) != value}
         self._sent.update(news)
         events = tuple(islice(reversed(new), DELTA_EVENTS))
         return Delta(
