@@ -158,15 +158,22 @@ def test_each_page_says_that_it_is_empty(open_tab, quiet):
 
 
 @pytest.mark.certifies(440)
-def test_hostile_text_in_every_field_stays_text(open_tab, troubled, demo):
-    for name, running in {"troubled": troubled, "demo": demo}.items():
-        # With the states kept, the parts that depend on a state are rendered too.
-        tab = open_tab(running)
-        tab.hostile(keep=("state",) if running is demo else ())
-        for page, route in {**PAGES, "letter": "/dead-letters?letter=1"}.items():
-            main = tab.go(route)
-            assert "onerror" in main.inner_text(), page
-            tab.shot(f"{page}-hostile-{name}")
+def test_hostile_text_in_every_field_stays_text(open_tab, troubled):
+    tab = open_tab(troubled)
+    tab.hostile()
+    for page, route in {**PAGES, "letter": "/dead-letters?letter=1"}.items():
+        assert "onerror" in tab.go(route).inner_text(), page
+        tab.shot(f"{page}-hostile")
+
+
+@pytest.mark.certifies(440)
+def test_hostile_approvals_asks_and_spend_stay_text(open_tab, demo):
+    tab = open_tab(demo)
+    tab.hostile(keep=("state", "asker"))  # the pages select their rows by these
+    parts = {"/": ".awaited", "/seats/triage?tab=asks": "td", "/seats/qa?tab=spend": "td"}
+    for route, part in parts.items():
+        tab.go(route).locator(part, has_text="onerror").first.wait_for()
+        tab.check()
 
 
 @pytest.mark.certifies(440)
