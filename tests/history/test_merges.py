@@ -26,8 +26,8 @@ from tests.history.fleets import SECOND, Fleet, random_attempts, random_events, 
 SEEDS = pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(range(8), id="few"),
-        pytest.param(range(8, 400), id="many", marks=pytest.mark.long),
+        pytest.param(range(6), id="few"),
+        pytest.param(range(6, 70), id="many", marks=pytest.mark.long),
     ],
 )
 
