@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import configparser
 import hashlib
 import json
 import re
@@ -61,6 +62,14 @@ def test_every_import_and_every_route_has_its_file():
             assert (path.parent / name).is_file(), f"{path.name}: {name}"
     for page in re.findall(r'file: "(.+?)"', (static.ROOT / "routes.js").read_text()):
         assert "export default" in (static.ROOT / "pages" / f"{page}.js").read_text(), page
+
+
+def test_the_package_data_names_every_file():
+    setup = configparser.ConfigParser(interpolation=None)
+    setup.read(ROOT / "setup.cfg")
+    patterns = setup["options.package_data"]["crewlet"].split()
+    named = {path for pattern in patterns for path in (ROOT / "crewlet").glob(pattern)}
+    assert {path for path in static.ROOT.rglob("*") if path.is_file()} - named == set()
 
 
 @pytest.mark.long
