@@ -96,7 +96,9 @@ class PostingTurn:
             await self._keep_place(session, turn, turn.turn_id)
             return outcome
         turn.checkpoint()
-        await session.log.end(outcome.answer or "")
+        answer = outcome.answer or ""
+        # An uncaught AskRefused ends the turn with its text, which names the company's seats.
+        await session.log.end("" if answer in self._context.refusals else answer)
         return await self._post(session, turn, started) or outcome
 
     async def _read_log(self) -> LogState:

@@ -81,6 +81,7 @@ class NodeTurnContext:
         self._asks = asks
         self._turns = turns
         self._asked: Counter[str] = Counter()
+        self.refusals: set[str] = set()  # the texts of this turn's AskRefused errors
         self.over = False
 
     async def ask(self, handle: str, brief: str) -> Ack:
@@ -91,7 +92,11 @@ class NodeTurnContext:
             raise AskRefused("the turn is over: ask before it ends")
         if self._asks is None:
             raise AskRefused("cannot ask: this node runs without colleagues")
-        channel = await self._asks.ask(self._asker, number, handle, brief)
+        try:
+            channel = await self._asks.ask(self._asker, number, handle, brief)
+        except AskRefused as error:
+            self.refusals.add(str(error))
+            raise
         if self.session is not None:
             await self.session.expect(channel)
         return Ack(answer=f"asked {handle} on channel {channel}; the answer will wake this seat")

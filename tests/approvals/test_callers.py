@@ -14,6 +14,7 @@ from actors.admin import Caller
 from crewlet.node.verbs.callers import started_by_turn
 from tests.approvals.office import Office, in_office
 from tests.node import operated
+from tests.outbound.scene import play
 
 
 @contextmanager
@@ -62,3 +63,25 @@ def test_a_turns_process_can_neither_answer_nor_change_the_rules(monkeypatch) ->
 
     with child(start_new_session=True) as pid:
         in_office(test, more="approvers: [ada]", nodes=("n1", "n2"))
+
+
+@pytest.mark.parametrize(
+    ("keys", "refused"),
+    [
+        ("tools: {git: {command: [git-mcp], write: [merge], insiders: [merge]}}", True),
+        ("memory: true, handler: {openai: {model: m, base_url: 'http://127.0.0.1/v1'}}", True),
+        ("budget: {day: 5 USD}", False),
+        ("goal: Work as in the first release", False),
+    ],
+)
+def test_a_turn_cannot_gain_insiders_tools_by_sending_a_task(monkeypatch, keys, refused) -> None:
+    async def test(scene) -> None:
+        monkeypatch.setattr(operated, "ANN", Caller(1000, "ann", pid=pid))
+        node, task = operated.Operated(scene.node), {"handle": "dev", "text": "merge it"}
+        if refused:
+            assert (await node.refused("send", **task)).code == "people_only"
+        else:
+            assert await node.ask("send", **task)
+
+    with child(start_new_session=True) as pid:
+        play(test, f"name: O\nroles: [{{name: Dev, {keys}}}]")

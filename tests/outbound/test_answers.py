@@ -10,6 +10,7 @@ import structlog.testing
 from httpx import Response
 
 from crewlet.cli.output import Output, encode
+from crewlet.errors import AskRefused
 from crewlet.turn import Suspend
 from crewlet.turns.context import node_context
 
@@ -271,5 +272,23 @@ def test_a_question_mentions_its_approver_or_is_sent_directly() -> None:
         question, answer, direct = scene.vendors.posts
         assert question.text.startswith("@ada dev asks: Merge?") and answer.shown == "merged"
         assert direct.path == "DUADA" and "Reply here" not in direct.text
+
+    play(test)
+
+
+def test_an_uncaught_refusal_of_an_ask_is_not_posted() -> None:
+    async def test(scene) -> None:
+        scene.work = lambda turn: turn.ask("ada", "May I?")
+        await scene.hear(github(), 60)
+        assert (scene.shown, len(scene.turns), await scene.waiting()) == ([], 1, 0)
+
+        async def explains(turn):
+            with pytest.raises(AskRefused):
+                await turn.ask("ada", "May I?")
+            return "I cannot ask Ada."
+
+        scene.work = explains
+        await scene.hear(github())
+        assert scene.shown == ["I cannot ask Ada."]
 
     play(test)

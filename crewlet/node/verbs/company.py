@@ -18,6 +18,7 @@ from crewlet import topics
 from crewlet.errors import NodeRefused, PublishUnknown
 from crewlet.events import Event, decode, encode
 from crewlet.node.seats import mail_of, rows_of, with_history
+from crewlet.node.verbs.callers import has_insiders_tools
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows, the_handle
 from crewlet.node.verbs.peers import Handles, with_remote_states
 from crewlet.version import __version__
@@ -75,7 +76,7 @@ class CompanyVerbs:
             "drain": Operation(Nothing, self.drain, target=lambda _: self._node.node_id),
             "seats": Operation(Nothing, self.seats),
             "seats.local": Operation(Handles, self.local_seats),
-            "send": Operation(Send, self.send, target=the_handle),
+            "send": Operation(Send, self.send, target=the_handle, people_only=has_insiders_tools),
             "events": Operation(Events, self.events, follows=True),
         }
 
