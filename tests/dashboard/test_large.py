@@ -20,8 +20,6 @@ WATCH = """(renders) => new Promise((resolve) => {
 
 def test_the_overview_keeps_few_rows_and_few_renders(open_tab):
     with loaded_site() as running:
-        for number in range(40):
-            running.call("seat.pause", handle=f"dev-{number:04}")
         tab = open_tab(running)
         main = tab.go("/")
         main.get_by_text("more than fit").wait_for()
@@ -40,6 +38,6 @@ def test_the_overview_keeps_few_rows_and_few_renders(open_tab):
         assert main.locator(".seats tbody tr").count() <= 32
         tab.page.evaluate("scrollTo(0, 0)")
         tab.shot("overview-large")
-        main.locator(".cause").get_by_role("link", name="more").click()
+        main.locator(".tile", has_text="working").click()
         main.get_by_text("of 3,000 seats").wait_for()
-        assert set(main.locator(".seats .badge").all_inner_texts()) == {"paused"}
+        assert set(main.locator(".seats .badge").all_inner_texts()) == {"working"}
