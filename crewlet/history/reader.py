@@ -225,7 +225,7 @@ class FleetHistory:
         found = {kind for reply in await read.ask("find", ids=(args.id,)) for kind in reply.kinds}
         return answers.Found(
             id=args.id,
-            kinds=tuple(kind for kind in _KINDS if kind in found),  # type: ignore[misc]
+            kinds=tuple(kind for kind in _KINDS if kind in found),
             coverage=self._coverage(read, read.instant if found else read.floor),
         )
 

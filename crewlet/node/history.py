@@ -33,7 +33,7 @@ async def start_history(
 ) -> FleetHistory:
     """Start answering. Call it before the node takes its lease, which makes others ask it."""
     local = LocalHistory(node.record, node.clock.monotonic)
-    departures = Departures(folder and folder.path / DEPARTURES)
+    departures = Departures(None if folder is None else folder.path / DEPARTURES)
 
     def members() -> list[Member]:
         others = [lease for lease in leases.sessions() if lease.node != node.node_id]
