@@ -306,6 +306,12 @@ def test_a_bare_id_opens_what_it_names(open_tab, demo):
     tab.check()
 
 
+def test_a_conversation_has_the_questions_of_its_turns_and_their_answers(open_tab, demo):
+    main = open_tab(demo).go(routes_of(demo, "triage")["conversation"])
+    main.get_by_text("Every page works on screens").wait_for()
+    assert main.locator(".timeline b").all_inner_texts()[:2] == ["visitor", "triage"]
+
+
 def test_an_open_ask_says_why_it_has_no_answer(open_tab, busy):
     main = open_tab(busy).go("/asks?state=open")
     main.get_by_text("ops: paused").wait_for()

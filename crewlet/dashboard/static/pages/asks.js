@@ -105,7 +105,7 @@ function columnsOf(messages) {
   return [
     { title: "Seats", width: "14rem", minor: true, cell: seats },
     { title: "Question", cell: question },
-    { title: "State", class: "time", cell: (ask) => html`<${State} ask=${ask} />` },
+    { title: "State", class: "state", cell: (ask) => html`<${State} ask=${ask} />` },
     {
       title: "Since",
       class: "time",

@@ -3,7 +3,7 @@
 import { get, useGet } from "../api.js";
 import { Badge, Card, Facts, Failure, Loaded, Page, SeatLink, Time } from "../components.js";
 import { duration, number } from "../format.js";
-import { groupBy, html, useEffect, useState } from "../lib.js";
+import { html, useEffect, useState } from "../lib.js";
 import { href } from "../router.js";
 import { IdLink, NoRows, Said, SourceLink, costOf, textOf, tokensOf } from "./parts/bits.js";
 import { coverageOf } from "./parts/paging.js";
@@ -12,6 +12,7 @@ import { Outcome } from "./parts/turns-table.js";
 
 const PAGE = 100;
 const SEATS_SEARCHED = 8;
+const ANSWER_WITHIN_MS = 3_600_000; // a channel is closed after an idle hour
 const HIDDEN = new Set(["turn_completed", "sandbox_run_started", "notifications_coalesced"]);
 
 function notification({ row, event }) {
@@ -68,24 +69,36 @@ function Entry({ row, event }) {
   </li>`;
 }
 
-/** Read what the page's turns asked other seats. Those events name no conversation. */
+async function sentBy(seats, period) {
+  const found = [];
+  for (const seat of [...new Set(seats)].filter(Boolean).slice(0, SEATS_SEARCHED)) {
+    const query = { seat, type: "a2a_message_sent", ...period, limit: 500 };
+    found.push(...(await get("/events/details", query)).rows.filter(({ event }) => event));
+  }
+  return found;
+}
+
+/** Read the questions of the page's turns, and their answers. Those name no conversation. */
+async function asksOf(page) {
+  const rows = page.rows.map(({ row }) => row).filter((row) => row.turn_id);
+  if (rows.length < 2) return [];
+  const turns = new Set(rows.map((row) => row.turn_id));
+  const since = rows.at(-1).at;
+  const sent = await sentBy(rows.map((row) => row.seat), { since, until: rows[0].at });
+  const questions = sent.filter(({ row }) => turns.has(row.turn_id));
+  const asked = new Map(questions.map(({ event }) => [event.channel_id, event.recipient]));
+  const until = new Date(new Date(rows[0].at).getTime() + ANSWER_WITHIN_MS).toISOString();
+  const replies = await sentBy([...asked.values()].map(textOf), { since, until });
+  const isAnswer = ({ event }) => asked.get(event.channel_id) === event.sender;
+  return [...questions, ...replies.filter(isAnswer)];
+}
+
 function useAsks(page) {
   const [state, setState] = useState({});
   useEffect(() => {
-    const rows = (page?.rows ?? []).map(({ row }) => row).filter((row) => row.turn_id);
-    const turns = new Set(rows.map((row) => row.turn_id));
-    const reads = [...groupBy(rows, (row) => row.seat)].map(([seat, own]) => {
-      const period = { since: own.at(-1).at, until: own[0].at };
-      return { seat, type: "a2a_message_sent", ...period, limit: 500 };
-    });
-    const wanted = reads.filter(({ since, until }) => since !== until).slice(0, SEATS_SEARCHED);
     let current = true;
-    (async () => {
-      const found = [];
-      for (const query of wanted) found.push(...(await get("/events/details", query)).rows);
-      return { rows: found.filter(({ row }) => turns.has(row.turn_id)) };
-    })()
-      .catch((error) => ({ error }))
+    asksOf(page)
+      .then((rows) => ({ rows }), (error) => ({ error }))
       .then((result) => current && setState({ page, ...result }));
     return () => (current = false);
   }, [page]);

@@ -6,6 +6,7 @@ import { html, useMemo, useState } from "../../lib.js";
 import { lines } from "./steps.js";
 
 const DEEPEST = 12;
+const UNSCROLLED = 30; // as many rows as a windowed table renders at once
 
 /** Return the first and the last instant of the steps. */
 export function extent(all) {
@@ -92,7 +93,7 @@ export function Tree({ roots, current, omitted }) {
     html`<p class="banner warn">
       This tree leaves out ${counted(omitted, "event")} from its middle. The Events page has them.
     </p>`}
-    <div class="tree">
+    <div class="tree ${rows.length <= UNSCROLLED ? "short" : ""}">
       <${Table}
         label="Steps"
         columns=${columns}
