@@ -6,6 +6,7 @@ import os
 import shlex
 import shutil
 import sys
+from collections import deque
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
@@ -28,6 +29,8 @@ TEXT_CHARS: Final = 160
 
 OLD_QUESTIONS: Final = 10
 """The most open questions that are shown at the start."""
+
+REMEMBERED_QUESTIONS: Final = 100
 
 
 class Console:
@@ -62,6 +65,7 @@ class Progress:
         self._console = console
         self._node = node
         self._data = data
+        self._shown: deque[tuple[str, str, datetime]] = deque(maxlen=REMEMBERED_QUESTIONS)
 
     def banner(self, secret: str) -> None:
         """`secret` describes a generated webhook secret, if there is one."""
@@ -124,6 +128,10 @@ class Progress:
         kind = "question" if run.request is None else run.request.kind
         text = f"for {waits_for(run)} to {'approve' if kind == 'approval' else 'answer'}: "
         self._console.step(run.question.at, run.handle, "waits", text + run.question.text, spend)
+        # A further message in the conversation suspends another turn on the same question.
+        if (asked := (run.handle, run.run_id, run.question.at)) in self._shown:
+            return
+        self._shown.append(asked)
         data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
         words = ["run", "answer", run.handle, run.run_id, "TEXT" if kind == "question" else "yes"]
         other = "" if kind == "question" else " (or with no)"
