@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import stat
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import psutil
 import pytest
 
-from tests.end_to_end.commands import broker_of
+from tests.end_to_end.commands import broker_of, crewlet
 from tests.end_to_end.harness import Company, until
 
 TOKEN = re.compile(rb"(?<!sha256:)[0-9a-f]{64}")
@@ -33,13 +35,15 @@ def _unix_listeners(process: psutil.Process) -> set[str]:
 
 
 @pytest.mark.certifies(5)
-def test_a_node_listens_at_its_edge_and_its_socket_and_nowhere_else(tmp_path: Path) -> None:
+def test_a_node_listens_at_its_edge_its_dashboard_and_its_socket_only(tmp_path: Path) -> None:
     company = Company(tmp_path)
     with company.running() as node:
         mine = psutil.Process(node.process.pid)
         child = broker_of(mine.pid)
         port = int(node.url.rpartition(":")[2])
-        assert _listens(mine) == [("127.0.0.1", port)]
+        link = json.loads(crewlet(company.data, "dashboard", "-o", "json").stdout)["url"]
+        listeners = sorted([("127.0.0.1", port), ("127.0.0.1", urlsplit(link).port)])
+        assert sorted(_listens(mine)) == listeners
         assert _unix_listeners(mine) == {str(company.data / "crewlet.sock")}
         ((address, broker_port),) = _listens(child)
         assert address == "127.0.0.1" and broker_port not in (4222, 8222, port)
@@ -49,7 +53,7 @@ def test_a_node_listens_at_its_edge_and_its_socket_and_nowhere_else(tmp_path: Pa
         assert mine.children(recursive=True) == [child]
         node.send("dev", "sleep 0.2")
         until(lambda: company.lines("start"), why="a turn runs")
-        assert _listens(mine) == [("127.0.0.1", port)], "a turn opens nothing"
+        assert sorted(_listens(mine)) == listeners, "a turn opens nothing"
 
 
 def test_the_brokers_credentials_are_not_exposed(tmp_path: Path) -> None:
