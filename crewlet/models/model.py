@@ -16,8 +16,8 @@ from crewlet.company.models import OWN_CLIENT, ModelSpec
 from crewlet.events.phases import Round
 from crewlet.handlers.openai.client import Client
 from crewlet.handlers.openai.reply import Json, ModelError, ModelReply, Usage, count_at, decoded
+from crewlet.models.any_llm_client import AnyLlmClient
 from crewlet.models.charges import budgets_for
-from crewlet.models.library import LibraryClient
 from crewlet.models.messages import (
     BYTES_PER_TOKEN,
     RequestSize,
@@ -48,7 +48,7 @@ class Model:
         self.identity = f"{place} {endpoint.model} {_digest(key)}"
         self._vendor = f"{spec.provider}-{_digest(place)}"
         self._client = (
-            Client(endpoint, transport) if spec.provider == OWN_CLIENT else LibraryClient(spec)
+            Client(endpoint, transport) if spec.provider == OWN_CLIENT else AnyLlmClient(spec)
         )
         extra = decoded(endpoint.extra_body)
         self._extra_limit = max(count_at(extra, name) for name in _LIMIT_FIELDS)
@@ -86,7 +86,7 @@ class Model:
     ) -> ModelReply | ModelError:
         """Make one request and add it to the phase. Raises BudgetExhausted before the request."""
         prices, budgets = await self.prices(), budgets_for(turn)
-        if isinstance(self._client, LibraryClient) and (fault := await self._client.load()):
+        if isinstance(self._client, AnyLlmClient) and (fault := await self._client.load()):
             return fault
         messages = for_vendor(messages, self._vendor)
         if self.spec.endpoint.system:
@@ -132,7 +132,7 @@ class Model:
     async def _request(
         self, messages: Sequence[Json], tools: Sequence[Json], limit: int | None
     ) -> ModelReply | ModelError:
-        if isinstance(self._client, LibraryClient):
+        if isinstance(self._client, AnyLlmClient):
             return await self._client.complete(messages, tools, max_tokens=limit)
         if self._users and self._http is None:
             self._http = self._client.http()

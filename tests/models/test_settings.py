@@ -10,7 +10,7 @@ from crewlet.company.load import read_company
 from crewlet.company.problems import Report
 from crewlet.events.phases import Round
 from crewlet.handlers.check_file import check_references
-from crewlet.models.library import LibraryClient
+from crewlet.models.any_llm_client import AnyLlmClient
 from crewlet.models.prices import price_list
 from tests.models.rig import HELLO, KEY, company_of
 
@@ -52,7 +52,7 @@ def test_without_the_extra_the_check_and_a_turn_say_how_to_install_it(monkeypatc
     check_references(file, None, imports=False)
     [warning] = file.report.warnings
     assert "pip install 'crewlet[agents]'" in str(warning) and "c.yaml:3" in str(warning)
-    error = asyncio.run(LibraryClient(file.accepted().models["main"]).complete(HELLO))
+    error = asyncio.run(AnyLlmClient(file.accepted().models["main"]).complete(HELLO))
     assert error.kind == "setup" and "pip install 'crewlet[agents]'" in error.fix
 
 

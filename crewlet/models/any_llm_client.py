@@ -32,7 +32,7 @@ _SETUP_FIXES: Final = {
 }
 
 
-class LibraryClient:
+class AnyLlmClient:
     """The client of one model. It has the methods of crewlet.handlers.openai.client.Client."""
 
     def __init__(self, spec: ModelSpec) -> None:
