@@ -88,9 +88,11 @@ class Routing(Struct, frozen=True):
     involved: tuple[str, ...] = ()
 
     @property
-    def nobody(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether there are no recipients and no skips. The router logs this at debug level."""
         return not self.wake and not self.skips
+
+    nobody = is_empty  # released name
 
     @property
     def joins(self) -> tuple[str, ...]:

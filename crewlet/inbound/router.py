@@ -208,7 +208,7 @@ class Router:
     ) -> None:
         for skip in routing.skips:
             await self._skip(event, index, skip.reason, skip.detail, (skip.who,))
-        if routing.nobody:
+        if routing.is_empty:
             log.debug("delivery_without_recipients", vendor=raw.vendor, delivery=raw.delivery)
 
     async def _skip(

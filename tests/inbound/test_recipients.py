@@ -87,7 +87,7 @@ def test_a_login_finds_its_seat_whatever_its_case(login: str, handle: str) -> No
 def test_a_seats_own_action_causes_no_wake_and_no_skip() -> None:
     note = notification("octo-dev", sender="OCTO-DEV")
     routing = recipients(note, company(route("dev")), ["dev"])
-    assert routing.nobody
+    assert routing.is_empty
 
 
 @pytest.mark.field("C13")
@@ -116,7 +116,7 @@ def test_authors_assignees_and_the_sender_become_followers() -> None:
 @pytest.mark.field("V1")
 def test_an_author_is_not_woken_by_its_own_act_under_another_spelling() -> None:
     note = replace(notification(sender="31"), involved=("octo-dev",), aliases={"31": ("octo-dev",)})
-    assert recipients(note, company(route("dev")), ["dev"]).nobody
+    assert recipients(note, company(route("dev")), ["dev"]).is_empty
 
 
 @pytest.mark.field("VC1")
@@ -172,13 +172,13 @@ def test_a_removed_seat_is_a_skip_and_does_not_stop_the_others() -> None:
 @pytest.mark.parametrize("verdict", ["nothing", "lookup"])
 def test_other_verdicts_wake_a_seat_only_through_a_route(verdict: str) -> None:
     note = notification("octo-dev", verdict=verdict, event="push", metadata={"branch": "main"})
-    assert recipients(note, company(), ["dev"]).nobody
+    assert recipients(note, company(), ["dev"]).is_empty
     routed_company = company(route("ops", "github/push", branch="main"))
     assert woken(recipients(note, routed_company, ["dev"])) == [("ops", "route")]
 
 
 def test_a_follow_verdict_ignores_addressed_names() -> None:
-    assert recipients(notification("octo-dev", verdict="follow"), company()).nobody
+    assert recipients(notification("octo-dev", verdict="follow"), company()).is_empty
 
 
 @pytest.mark.parametrize(
@@ -244,7 +244,7 @@ def test_the_label_filter_uses_the_label_just_added() -> None:
         event="issues.labeled", metadata={"label": "urgent", "labels": ["bug", "urgent"]}
     )
     assert recipients(note, company(route("dev", "github/issues.labeled", label="urgent"))).wake
-    assert recipients(note, company(route("dev", "github/issues.labeled", label="bug"))).nobody
+    assert recipients(note, company(route("dev", "github/issues.labeled", label="bug"))).is_empty
     assert recipients(note, company(route("dev", "github/issues.labeled", labels="bug"))).wake
 
 
@@ -284,6 +284,6 @@ def test_recipients_are_unique_agents_and_never_the_sender(
     assert own is None or own.handle not in {*handles, *(skip.who for skip in routing.skips)}
     assert not {"boss", "gone"} & set(handles)
     assert routing == recipients(note, there, followers)
-    assert routing.nobody == (not routing.wake and not routing.skips)
+    assert routing.is_empty == (not routing.wake and not routing.skips)
     if verdict == "nothing":
         assert all(isinstance(to, Recipient) and to.why == "route" for to in routing.wake)
