@@ -113,7 +113,7 @@ MODULES: Final = {
     "crewlet.inbound.letters": "crewlet.queue.decode",
     "crewlet.inbound.outage": "crewlet.turns.outage",
     "crewlet.inbound.outages": "crewlet.turns.provider_health",
-    "crewlet.inbound.outbox": "crewlet.turns.completion",
+    "crewlet.inbound.outbox": "crewlet.turns.completed",
     "crewlet.inbound.phrases": "crewlet.sources.skip_reasons",
     "crewlet.inbound.rate": "crewlet.inbound.rate_limit",
     "crewlet.inbound.routing": "crewlet.inbound.recipients",

@@ -18,7 +18,7 @@ from crewlet.errors import CrewletError, ReplyRefused
 from crewlet.events import types
 from crewlet.events.ids import work_key
 from crewlet.queue.decode import event_of
-from crewlet.turns.completion import CompletedTurn
+from crewlet.turns.completed import CompletedTurn
 
 REFUSED: Final = "its answer was not taken: "
 

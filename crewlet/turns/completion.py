@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from datetime import datetime
 from typing import Final
 
 import structlog
-from msgspec import Struct
 
-from actors.delivery import ReceivedMessage
 from actors.failpoints import reached
 from actors.fleet.lease import Fence, Fenced
 from actors.retry import retry_until_answered
 from crewlet.errors import StoreUnavailable
-from crewlet.events import Trace
+from crewlet.turns.completed import CompletedTurn
 from crewlet.turns.ledger import message_key
 from crewlet.turns.services import Services
 
@@ -24,18 +21,6 @@ LEDGER_TRIES: Final = 30
 """A completion is retried for about 30 s before the turn's messages are requeued."""
 
 log = structlog.get_logger(__name__)
-
-
-class CompletedTurn(Struct, frozen=True, kw_only=True):
-    """A finished or abandoned turn. `epoch` is that of its seat lease, 0 without one."""
-
-    handle: str
-    turn_id: str
-    letters: tuple[ReceivedMessage, ...]
-    answer: str
-    trace: Trace
-    at: datetime
-    epoch: int = 0
 
 
 class CompletionRecorder:

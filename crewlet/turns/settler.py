@@ -38,7 +38,8 @@ from crewlet.turns.attempt import (
     settlement_of,
 )
 from crewlet.turns.build import is_scheduled
-from crewlet.turns.completion import CompletedTurn, CompletionRecorder
+from crewlet.turns.completed import CompletedTurn
+from crewlet.turns.completion import CompletionRecorder
 from crewlet.turns.guard_events import GuardEvents
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.services import Services

@@ -16,7 +16,7 @@ from crewlet.a2a.service import A2AService
 from crewlet.company import Company, parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace, types
-from crewlet.turns.completion import CompletedTurn
+from crewlet.turns.completed import CompletedTurn
 from tests.a2a.test_channel import OPEN
 from tests.inbound.inbound_bench import START, Bench, letter, on_a_bench
 
