@@ -1,0 +1,1 @@
+"""What the state logs hold: the tracker and the pages."""

@@ -1,0 +1,47 @@
+"""The envelope of a record on a state log. Every later version must be able to read it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Raw, Struct
+
+from crewlet.statelog.position import Mark
+
+SEAT: Final = "seat"
+OPERATOR: Final = "operator"
+SYSTEM: Final = "system"
+
+
+class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The writer of a record. `role` is SEAT, OPERATOR or SYSTEM.
+
+    `seat` is the handle that the author acts as, if any: an agent's own, or an operator's human
+    seat. `turn` is the id of an agent's turn."""
+
+    name: str
+    role: str
+    seat: str = ""
+    turn: str = ""
+
+
+class Envelope(Struct, frozen=True, kw_only=True):
+    """One record.
+
+    - `v`: the lowest record version of the domain that reads all of `body`.
+    - `scope`: the paths that the record may change; never empty.
+    - `op`: the operation id.
+    - `bases`: for each path that the decision rests on, the last mark that the writer saw.
+    - `gen`, `node`: the generation that the writer was in, and its node.
+    """
+
+    v: int
+    kind: str
+    subject: str
+    scope: tuple[str, ...]
+    op: str
+    bases: dict[str, Mark]
+    gen: int
+    node: str
+    by: Author
+    body: Raw

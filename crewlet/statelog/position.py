@@ -1,0 +1,54 @@
+"""The position of a record on a state log."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+Mark: TypeAlias = tuple[int, int]
+"""A position within one log: generation and sequence."""
+
+NEVER: Final[Mark] = (0, 0)
+"""The mark of a path that no record has touched."""
+
+_TOKEN: Final = re.compile(r"([A-Z][A-Z0-9_]{0,63})@([0-9]{1,9}):([0-9]{1,18})")
+
+
+class Position(Struct, frozen=True):
+    """An object inside answers; `str` gives the token for parameters and tool results.
+
+    Ordering positions of different logs raises ValueError."""
+
+    stream: str
+    generation: int
+    seq: int
+
+    @classmethod
+    def parse(cls, token: str) -> Position:
+        """Read `STREAM@GENERATION:SEQUENCE`. Raises ValueError."""
+        found = _TOKEN.fullmatch(token)
+        if found is None:
+            raise ValueError(
+                f"{token[:80]!r} is not a position; one looks like CREWLET_TRACKER_LOG@1:4711"
+            )
+        return cls(found[1], int(found[2]), int(found[3]))
+
+    @property
+    def mark(self) -> Mark:
+        return (self.generation, self.seq)
+
+    def __str__(self) -> str:
+        return f"{self.stream}@{self.generation}:{self.seq}"
+
+    def __lt__(self, other: Position) -> bool:
+        return self.mark < self._mark_of(other)
+
+    def __le__(self, other: Position) -> bool:
+        return self.mark <= self._mark_of(other)
+
+    def _mark_of(self, other: Position) -> Mark:
+        if other.stream != self.stream:
+            raise ValueError(f"{self} and {other} are positions on different logs")
+        return other.mark
