@@ -39,7 +39,7 @@ class Rejected(CrewletError):
     `reason` is a stable word such as `taken` or `not_found`; `details` holds JSON values."""
 
     code = "rejected"
-    blame = "user"
+    blame = "caller"
 
     def __init__(self, reason: str, message: str, **details: Any) -> None:
         super().__init__(message)
