@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import structlog
 
 # A shell starts background jobs with SIGINT ignored. The nodes that tests start would inherit
 # that, and ignore the SIGINT that a test sends them.
@@ -18,6 +19,7 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 # `pytest` alone does not put the repository's own folder on the path; `python -m pytest` does.
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
+from crewlet import logs
 from tests.certified import plugin
 
 
@@ -34,3 +36,13 @@ def runner() -> Iterator[asyncio.Runner]:
     """One loop for a module: an embedded server belongs to the loop that started it."""
     with asyncio.Runner() as runner:
         yield runner
+
+
+@pytest.fixture(autouse=True)
+def _logging_of_an_unconfigured_program() -> Iterator[None]:
+    """Undo a test's logging setup, which would send the logs of later tests to their stdout."""
+    before = structlog.is_configured()
+    yield
+    if structlog.is_configured() and not before:
+        structlog.reset_defaults()
+        logs.use_standard_logging()
