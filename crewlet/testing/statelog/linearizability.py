@@ -1,0 +1,134 @@
+"""A linearizability checker for registers and counters, after Wing, Gong and Lowe.
+
+For each object it searches for an order of the calls that respects real time and explains every
+result. It depends on nothing but the history, so it also checks runs of real processes.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.testing.statelog.history import Call, Scalar, operations
+
+MAX_STATES: Final = 2_000_000
+"""Search states per object. Their number can double with each `unknown` write."""
+
+_State: TypeAlias = tuple[int, int, Scalar, int]
+"""Index of the first unordered call, bit mask of the ordered calls from that index on, the object's
+value, and bit mask of the `unknown` writes that took effect."""
+
+
+class Undecided(RuntimeError):
+    """The search reached its limit, so the history is neither accepted nor refuted."""
+
+
+class NotLinearizable(Struct, frozen=True):
+    """The longest valid order leaves `key` at `value`, and none of the calls in `stuck` fits."""
+
+    key: str
+    value: Scalar
+    stuck: tuple[Call, ...]
+
+    def __str__(self) -> str:
+        calls = "; ".join(map(str, self.stuck))
+        return f"{self.key} is {self.value!r} in the longest valid order, which excludes: {calls}"
+
+
+def check(
+    calls: Iterable[Call], *, initial: Scalar = None, max_states: int = MAX_STATES
+) -> list[NotLinearizable]:
+    """Return one finding per object whose calls are not linearizable. Raises Undecided."""
+    found = (
+        _Search(key, own).run(initial, max_states) for key, own in sorted(operations(calls).items())
+    )
+    return [one for one in found if one is not None]
+
+
+def after(call: Call, value: Scalar) -> tuple[Scalar, ...]:
+    """The values that the object can have after a call; none if the call cannot happen now."""
+    if call.action == "read":
+        return (value,) if call.value == value else ()
+    matches = call.action != "swap" or call.expected == value
+    if call.outcome == "rejected":
+        return () if matches else (value,)
+    new = int(value or 0) + int(call.value or 0) if call.action == "add" else call.value
+    effect = (new,) if matches else ()
+    return (value, *effect) if call.outcome == "pending" else effect
+
+
+class _Search:
+    """A depth-first search that uses an `unknown` write only if no order works without it."""
+
+    def __init__(self, key: str, calls: Sequence[Call]) -> None:
+        ordered = sorted(calls, key=lambda call: call.began)
+        self._key = key
+        self._closed = [call for call in ordered if call.outcome != "unknown"]
+        self._unknown = [call for call in ordered if call.outcome == "unknown"]
+
+    def run(self, initial: Scalar, max_states: int) -> NotLinearizable | None:
+        stack: list[_State] = [(0, 0, initial, 0)]
+        seen: dict[tuple[int, int, Scalar], list[int]] = {}
+        longest, furthest = -1, stack[0]
+        while stack:
+            first, mask, value, used = state = stack.pop()
+            if first == len(self._closed):
+                return None
+            # A state that has used fewer unknown writes can do all that this one can.
+            visits = seen.setdefault((first, mask, value), [])
+            if any(earlier & ~used == 0 for earlier in visits):
+                continue
+            visits.append(used)
+            if (max_states := max_states - 1) < 0:
+                raise Undecided(
+                    f"too many orders for {self._key}, which has {len(self._unknown)} unknown "
+                    "writes; repeat them under their operation ids, or use more objects"
+                )
+            if first + mask.bit_count() > longest:
+                longest, furthest = first + mask.bit_count(), state
+            stack.extend(reversed(list(self._successors(state))))
+        ready, _ = self._ready(furthest[0], furthest[1])
+        return NotLinearizable(self._key, furthest[2], tuple(self._closed[at] for at in ready))
+
+    def _ready(self, first: int, mask: int) -> tuple[list[int], float]:
+        """The calls that may come next, and the time at which the first of them ended."""
+        ready, limit = [], math.inf
+        for at in range(first, len(self._closed)):
+            if self._closed[at].began > limit:
+                break
+            if not mask >> (at - first) & 1:
+                ready.append(at)
+                limit = min(limit, self._closed[at].ended)
+        return ready, limit
+
+    def _successors(self, state: _State) -> Iterator[_State]:
+        first, mask, value, used = state
+        ready, limit = self._ready(first, mask)
+        for at in ready:
+            call = self._closed[at]
+            # A call that only observes loses nothing by coming as early as it fits.
+            if (call.action == "read" or call.outcome == "rejected") and after(call, value):
+                yield (*_with(first, mask, at), value, used)
+                return
+        for at in ready:
+            for new in after(self._closed[at], value):
+                yield (*_with(first, mask, at), new, used)
+        tried = set()
+        for at, call in enumerate(self._unknown):
+            if call.began > limit:
+                break
+            effect = (call.action, call.value, call.expected)
+            if not used >> at & 1 and effect not in tried:
+                tried.add(effect)
+                for new in after(call, value):
+                    yield first, mask, new, used | 1 << at
+
+
+def _with(first: int, mask: int, at: int) -> tuple[int, int]:
+    mask |= 1 << (at - first)
+    while mask & 1:
+        first, mask = first + 1, mask >> 1
+    return first, mask
