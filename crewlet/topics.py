@@ -16,6 +16,7 @@ _HANDLE: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 _SEGMENT: Final = re.compile(r"[^\s.*>\x00-\x20\x7f-\x9f\ud800-\udfff]+")
 _REWRITTEN: Final = re.compile(r"[\s*>\x00-\x20\x7f-\x9f\ud800-\udfff]")
 _BOXES: Final = ("inbox", "control", "reflect")
+_PLAIN_ID: Final = re.compile(r"[A-Za-z0-9_:/-]{1,128}")
 _NAMESPACE: Final = re.compile(r"[a-z0-9_]+")
 
 AGENT: Final = "crewlet.agent.>"
@@ -29,6 +30,9 @@ INBOXES: Final = "crewlet.agent.*.inbox"
 MEMORY_PREFIX: Final = "crewlet.memory."
 """The seats' memory: one subject for each row, `HANDLE.TABLE.DIGEST`."""
 INBOUND: Final = "crewlet.notifications.inbound"
+
+STATE_DOMAINS: Final = ("tracker", "pages", "iam", "artifacts", "artifact_data", "vectors", "usage")
+"""The subjects below `crewlet.<domain>.` are reserved for that domain's state log."""
 
 MARKERS: Final = "crewlet.MAILBOX.>"
 """Records which mailboxes exist in the seats' stream. No user's namespace has capital letters."""
@@ -91,6 +95,25 @@ def node_control(node_id: str) -> str:
     return _checked(f"crewlet.control.{node_id}")
 
 
+def state_subjects(domain: str) -> str:
+    """The pattern that covers a domain's state log."""
+    return f"{_state(domain)}.>"
+
+
+def state_record(domain: str, kind: str, id: str) -> str:
+    """The subject of the records about one object. An id that is no plain segment is hashed."""
+    if _SEGMENT.fullmatch(kind) is None:
+        raise ValueError(f"{kind!r} is not a valid kind of record: it must be one subject segment")
+    if _PLAIN_ID.fullmatch(id) is None:
+        id = "~" + hashlib.sha256(id.encode(errors="surrogatepass")).hexdigest()
+    return _checked(f"{_state(domain)}.{kind}.{id}")
+
+
+def state_barrier(domain: str) -> str:
+    """The subject of a log's barriers. It has one segment fewer than that of any record."""
+    return f"{_state(domain)}.barrier"
+
+
 def inbox_of(handle: str) -> Mailbox:
     return Mailbox(topic=inbox(handle), group=_group(handle))
 
@@ -147,7 +170,8 @@ def digest(mailbox: Mailbox) -> str:
 def namespace(subject: str) -> str:
     """Return a subject's namespace: `agent` for `crewlet.agent.dev.inbox`.
 
-    Raise ValueError for a name that escaping could merge with another one.
+    Raise ValueError for a name that escaping could merge with another one, and for the subjects of
+    state logs.
     """
     segments = _checked(subject).split(".")
     name = segments[1] if segments[0] == "crewlet" and len(segments) > 2 else segments[0]
@@ -155,6 +179,10 @@ def namespace(subject: str) -> str:
         raise ValueError(
             f"the namespace {name!r} of the subject {subject!r} may contain only "
             "lower-case letters, digits and '_'"
+        )
+    if name in STATE_DOMAINS and segments[0] == "crewlet":
+        raise ValueError(
+            f"the subjects below crewlet.{name} are reserved for a state log: use another namespace"
         )
     return name
 
@@ -192,6 +220,12 @@ def _agent(handle: str, box: str) -> str:
             "use lower-case letters, digits, '-' and '_', at most 63 characters"
         )
     return f"crewlet.agent.{handle}.{box}"
+
+
+def _state(domain: str) -> str:
+    if _NAMESPACE.fullmatch(domain) is None:
+        raise ValueError(f"{domain!r} is not a valid domain: use lower-case letters, digits, '_'")
+    return f"crewlet.{domain}"
 
 
 def _group(handle: str) -> str:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
-from typing import Protocol
+from typing import Final, Protocol, runtime_checkable
 
 from msgspec import Struct
 
+from crewlet import topics
 from crewlet.errors import CrewletError
+
+_MESSAGE_ID: Final = re.compile(r"[!-~]{0,512}")
 
 
 class LogSpec(Struct, frozen=True, kw_only=True):
@@ -27,6 +31,13 @@ class LogState(Struct, frozen=True, kw_only=True):
     bytes: int
     max_bytes: int
     identity: str
+
+    def check_capacity(self, max_bytes: int) -> None:
+        """Raise LogRefused for a capacity to which JetStream would shrink by dropping records."""
+        if max_bytes < max(1, self.bytes):
+            raise LogRefused(
+                f"the log holds {self.bytes} bytes, so its capacity cannot be {max_bytes} bytes"
+            )
 
 
 class LogEntry(Struct, frozen=True):
@@ -67,6 +78,10 @@ class LogFull(LogError):
 
 class RecordTooLarge(LogError):
     """The message names the record's size and the limit. Nothing was stored."""
+
+    @classmethod
+    def of(cls, size: int, limit: int, owner: str) -> RecordTooLarge:
+        return cls(f"the record has {size} bytes, and {owner} takes at most {limit}")
 
 
 class LogRefused(LogError):
@@ -115,7 +130,10 @@ class StateLogs(Protocol):
         message_id: str = "",
         within_s: float = 5.0,
     ) -> Appended:
-        """Store a record if `expect` is None or the subject's last sequence (0: it has none)."""
+        """Store a record if `expect` is None or the subject's last sequence (0: it has none).
+
+        A message id that was stored in the last two minutes is a duplicate, whatever `expect` is.
+        """
 
     async def follow(
         self, stream: str, after: int, heard: Heard, doubt: Callable[[], None]
@@ -138,6 +156,25 @@ class StateLogs(Protocol):
     async def state(self, stream: str) -> LogState: ...
 
     async def purge(self, stream: str, *, below: int, subject: str = "") -> None:
-        """Remove the records below a sequence, of one subject or of all."""
+        """Remove the records below a sequence, of one subject or of all.
 
-    async def set_capacity(self, stream: str, max_bytes: int) -> None: ...
+        `first` moves to the oldest record that is left, also after a purge of one subject."""
+
+    async def set_capacity(self, stream: str, max_bytes: int) -> None:
+        """Change `max_bytes`. Raises LogRefused if the log holds more than that."""
+
+
+@runtime_checkable
+class HasStateLogs(Protocol):
+    """An optional part of the broker port. Both built-in brokers have it."""
+
+    @property
+    def logs(self) -> StateLogs: ...
+
+
+def check_append(subject: str, message_id: str) -> None:
+    """Raise ValueError for a subject or message id that the wire protocol cannot carry."""
+    if not topics.is_subject(subject):
+        raise ValueError(f"{subject!r} is not a valid subject for a record")
+    if _MESSAGE_ID.fullmatch(message_id) is None:
+        raise ValueError("a message id has at most 512 printable ASCII characters and no space")

@@ -18,6 +18,7 @@ from crewlet.broker.memory.log import HISTORY
 from crewlet.broker.memory.requests import MemoryServed
 from crewlet.broker.memory.seat_log import MemorySeatLog
 from crewlet.broker.memory.server import MemoryServer
+from crewlet.broker.memory.state_logs import MemoryStateLogs
 from crewlet.broker.memory.store import MemoryStore
 from crewlet.broker.port import Answer, DeadLetter, Listen, Waiting
 from crewlet.broker.subjects import is_seat_mailbox
@@ -38,6 +39,7 @@ class MemoryClient:
         self._served: list[MemoryServed] = []
         self._requests: dict[asyncio.Future[None], None] = {}
         self._store = MemoryStore(broker.shelves, lambda: self.connected)
+        self.logs = MemoryStateLogs(broker.logs, lambda: self.connected)
         self.seat_log = MemorySeatLog(broker, self._reach, lambda: self.connected)
         self._leased = LeasedMailboxes(self.seat_log)
 
@@ -71,6 +73,7 @@ class MemoryClient:
         for served in self._served:
             served.end()
         self._store.end()
+        self.logs.end()
         for request in self._requests:
             request.set_result(None)
         self._served.clear()

@@ -15,6 +15,7 @@ from crewlet.broker.memory.broadcast import MemoryBroadcasts
 from crewlet.broker.memory.log import HISTORY, MemoryLog
 from crewlet.broker.memory.mailbox import Mail, MemoryMailbox
 from crewlet.broker.memory.requests import MemoryRequestReply
+from crewlet.broker.memory.state_logs import MemoryLogs
 from crewlet.broker.memory.store import Shelves
 from crewlet.broker.port import DeadLetter
 from crewlet.broker.subjects import (
@@ -57,6 +58,7 @@ class MemoryServer:
         self.listeners: list[SeatListener] = []
         """The clients that are told of new messages and of deleted mailboxes of seats."""
         self._now = now or _loop_time
+        self.logs = MemoryLogs(self._now)
         self._log = MemoryLog()
         self._mailboxes: dict[str, dict[str, MemoryMailbox]] = {}
         self._letters: dict[str, DeadLetter] = {}
@@ -70,6 +72,8 @@ class MemoryServer:
 
     @down.setter
     def down(self, down: bool) -> None:
+        if self._down and not down:
+            self.logs.interrupt()
         self._down = down
         if down:
             self.questions.cut()
@@ -88,6 +92,7 @@ class MemoryServer:
             box.restarted()
             held.setdefault(topics.namespace(box.mailbox.topic), set()).update(box.positions)
         self._log.restarted(held)
+        self.logs.restarted()
         self.down = False
 
     def ensure(self, mailbox: Mailbox) -> bool:
