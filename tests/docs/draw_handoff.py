@@ -74,7 +74,7 @@ def page() -> str:
             "# Seat hand-off states",
             "",
             "A node runs one of these machines for each seat that it acquires, holds or releases",
-            "(`actors/machines/handoff.py`, [ADR 9](../adr/0009-sessions-and-tenures.md)).",
+            "(`actors/machines/handoff.py`, [ADR 9](../adr/0009-sessions-and-leases.md)).",
             "`python -m tests.docs.draw_handoff` generates this page; a test keeps it current.",
             "",
             "- An input that is missing from a state's table is refused and changes nothing.",

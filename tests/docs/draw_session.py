@@ -132,7 +132,7 @@ def page() -> str:
             "# Session states",
             "",
             "The state machine of a node's session (`actors/machines/lease_renewal.py`,",
-            "[ADR 9](../adr/0009-sessions-and-tenures.md)).",
+            "[ADR 9](../adr/0009-sessions-and-leases.md)).",
             "`python -m tests.docs.draw_session` generates this page; a test keeps it current.",
             "",
             "- Only one `look` (a read of the row) or `write` is outstanding at a time.",
