@@ -58,7 +58,7 @@ class AttachBox(Struct, frozen=True):
     """Attach one of the sender's mailboxes.
 
     `life` is the sender's incarnation. `reclaim`: first requeue the orphaned deliveries of a shared
-    mailbox. `patient`: retry until the broker answers, instead of replying `BoxRefused`. `tenure`
+    mailbox. `patient`: retry until the broker answers, instead of replying `BoxRefused`. `lease`
     is the seat lease, None if there is none. `retry` gives the limit of the fetched deliveries.
     """
 
@@ -68,7 +68,7 @@ class AttachBox(Struct, frozen=True):
     epoch: int
     reclaim: bool
     patient: bool
-    tenure: SeatLease | None = None
+    lease: SeatLease | None = None
     retry: Callable[[], RetryPolicy | None] = no_policy
 
 
@@ -116,14 +116,14 @@ class SettleBox(Struct, frozen=True):
     """Settle these deliveries in order. With `confirm`, `BoxSettled` follows.
 
     It needs no attachment, because a handler may end after its mailbox was released. Nothing is
-    settled once the seat lease `tenure` has ended.
+    settled once `lease` has ended.
     """
 
     box: str
     life: int
     verdicts: Sequence[tuple[Delivery, Verdict]]
     confirm: bool
-    tenure: SeatLease | None = None
+    lease: SeatLease | None = None
 
 
 class BoxSettled(Struct, frozen=True):
@@ -164,7 +164,7 @@ class StartConsumer(Struct, frozen=True):
 
     epoch: int
     reclaim: bool = False
-    tenure: SeatLease | None = None
+    lease: SeatLease | None = None
 
 
 class ConsumerStarted(Struct, frozen=True):

@@ -115,7 +115,7 @@ class ConsumerActor(Actor):
         self._plan.established_reply_to = sender
         for box in self._plan.boxes.values():
             box.attached, box.epoch, box.reclaim = True, wanted.epoch, wanted.reclaim
-            box.tenure = wanted.tenure
+            box.lease = wanted.lease
         if self._cleared:
             self._apply_desired_state()
 
@@ -136,7 +136,7 @@ class ConsumerActor(Actor):
             self.tell(sender, AttachRefused(Unavailable(why)))
             return
         box.plan.consumed, box.plan.attached, box.plan.quiesced = wanted.consumed, True, False
-        if box.plan.tenure is None:  # otherwise the epoch is that of the lease
+        if box.plan.lease is None:  # otherwise the epoch is that of the lease
             box.plan.epoch = wanted.epoch
         box.plan.attached_reply_to = sender
         box.attach(patient=False)

@@ -25,7 +25,7 @@ class DesiredMailbox(Struct):
     attached: bool = False
     epoch: int = 0
     reclaim: bool = False
-    tenure: SeatLease | None = None
+    lease: SeatLease | None = None
     quiesced: bool = False
     holds: dict[str, None] = field(default_factory=dict)
     watcher: Callable[[Stepped], None] | None = None

@@ -153,9 +153,9 @@ def key_of(delivery: Delivery) -> tuple[Mailbox, str]:
     return delivery.mailbox, delivery.receipt
 
 
-def settle_guard(tenure: SeatLease | None, now: Callable[[], float]) -> Callable[[], bool]:
+def settle_guard(lease: SeatLease | None, now: Callable[[], float]) -> Callable[[], bool]:
     """Return a check of whether the seat lease still allows calls to the broker."""
-    return lambda: tenure is None or tenure.may_settle(now())
+    return lambda: lease is None or lease.may_settle(now())
 
 
 def is_stale(entry: AttachmentEntry, life: int) -> bool:
@@ -231,12 +231,12 @@ class Gateway(Actor):
         entry.idle.set()
         self._attached.add(entry)
         attach: Callable[[], Coroutine[Any, Any, Attachment]] = partial(self._attach, wanted)
-        lease_valid = settle_guard(wanted.tenure, self.clock.monotonic)
+        lease_valid = settle_guard(wanted.lease, self.clock.monotonic)
         call = retry_until_accepted(attach, "attach", lease_valid) if wanted.patient else attach()
         self._work("attach", entry, call)
 
     async def _attach(self, wanted: AttachBox) -> Attachment:
-        lease_valid = settle_guard(wanted.tenure, self.clock.monotonic)
+        lease_valid = settle_guard(wanted.lease, self.clock.monotonic)
         if (
             wanted.reclaim
             and lease_valid()
@@ -246,7 +246,7 @@ class Gateway(Actor):
         reached("before_attach")
         attachment = await self._broker.attach(wanted.mailbox, wanted.epoch)
         unleased = not self._adapted and not isinstance(attachment, LeasedAttachment)
-        if unleased and wanted.tenure is not None and lease_valid():
+        if unleased and wanted.lease is not None and lease_valid():
             try:  # a seat's mailbox on a program's own topic keeps its consumer
                 await self._reclaimer.reclaim(wanted.mailbox, wanted.epoch)
             except BrokerError:
@@ -434,7 +434,7 @@ class Gateway(Actor):
             return
         settling = PendingSettlement(owner, wanted)
         self._settling[id(settling)] = settling
-        lease_valid = settle_guard(wanted.tenure, self.clock.monotonic)
+        lease_valid = settle_guard(wanted.lease, self.clock.monotonic)
         settle = retry_until_accepted(
             partial(self._broker.settle, wanted.verdicts), "settle", lease_valid
         )
@@ -442,8 +442,8 @@ class Gateway(Actor):
 
     def _send_unconfirmed(self, wanted: SettleBox) -> bool:
         """Try the fast path for verdicts that need no confirmation: no task and no wait."""
-        tenure = wanted.tenure
-        if tenure is not None and not tenure.may_settle(self.clock.monotonic()):
+        lease = wanted.lease
+        if lease is not None and not lease.may_settle(self.clock.monotonic()):
             return False
         for _delivery, verdict in wanted.verdicts:
             if not isinstance(verdict, _UNCONFIRMED_VERDICTS):

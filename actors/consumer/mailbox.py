@@ -105,7 +105,7 @@ class MailboxConsumer:
             plan.epoch,
             plan.reclaim,
             patient,
-            plan.tenure,
+            plan.lease,
             plan.consumed.retry,
         )
         self._owner.tell(self._gateway, wanted)
@@ -174,10 +174,10 @@ class MailboxConsumer:
     def _is_fenced(self, effect: signals.Effect) -> bool:
         """True if the effect is forbidden: after the lease has ended, all broker calls and turns
         are."""
-        tenure = self.plan.tenure
-        if tenure is None or self.fenced or isinstance(effect, _LOCAL_EFFECTS):
+        lease = self.plan.lease
+        if lease is None or self.fenced or isinstance(effect, _LOCAL_EFFECTS):
             return bool(self.fenced)
-        if not tenure.may_settle(self._owner.clock.monotonic()):
+        if not lease.may_settle(self._owner.clock.monotonic()):
             self.fenced = f"{type(effect).__name__.lower()} after the session had ended"
         return bool(self.fenced)
 
@@ -206,17 +206,17 @@ class MailboxConsumer:
                 owner.cancel_timer(f"{self.name} {name}")
 
     def _settle(self, verdicts: Sequence[tuple[Delivery, Verdict]], *, confirm: bool) -> None:
-        settle = SettleBox(self.name, self._life, verdicts, confirm, self.plan.tenure)
+        settle = SettleBox(self.name, self._life, verdicts, confirm, self.plan.lease)
         self._owner.tell(self._gateway, settle)
 
     def _run(self, run: signals.Run) -> None:
         assert self.plan.consumed is not None
-        partition, tenure = run.partition, self.plan.tenure
-        if tenure is not None:
-            if not tenure.may_start(self._owner.clock.monotonic()):
-                self._start_later(run.number, leaving=tenure.session.leaving)
+        partition, lease = run.partition, self.plan.lease
+        if lease is not None:
+            if not lease.may_start(self._owner.clock.monotonic()):
+                self._start_later(run.number, leaving=lease.session.leaving)
                 return
-            partition = replace(partition, right=tenure)
+            partition = replace(partition, right=lease)
         handler = self.plan.consumed.run
         if self._begin is not None:
             handler = partial(self._begin_and_run, self._begin, handler)

@@ -49,7 +49,7 @@ class LocalSeat:
         """A revision that is known to be outdated; -1 if none is."""
         self.machine = handoff.Handoff()
         self.address: Address | None = None
-        self.tenure: SeatLease | None = None
+        self.lease: SeatLease | None = None
 
     @property
     def stuck(self) -> bool:

@@ -322,11 +322,11 @@ class SeatSupervisor(Actor):
 
     def _prepare(self, seat: LocalSeat, row: Lease) -> None:
         fence = Fence(row.resource, row.epoch, row.revision)
-        seat.tenure = SeatLease(fence, self._session, row.session)
+        seat.lease = SeatLease(fence, self._session, row.session)
         self.effect(self._spec.prepare(seat.handle), tag=seat.tag("prepare"))
 
     def _establish(self, seat: LocalSeat, spec: SeatSpec | SingletonSpec) -> None:
-        assert seat.tenure is not None
+        assert seat.lease is not None
         if isinstance(spec, SingletonSpec):
             plan = SingletonState(spec)
             address = self.spawn(SingletonActor, plan, name=spec.name, supervision=FOR_EVER)
@@ -339,7 +339,7 @@ class SeatSupervisor(Actor):
         self._by_address[address] = seat.handle
         if self._unconfirmed:
             self.tell(address, SetUnconfirmed(on=True))
-        self.tell(address, StartConsumer(seat.tenure.fence.epoch, tenure=seat.tenure))
+        self.tell(address, StartConsumer(seat.lease.fence.epoch, lease=seat.lease))
 
     def _drain(self, seat: LocalSeat) -> None:
         if seat.address is None:  # its actor was never started
@@ -357,8 +357,8 @@ class SeatSupervisor(Actor):
 
     def _drop_fenced(self, seat: LocalSeat) -> None:
         """End the lease first, then stop the seat and drop its pending settlements."""
-        assert seat.tenure is not None
-        seat.tenure.ended = True
+        assert seat.lease is not None
+        seat.lease.ended = True
         self.cancel_timer(f"bound {seat.handle}")
         if seat.address is None:
             self._step(seat.handle, handoff.Forsaken())
@@ -367,8 +367,8 @@ class SeatSupervisor(Actor):
         self.tell(self._gateway, DropOwner(seat.address))
 
     def _gone(self, seat: LocalSeat, reason: str, *, voluntary: bool) -> None:
-        if seat.tenure is not None:
-            seat.tenure.ended = True
+        if seat.lease is not None:
+            seat.lease.ended = True
         self.cancel_timer(f"bound {seat.handle}")
         del self._seats[seat.handle]
         self._acquiring.gone(seat.handle)

@@ -41,7 +41,7 @@ class SingletonState(Struct):
     """The state that survives a restart of the actor."""
 
     spec: SingletonSpec
-    tenure: SeatLease | None = None
+    lease: SeatLease | None = None
     drainer: Address | None = None
 
 
@@ -62,12 +62,12 @@ class SingletonActor(Actor):
     def pre_start(self) -> None:
         if self._plan.drainer is not None:
             self._report()
-        elif self._plan.tenure is not None:
+        elif self._plan.lease is not None:
             self.timer("again", AGAIN_S, _Again())
 
     @handles(StartConsumer)
     def on_establish(self, wanted: StartConsumer, sender: Address) -> None:
-        self._plan.tenure = wanted.tenure
+        self._plan.lease = wanted.lease
         self.tell(sender, ConsumerStarted(self._plan.spec.name))
         self._begin()
 
@@ -76,10 +76,10 @@ class SingletonActor(Actor):
         self._begin()
 
     def _begin(self) -> None:
-        tenure = self._plan.tenure
-        if tenure is not None and self._plan.drainer is None and not self._running:
+        lease = self._plan.lease
+        if lease is not None and self._plan.drainer is None and not self._running:
             self._running = True
-            self.effect(self._plan.spec.run(tenure), tag="run")
+            self.effect(self._plan.spec.run(lease), tag="run")
 
     @handles(EffectEnded)
     def on_ended(self, ended: EffectEnded, sender: Address) -> None:

@@ -130,8 +130,8 @@ class ThespianBase(Dispatcher):
         self._numbers = 0
         self._thread: int | None = None
         self._own_thread: LoopThread | None = None
-        self.nobody = self.new_address("nobody")
-        self.nobody.endpoint = NoSender(self, self.nobody)
+        self.no_sender = self.new_address("nobody")
+        self.no_sender.endpoint = NoSender(self, self.no_sender)
         self.system_address = self.new_address("ActorSys")
         self.system_address.endpoint = NoSender(self, self.system_address)
         self._external = self._new_external()
@@ -292,7 +292,7 @@ class ThespianBase(Dispatcher):
         returns them.
         """
         if self._on_loop_thread():
-            self.resolve(to).endpoint.push(message, self.nobody)
+            self.resolve(to).endpoint.push(message, self.no_sender)
         else:
             self.tell_from(self._external, to, message)
 

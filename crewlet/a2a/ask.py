@@ -138,7 +138,7 @@ def refusal(company: Company, asker: AskOrigin, handle: str, brief: str) -> str:
     if seat is None or not seat.is_agent:
         known = ", ".join(s.handle for s in reachable(company, asker.handle)[:KNOWN])
         what = "is a human, whom no turn wakes" if seat else "is no seat of this company"
-        return f"{handle[:64]!r} {what}; you may ask: {known or 'nobody'}"
+        return f"{handle[:64]!r} {what}; you may ask: {known or 'no seat'}"
     if handle == asker.handle:
         return f"{handle} would ask itself: do it in this turn"
     if asker.depth >= MAX_DEPTH:

@@ -24,10 +24,10 @@ class Duties(Fleet):
         self.done: list[tuple[float, str]] = []
 
     def _seat(self, node: str, handle: str) -> Any:
-        async def run(tenure: SeatLease) -> None:
+        async def run(lease: SeatLease) -> None:
             loop = asyncio.get_running_loop()
             while True:
-                if tenure.may_start(loop.time()):
+                if lease.may_start(loop.time()):
                     self.done.append((loop.time(), node))
                 if len(self.done) == 3:
                     raise RuntimeError("a duty that breaks is begun again")

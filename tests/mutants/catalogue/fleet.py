@@ -122,7 +122,7 @@ def m6_zombie_acks_and_nothing_stops_it(patch: Patches) -> None:
     stops a seat when its session ends.
     """
     acks_what_was_refused(patch)
-    patch.set(SeatLease, "may_settle", lambda tenure, now: not tenure.ended)
+    patch.set(SeatLease, "may_settle", lambda lease, now: not lease.ended)
     patch.handler(SeatSupervisor, "on_session_ended", lambda actor, ended, sender: None)
 
 
@@ -151,7 +151,7 @@ def m8_read_extends_the_lease(patch: Patches) -> None:
 
 
 def starts_under_any_session(patch: Patches) -> None:
-    patch.set(SeatLease, "may_start", lambda tenure, now: tenure.may_settle(now))
+    patch.set(SeatLease, "may_start", lambda lease, now: lease.may_settle(now))
 
 
 @TIER.fault(seeds("S3", "severed", 2), lines=(272,))

@@ -32,8 +32,8 @@ def all_seats_are_let_go_of_at_once(patch: Patches) -> None:
 def a_node_that_leaves_starts_turns(patch: Patches) -> None:
     """A draining node with seconds left starts a turn that may take minutes."""
 
-    def confirmed(tenure: SeatLease, now: float) -> bool:
-        return tenure.may_settle(now) and now < tenure.session.start_until
+    def confirmed(lease: SeatLease, now: float) -> bool:
+        return lease.may_settle(now) and now < lease.session.start_until
 
     patch.set(SeatLease, "may_start", confirmed)
 

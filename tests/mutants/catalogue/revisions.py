@@ -96,13 +96,13 @@ def unknown_is_absent(patch: Patches) -> None:
 def retired_while_it_is_worked(patch: Patches) -> None:
     """The retirement singleton takes the seat lease from a node that still works the seat."""
 
-    async def taken(duty: Retirement, handle: str, tenure: SeatLease) -> Any:
+    async def taken(duty: Retirement, handle: str, lease: SeatLease) -> Any:
         name, row = duty._node.node_id, duty._cache.row(SEAT + handle)
-        lease = claimed_lease(
-            handle, row, owner=name + OWNER, node=name, session=tenure.session_epoch
+        claimed = claimed_lease(
+            handle, row, owner=name + OWNER, node=name, session=lease.session_epoch
         )
         try:
-            return await duty._leases.write(lease)
+            return await duty._leases.write(claimed)
         except BrokerError:
             return None
 

@@ -106,8 +106,8 @@ def every_start_begins_now(patch: Patches) -> None:
 def a_gap_fires_for_every_minute(patch: Patches) -> None:
     """Every missed fire is caught up, so a machine that slept fires four times in a row."""
 
-    async def all_of_them(scheduler: Scheduler, missed: Missed, tenure: SeatLease) -> Any:
+    async def all_of_them(scheduler: Scheduler, missed: Missed, lease: SeatLease) -> Any:
         for fire in missed.fires:
-            await scheduler._fire(fire, tenure)
+            await scheduler._fire(fire, lease)
 
     patch.set(Scheduler, "_missed", all_of_them)
