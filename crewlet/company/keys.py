@@ -14,6 +14,7 @@ from actors.delivery import MAX_BATCH, MAX_LINGER_S
 from crewlet.company.agent import AGENT
 from crewlet.company.answers import ANSWERS_KEY, API_URLS, API_URLS_KEY, TOKENS, TOKENS_KEY
 from crewlet.company.approvals import APPROVAL_KEYS, APPROVAL_SECTIONS, approvers_key
+from crewlet.company.areas import AREA_KEYS, AREA_TOOL_KEYS
 from crewlet.company.budget import BUDGET, BUDGET_KEY
 from crewlet.company.endpoint import OPENAI
 from crewlet.company.integrations import SLACK_API
@@ -149,6 +150,8 @@ _COMPANY: Final = {
         about="Notifications per seat and second; the rest is skipped. 0 means no limit.",
     ),
     **APPROVAL_KEYS,
+    **AREA_KEYS,
+    **AREA_TOOL_KEYS,
 }
 
 _UNIT: Final = {
@@ -182,6 +185,8 @@ _UNIT: Final = {
     "roles": Key(shape="tables", of="role", about="The seats of the unit."),
     "units": Key(shape="tables", of="unit", spellings=("children",), about="Nested units."),
     "approvers": approvers_key("the outer unit's or the company's"),
+    **AREA_KEYS,
+    **AREA_TOOL_KEYS,
 }
 
 _ROLE: Final = {
@@ -235,6 +240,7 @@ _ROLE: Final = {
     "tokens": TOKENS_KEY,
     "schedules": Key(shape="tables", of="schedule", about="Scheduled tasks of the role."),
     "approvers": approvers_key("the unit's or the company's"),
+    **AREA_TOOL_KEYS,
 }
 
 _ACCOUNTS: Final = {

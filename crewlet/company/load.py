@@ -14,6 +14,7 @@ from msgspec import Struct, structs
 
 from crewlet.company.answers import read_posting
 from crewlet.company.approvals import read_approvals
+from crewlet.company.areas import read_area_tools, read_areas
 from crewlet.company.budget import read_budgets
 from crewlet.company.doubts import warn_of_accounts, warn_of_route
 from crewlet.company.handlers import check_agent_models, read_handler
@@ -167,6 +168,10 @@ def _build(record: SectionValues, directory: Directory) -> Company:
         approvals=read_approvals(record, directory),
         posting=read_posting(record, directory, url_fault),
         remembering=read_memory(record, directory),
+        projects=read_areas(record, directory, "project"),
+        spaces=read_areas(record, directory, "space"),
+        work_tools=read_area_tools(record, directory, "project"),
+        page_tools=read_area_tools(record, directory, "space"),
         dead_letters_to=_dead_letters_to(record, directory),
     )
 

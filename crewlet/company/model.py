@@ -143,6 +143,23 @@ class Unit(Struct, frozen=True, kw_only=True):
             yield from inner.walk()
 
 
+class Area(Struct, frozen=True, kw_only=True):
+    """A project of the tracker or a space of pages.
+
+    `unit_path` names its unit, outermost first; it is empty for the company's own. `lead` is the
+    handle of that unit's lead, or else of the nearest outer unit's; it may be empty.
+    """
+
+    key: str
+    unit_path: tuple[str, ...] = ()
+    lead: str = ""
+    line: int = 0
+
+    @property
+    def unit(self) -> str:
+        return self.unit_path[-1] if self.unit_path else ""
+
+
 class Route(Struct, frozen=True, kw_only=True):
     """A rule that sends matching events to a seat, whether or not they address it.
 
@@ -165,7 +182,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
 
     `seats` and `schedules` (of roles and of units) are in file order. `timezone` is the default
     zone of schedules. `source_text` is the file with its `${NAME}` references unexpanded; a
-    revision stores this text.
+    revision stores this text. `work_tools` and `page_tools` hold the settings other than `all`, by
+    handle.
     """
 
     name: str
@@ -189,6 +207,10 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     approvals: ApprovalSettings = field(default_factory=ApprovalSettings)
     posting: Posting = field(default_factory=Posting)
     remembering: frozenset[str] = frozenset()
+    projects: Mapping[str, Area] = field(default_factory=dict)
+    spaces: Mapping[str, Area] = field(default_factory=dict)
+    work_tools: Mapping[str, str] = field(default_factory=dict)
+    page_tools: Mapping[str, str] = field(default_factory=dict)
     source_text: str = ""
 
     def __repr__(self) -> str:
@@ -257,6 +279,14 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         """Return the seat's own handler, or else the company's. A human has none."""
         return (seat.handler or self.handler) if seat.is_agent else None
 
+    def project_of(self, handle: str) -> str:
+        """Return the key of the innermost project around a seat, or ''."""
+        return _innermost(self.projects, self.seat(handle))
+
+    def space_of(self, handle: str) -> str:
+        """Return the key of the innermost space around a seat, or ''."""
+        return _innermost(self.spaces, self.seat(handle))
+
     def posts_answers(self, handle: str) -> bool:
         """Whether the seat has `answers: post`."""
         return handle in self.posting.seats
@@ -287,6 +317,12 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
             max_batch=min(MAX_BATCH, max(1, self.notification_coalesce_max_batch)),
             linger_s=min(MAX_LINGER_S, max(0.0, self.notification_coalesce_window_seconds)),
         )
+
+
+def _innermost(areas: Mapping[str, Area], seat: Seat | None) -> str:
+    path = () if seat is None else seat.unit_path
+    around = [area for area in areas.values() if path[: len(area.unit_path)] == area.unit_path]
+    return max(around, key=lambda area: len(area.unit_path)).key if around else ""
 
 
 def agent_id(company: str, handle: str) -> str:

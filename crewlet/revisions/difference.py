@@ -111,6 +111,7 @@ def _settings(old: Company, new: Company) -> tuple[str, ...]:
         found.append("units")
     found += _lines(_budgets(old), _budgets(new))
     found += _lines(_workspaces(old), _workspaces(new))
+    found += _lines(_areas(old), _areas(new))
     for name in _IN_FULL:
         before, after = getattr(old, name), getattr(new, name)
         if before != after:
@@ -124,6 +125,15 @@ def _budgets(company: Company) -> Mapping[str, object]:
 
 def _workspaces(company: Company) -> Mapping[str, object]:
     return {f"workspace of {handle}": spec for handle, spec in company.workspaces.items()}
+
+
+def _areas(company: Company) -> Mapping[str, object]:
+    return {
+        **{f"project {key}": (one.unit_path, one.lead) for key, one in company.projects.items()},
+        **{f"space {key}": (one.unit_path, one.lead) for key, one in company.spaces.items()},
+        **{f"work_tools of {handle}": value for handle, value in company.work_tools.items()},
+        **{f"page_tools of {handle}": value for handle, value in company.page_tools.items()},
+    }
 
 
 def _content(unit: Unit) -> tuple[object, ...]:
