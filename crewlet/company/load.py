@@ -14,7 +14,6 @@ from msgspec import Struct, structs
 
 from crewlet.company.answers import read_posting
 from crewlet.company.approvals import read_approvals
-from crewlet.company.areas import read_area_tools, read_areas
 from crewlet.company.budget import read_budgets
 from crewlet.company.doubts import warn_of_accounts, warn_of_route
 from crewlet.company.handlers import check_agent_models, read_handler
@@ -22,6 +21,7 @@ from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.memory import read_memory
 from crewlet.company.model import Company, Route
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, nearest
+from crewlet.company.read_areas import read_area_tools, read_areas
 from crewlet.company.read_integrations import read_integrations, url_fault
 from crewlet.company.read_models import read_models
 from crewlet.company.reader import SectionReader, SectionValues
