@@ -15,6 +15,7 @@ from msgspec import Struct, field
 from crewlet.errors import CrewletError
 from crewlet.statelog.envelope import Author, Envelope
 from crewlet.statelog.position import Position
+from crewlet.statelog.search.corpus import Corpus, Found
 
 A = TypeVar("A", bound=Struct)
 R = TypeVar("R")
@@ -31,6 +32,12 @@ class Tables(Protocol):
     def all(self, sql: str, values: Sequence[Value] = ()) -> list[Row]: ...
 
     def execute(self, sql: str, values: Sequence[Value] = ()) -> None: ...
+
+
+class Search(Protocol):
+    """The node's search index, as a question uses it. `text` is a user's words, never syntax."""
+
+    def __call__(self, text: str, group: str = "", limit: int = 20) -> Found: ...
 
 
 class Rejected(CrewletError):
@@ -126,7 +133,10 @@ class Question(Generic[A, R]):
     """A kind of read. `scope` returns the paths that it is about; none means the whole domain.
 
     If a retained record meets the scope, a `point` read is refused and a set is marked incomplete.
-    A `light` question touches at most 100 rows and runs on the event loop."""
+    A `light` question touches at most 100 rows and runs on the event loop.
+
+    In a domain with a corpus, `search` runs in place of `run`. A `ranked` question is only a
+    search: it is read at `stale` and carries no floor, because the index has no position."""
 
     domain: str
     name: str
@@ -136,6 +146,8 @@ class Question(Generic[A, R]):
     run: Callable[[Tables, A], R]
     point: bool = False
     light: bool = False
+    search: Callable[[Tables, A, Search], R] | None = None
+    ranked: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -155,3 +167,4 @@ class Domain:
     commands: tuple[Command[Any], ...]
     questions: tuple[Question[Any, Any], ...]
     gates: frozenset[str] = frozenset({"purge"})
+    corpus: Corpus | None = None
