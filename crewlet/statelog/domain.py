@@ -85,7 +85,7 @@ class Wake(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A change that concerns seats. `to` maps each handle to its strongest reason.
 
     `lead_of` names a project whose lead is woken if `to` is empty. `progress` means that the state
-    of the work changed, which resets the loop guard."""
+    of the work changed, which resets the loop guard. Routes can filter by `metadata`."""
 
     conversation: str
     event_type: str
@@ -94,6 +94,7 @@ class Wake(Struct, frozen=True, kw_only=True, omit_defaults=True):
     to: Mapping[str, str] = field(default_factory=dict)
     lead_of: str = ""
     progress: bool = False
+    metadata: Mapping[str, str | tuple[str, ...]] = field(default_factory=dict)
 
 
 class Stored(Struct, frozen=True):

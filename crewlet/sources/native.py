@@ -1,0 +1,126 @@
+"""Reads a change in crewlet's own tracker or pages as a delivery, like a vendor's webhook.
+
+Only `worker:wakes` publishes such deliveries. These sources have no webhook and verify nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+from msgspec import Struct, field, structs
+
+from crewlet.sources.notification import Notification, Parsed, Skip
+from crewlet.sources.skip_reasons import UNREADABLE_PAYLOAD
+from crewlet.sources.source import Source
+
+TRACKER: Final = "tracker"
+PAGES: Final = "pages"
+NAMES: Final = (TRACKER, PAGES)
+
+POSITION: Final = "trigger_position"
+
+FOLLOWED: Final = "followed"
+UNBLOCKED: Final = "unblocked"
+UNCLAIMED: Final = "unclaimed"
+
+RETAINED: Final = "record.retained"
+"""The event type of a delivery that names a record which the publishing node could not apply."""
+
+
+class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What one record means for one conversation. `to` maps handles to their reasons."""
+
+    conversation: str
+    event_type: str
+    subject: str
+    text: str
+    to: Mapping[str, str] = field(default_factory=dict)
+    progress: bool = False
+    metadata: Mapping[str, str | tuple[str, ...]] = field(default_factory=dict)
+
+
+class Delivery(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The body of a delivery: the changes of the record at `position`, or none if it is retained.
+
+    `sender` is a handle. An author without a seat is `ROLE:NAME`, which no handle can equal."""
+
+    position: str
+    sender: str = ""
+    role: str = ""
+    changes: tuple[Change, ...] = ()
+
+
+class Native(Source):
+    """The source `tracker` or `pages`. Its user names are handles."""
+
+    contact = ""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def verify(self, headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
+        return False
+
+    def parse(self, headers: Mapping[str, str], payload: object) -> list[Parsed]:
+        try:
+            delivery = msgspec.convert(payload, Delivery)
+        except msgspec.ValidationError as error:
+            return [Skip(source=self.name, reason=UNREADABLE_PAYLOAD, detail=str(error))]
+        if not delivery.changes:
+            detail = f"the record at {delivery.position} has no wake that is still stored"
+            return [
+                Skip(
+                    source=self.name, event_type=RETAINED, reason=UNREADABLE_PAYLOAD, detail=detail
+                )
+            ]
+        return [self._notification(delivery, index) for index in range(len(delivery.changes))]
+
+    def _notification(self, delivery: Delivery, index: int) -> Notification:
+        change = delivery.changes[index]
+        addressed = tuple(handle for handle, reason in change.to.items() if reason != FOLLOWED)
+        return Notification(
+            source=self.name,
+            event_type=change.event_type,
+            verdict="wake" if addressed else "follow",
+            partition_key=change.conversation,
+            conversation_identity=change.conversation,
+            sender=delivery.sender,
+            addressed=addressed,
+            subject=change.subject,
+            body=change.text,
+            occurrence=f"{delivery.position}/{index}",
+            involved=tuple(handle for handle, reason in change.to.items() if reason == FOLLOWED),
+            metadata={
+                **change.metadata,
+                POSITION: delivery.position,
+                "author_role": delivery.role,
+                "progress": change.progress,
+                "reasons": dict(change.to),
+            },
+        )
+
+
+def is_native(source: str) -> bool:
+    return source in NAMES
+
+
+def reason_for(notification: Notification, handle: str) -> str:
+    """Return why a change concerns a seat; '' for a route's target and for vendors' events."""
+    reasons = notification.metadata.get("reasons") if is_native(notification.source) else None
+    return str(reasons.get(handle, "")) if isinstance(reasons, dict) else ""
+
+
+def position_of(notification: Notification) -> str:
+    """Return the record's position; '' for a vendor's event, whatever its payload says."""
+    return str(notification.metadata.get(POSITION, "")) if is_native(notification.source) else ""
+
+
+def for_seat(notification: Notification, handle: str) -> Notification:
+    """Return the notification as one seat receives it: with its own `reason` only."""
+    if not is_native(notification.source):
+        return notification
+    metadata = {key: value for key, value in notification.metadata.items() if key != "reasons"}
+    metadata["reason"] = reason_for(notification, handle) or "route"
+    return structs.replace(notification, metadata=metadata)

@@ -1,0 +1,73 @@
+"""The position on a log up to which wakes are published: one row of the coordination store."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.coordination.store import CONFIG, Entry, Store, update_row
+from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.statelog.position import NEVER, Mark
+
+TRIES: Final = 8
+
+
+class Superseded(CrewletError):
+    """A later holder of the lease has taken the cursor."""
+
+    code = "superseded"
+    blame = "node"
+
+
+class _Row(Struct, frozen=True):
+    """`fence` is the revision of the writer's lease, which is higher for each later holder."""
+
+    through: Mark = NEVER
+    fence: int = 0
+
+
+async def read_cursor(store: Store, domain: str) -> Mark:
+    """Return the mark up to which all wakes are published. Raises StoreUnavailable."""
+    return _decoded(await store.get(CONFIG, _key(domain))).through
+
+
+class Cursor:
+    """The cursor of one log, for one holder of the lease."""
+
+    def __init__(self, store: Store, domain: str, fence: int) -> None:
+        self._store = store
+        self._key = _key(domain)
+        self._fence = fence
+        self._known: Entry | None = None
+
+    async def advance(self, through: Mark = NEVER) -> Mark:
+        """Move the cursor forward, shut out earlier holders, and return where it stands.
+
+        Raises Superseded and StoreUnavailable."""
+
+        def change(entry: Entry | None) -> tuple[_Row, bool]:
+            row = _decoded(entry)
+            if row.fence > self._fence:
+                raise Superseded("another node publishes the wakes")
+            new = _Row(max(row.through, through), self._fence)
+            return new, new != row
+
+        known, self._known = self._known or msgspec.UNSET, None
+        done = await update_row(
+            self._store, CONFIG, self._key, change, tries=TRIES, what="the wake cursor", known=known
+        )
+        self._known = Entry(self._key, msgspec.json.encode(done.value), done.revision)
+        return done.value.through
+
+
+def _key(domain: str) -> str:
+    return f"wakes.{domain}"
+
+
+def _decoded(entry: Entry | None) -> _Row:
+    try:
+        return _Row() if entry is None else msgspec.json.decode(entry.value, type=_Row)
+    except msgspec.MsgspecError as error:
+        raise StoreUnavailable(f"the wake cursor cannot be read: {error}") from None
