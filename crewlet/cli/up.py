@@ -42,6 +42,11 @@ _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
     help="Port of the HTTP server; 0 selects a free port.",
 )
 @click.option("--apply", is_flag=True, help="Make the file the active revision of the company.")
+@click.option(
+    "--mode",
+    type=click.Choice(("normal", "maintenance", "seal")),
+    help="maintenance: append nothing to the tracker and the pages; seal: also stop their trim.",
+)
 @click.option("--quiet", is_flag=True, help="Print only problems.")
 @output_option
 def up(
@@ -50,6 +55,7 @@ def up(
     data: Path,
     port: int | None,
     apply: bool,
+    mode: str | None,
     quiet: bool,
     out: Output,
 ) -> int:
@@ -65,4 +71,4 @@ def up(
 
     if (stopped := stop_was_asked()) is not None:
         return stopped
-    return run_foreground(company, node, data, port, quiet, apply=apply)
+    return run_foreground(company, node, data, port, quiet, apply=apply, mode=mode)

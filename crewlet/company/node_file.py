@@ -39,6 +39,9 @@ _ID_RULE: Final = "use lower-case letters, digits, '-' and '_', at most 63"
 NODE_ROLES: Final = ("data", "ingress", "seats", "workers")
 """The roles that a node can have. A node that lists none has all of them."""
 
+MODES: Final = ("normal", "maintenance", "seal")
+LONGEST_MIN_AGE_DAYS: Final = 36_500
+
 _STAND_INS: Final = {
     NODE_ID_VARIABLE: "another-node",
     SECRET_VARIABLE: "secret-of-another-machine",
@@ -76,6 +79,14 @@ class NodeIdentity(Struct, frozen=True, kw_only=True):
     max_tool_servers: int = 32
 
 
+class RetentionSettings(Struct, frozen=True, kw_only=True):
+    """What the trim of the state logs keeps, and whether this node appends to them."""
+
+    min_age_days: float = 7.0
+    wait_for_backup: bool = False
+    mode: str = "normal"
+
+
 class NodeSettings(Struct, frozen=True, kw_only=True):
     """Settings of one node. `drain_timeout_s` limits how long a stop waits for running turns."""
 
@@ -86,6 +97,7 @@ class NodeSettings(Struct, frozen=True, kw_only=True):
     drain_timeout_s: float = 30.0
     lease: Timing = field(default_factory=Timing)
     dashboard: DashboardSettings | None = None
+    retention: RetentionSettings = field(default_factory=RetentionSettings)
 
 
 _NODE_FILE: Final = {
@@ -95,6 +107,7 @@ _NODE_FILE: Final = {
     "dashboard": Key(shape="table", of="dashboard", about="Address of the dashboard and the API."),
     "node": Key(shape="table", of="node", about="Id, capacity, labels and roles."),
     "lease": Key(shape="table", of="lease", about="How soon a failed node's seats are taken over."),
+    "retention": Key(shape="table", of="retention", about="Trim and mode of the state logs."),
     "drain_timeout_s": Key(
         shape="number",
         default="30",
@@ -197,6 +210,30 @@ _NODE: Final = {
     ),
 }
 
+_RETENTION: Final = {
+    "min_age_days": Key(
+        shape="number",
+        default="7",
+        minimum=0,
+        maximum=LONGEST_MIN_AGE_DAYS,
+        example="30",
+        about="Days for which a record stays in its log, even if every node has applied it.",
+    ),
+    "wait_for_backup": Key(
+        shape="flag",
+        default="false",
+        example="true",
+        about="Keep each record until `crewlet backup` has copied its effect.",
+    ),
+    "mode": Key(
+        shape="line",
+        default="normal",
+        choices=MODES,
+        example="maintenance",
+        about="With `maintenance` the node appends to no state log; `seal` also stops the trim.",
+    ),
+}
+
 NODE_SECTIONS: Final[Mapping[str, Section]] = {
     "node file": _NODE_FILE,
     **STREAM_SECTIONS,
@@ -204,6 +241,7 @@ NODE_SECTIONS: Final[Mapping[str, Section]] = {
     "dashboard": _DASHBOARD,
     "node": _NODE,
     "lease": _LEASE,
+    "retention": _RETENTION,
 }
 
 
@@ -253,12 +291,23 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
             )
     if settings.dashboard and (url := settings.dashboard.url) and not _is_origin(url):
         raise ConfigError(f"dashboard.url: {shown(url)} is not valid: {_URL_RULE}")
+    _check_retention(settings.retention)
     if own_broker:
         _check_roles(settings.stream, node.roles)
         stream.checked(settings.stream)
         if why := _default_id_fault(settings.stream, node.id):
             raise ConfigError(f"node.id: {why}")
     return settings
+
+
+def _check_retention(retention: RetentionSettings) -> None:
+    if retention.mode not in MODES:
+        modes = ", ".join(MODES)
+        raise ConfigError(f"retention.mode: {shown(retention.mode)} is not one of {modes}")
+    if not 0 <= retention.min_age_days <= LONGEST_MIN_AGE_DAYS:
+        raise ConfigError(
+            f"retention.min_age_days is {retention.min_age_days}: use 0 to {LONGEST_MIN_AGE_DAYS}"
+        )
 
 
 def read_node_settings(
@@ -300,6 +349,15 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
         drain_timeout_s=float(record.number("drain_timeout_s", 30.0)),
         lease=_lease(record, report),
         dashboard=_dashboard(record.record("dashboard"), report),
+        retention=_retention(record.record("retention") or empty),
+    )
+
+
+def _retention(block: SectionValues) -> RetentionSettings:
+    return RetentionSettings(
+        min_age_days=float(block.number("min_age_days", 7.0)),
+        wait_for_backup=block.flag("wait_for_backup"),
+        mode=block.line("mode") or "normal",
     )
 
 

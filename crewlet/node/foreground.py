@@ -63,6 +63,7 @@ def run_foreground(
     quiet: bool,
     *,
     apply: bool = False,
+    mode: str | None = None,
 ) -> int:
     """Run a node until it is asked to stop, and return the exit code.
 
@@ -72,7 +73,7 @@ def run_foreground(
         if os.environ.get("CREWLET_MUTANT"):
             raise NodeRefused("CREWLET_MUTANT is set: planted faults are for test runs; unset it")
         _arm_failpoints()
-        settings = _settings(node_file, port)
+        settings = _settings(node_file, port, mode)
         logs.configure(debug=settings.debug)
         file = company_file(company) if company else None
         loaded, secret = (file.accepted(), "") if file else _demo(data)
@@ -110,13 +111,14 @@ def _arm_failpoints() -> None:
         raise NodeRefused(f"{failpoints.VARIABLE}: {error}") from None
 
 
-def _settings(path: Path | None, port: int | None) -> NodeSettings:
+def _settings(path: Path | None, port: int | None, mode: str | None) -> NodeSettings:
     settings = node_settings(path)
+    retention = msgspec.structs.replace(settings.retention, mode=mode or settings.retention.mode)
     api = settings.api if port is None else msgspec.structs.replace(settings.api, port=port)
     dashboard = settings.dashboard or DashboardSettings()
     if api.port == 0 and dashboard.port is None:
         dashboard = msgspec.structs.replace(dashboard, port=0)
-    return msgspec.structs.replace(settings, api=api, dashboard=dashboard)
+    return msgspec.structs.replace(settings, api=api, dashboard=dashboard, retention=retention)
 
 
 def _demo(data: Path) -> tuple[Company, str]:
