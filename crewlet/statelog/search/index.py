@@ -1,6 +1,7 @@
 """The FTS5 index of one domain, in a file of its own. It holds nothing that the rows do not."""
 
-# ruff: noqa: S608 (the SQL is put together from constants only)
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
 from __future__ import annotations
 
 import os

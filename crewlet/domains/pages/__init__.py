@@ -1,0 +1,1 @@
+"""The knowledge base: Markdown pages in spaces, with revisions, links and search."""

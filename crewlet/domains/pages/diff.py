@@ -1,0 +1,84 @@
+"""Unified diffs whose cost stays near linear, also for pages of 1 MiB."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left
+from collections import Counter
+from difflib import Match, SequenceMatcher
+from typing import Final
+
+EXACT_BELOW: Final = 250_000
+"""difflib compares texts whose numbers of lines have a smaller product; it is cubic at worst."""
+
+_LINE: Final = re.compile(r"[^\n]*\n|[^\n]+")
+
+
+class _ByUniqueLines(SequenceMatcher[str]):
+    """Patience diff: matches the lines that occur once in each text, and their neighbours."""
+
+    def __init__(self, old: list[str], new: list[str]) -> None:
+        super().__init__()
+        self._old, self._new = old, new
+
+    def get_matching_blocks(self) -> list[Match]:
+        old, new = self._old, self._new
+        blocks: list[Match] = []
+        i = j = 0
+        for to_i, to_j in [*_anchors(old, new), (len(old), len(new))]:
+            room = min(to_i - i, to_j - j)
+            head = next((n for n in range(room) if old[i + n] != new[j + n]), room)
+            room -= head
+            tail = next((n for n in range(room) if old[to_i - n - 1] != new[to_j - n - 1]), room)
+            _extend(blocks, Match(i, j, head))
+            _extend(blocks, Match(to_i - tail, to_j - tail, tail))
+            i, j = to_i, to_j
+        return [*blocks, Match(len(old), len(new), 0)]
+
+
+def _extend(blocks: list[Match], block: Match) -> None:
+    last = blocks[-1] if blocks else None
+    if last is not None and (last.a + last.size, last.b + last.size) == (block.a, block.b):
+        blocks[-1] = Match(last.a, last.b, last.size + block.size)
+    elif block.size:
+        blocks.append(block)
+
+
+def _anchors(old: list[str], new: list[str]) -> list[tuple[int, int]]:
+    """Return the longest rising sequence of index pairs of lines that are unique in both."""
+    in_old, in_new = Counter(old), Counter(new)
+    place = {line: j for j, line in enumerate(new) if in_new[line] == in_old[line] == 1}
+    ends: list[tuple[int, int]] = []
+    previous: dict[tuple[int, int], tuple[int, int] | None] = {}
+    for pair in ((i, place[line]) for i, line in enumerate(old) if line in place):
+        length = bisect_left(ends, pair[1], key=lambda end: end[1])
+        previous[pair] = ends[length - 1] if length else None
+        ends[length : length + 1] = [pair]
+    found, last = [], ends[-1] if ends else None
+    while last is not None:
+        found.append(last)
+        last = previous[last]
+    return found[::-1]
+
+
+def unified(before: str, after: str, old_name: str, new_name: str) -> str:
+    """Return the diff in the form that `patch` reads, or "" if the texts are equal."""
+    if before == after:
+        return ""
+    old, new = _LINE.findall(before), _LINE.findall(after)
+    small = len(old) * len(new) < EXACT_BELOW
+    matcher = SequenceMatcher(None, old, new) if small else _ByUniqueLines(old, new)
+    lines = [f"--- {old_name}\n", f"+++ {new_name}\n"]
+    for hunk in matcher.get_grouped_opcodes():
+        first, last = hunk[0], hunk[-1]
+        lines.append(f"@@ -{_range(first[1], last[2])} +{_range(first[3], last[4])} @@\n")
+        for tag, i, to_i, j, to_j in hunk:
+            lines += ((" " if tag == "equal" else "-") + line for line in old[i:to_i])
+            lines += () if tag == "equal" else ("+" + line for line in new[j:to_j])
+    return "".join(
+        line if line.endswith("\n") else f"{line}\n\\ No newline at end of file\n" for line in lines
+    )
+
+
+def _range(start: int, end: int) -> str:
+    return f"{start + (end > start)},{end - start}"

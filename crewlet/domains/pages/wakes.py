@@ -1,0 +1,75 @@
+"""Which seats a change of a page wakes, and the text that they read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from crewlet.domains.pages.records import PageRecord, Text
+from crewlet.domains.pages.rows import Page
+from crewlet.statelog.domain import Wake
+
+MAX_PASSAGE_CHARS: Final = 1500
+_CONTEXT_CHARS: Final = 200
+
+
+def recipients(
+    page: Page, record: PageRecord, followers: Iterable[str], author: str
+) -> dict[str, str]:
+    """Map each concerned handle to its strongest reason."""
+    to = dict.fromkeys([*followers, page.owner], "followed")
+    to.update(dict.fromkeys(record.text.mentions if record.text else (), "mentioned"))
+    return {handle: to[handle] for handle in sorted(to) if handle not in ("", author)}
+
+
+def changed(
+    old: Page, new: Page, change: str, note: str, passage: str, to: Mapping[str, str]
+) -> Wake:
+    lines = [f"page {new.id} {change.replace('_', ' ')}, now at version {new.version}"]
+    fields = {
+        "title": (old.address, new.address),
+        "parent": (old.parent, new.parent),
+        "owner": (old.owner, new.owner),
+        "review_by": (old.review_by, new.review_by),
+    }
+    for name, (before, after) in fields.items():
+        if before != after and old.version:
+            lines.append(f"{name}: {before or 'none'} -> {after or 'none'}")
+    lines += [f"note: {note}"] if note else []
+    lines += ["", passage] if passage else []
+    return _wake(new, f"page.{change}", "\n".join(lines), to)
+
+
+def review_due(page: Page) -> Wake:
+    text = (
+        f"page {page.id} is due for review (review_by: {page.review_by}), and you own it. "
+        "Check that it is still correct and fix what is not. Then move review_by or clear it."
+    )
+    return _wake(page, "page.review_due", text, {page.owner: "review_due"})
+
+
+def _wake(page: Page, event_type: str, text: str, to: Mapping[str, str]) -> Wake:
+    return Wake(
+        conversation=f"pages:{page.id}",
+        event_type=event_type,
+        subject=page.address,
+        text=text,
+        to=to,
+        metadata={"space": page.space, "title": page.title, "owner": page.owner},
+    )
+
+
+def passage(before: str, after: str, text: Text) -> str:
+    """Show the changed lines: the old ones with `-`, the new ones with `+`."""
+    start = max(before.rfind("\n", 0, text.start) + 1, text.start - _CONTEXT_CHARS)
+    rest = before[text.end : text.end + _CONTEXT_CHARS].partition("\n")[0]
+    old = before[start : text.end] + rest
+    new = after[start : text.start + len(text.new)] + rest
+    return "\n".join(_marked(mark, part) for mark, part in (("-", old), ("+", new)) if part)
+
+
+def _marked(mark: str, text: str) -> str:
+    lines = [f"{mark} {line}" for line in text[:MAX_PASSAGE_CHARS].strip("\r\n").split("\n")]
+    if len(text) > MAX_PASSAGE_CHARS:
+        lines.append(f"[{len(text) - MAX_PASSAGE_CHARS} more characters]")
+    return "\n".join(lines)
