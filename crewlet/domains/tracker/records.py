@@ -1,0 +1,78 @@
+"""The bodies of the tracker's records. Every later version must be able to read them.
+
+Records name items by id, because a key changes when an item moves. An empty text clears a field.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct, field
+
+ITEM: Final = "item"
+COMMENT: Final = "comment"
+TURN: Final = "turn"
+PURGE: Final = "purge"
+
+
+class SetEdit(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A change of a set: `set` replaces it, then `add` and `remove` apply."""
+
+    add: tuple[str, ...] = ()
+    remove: tuple[str, ...] = ()
+    set: tuple[str, ...] | None = None
+
+    def applied_to(self, values: frozenset[str]) -> frozenset[str]:
+        start = values if self.set is None else frozenset(self.set)
+        return start.union(self.add).difference(self.remove)
+
+
+class CommentRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A comment. `answers` is the number of the comment whose question it answers, or 0."""
+
+    item: str
+    text: str
+    ask: str = ""
+    options: tuple[str, ...] = ()
+    answers: int = 0
+    choice: str = ""
+    mentions: tuple[str, ...] = ()
+
+
+class ItemRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Creates or changes an item. A field that is None stays as it is.
+
+    `tags` has the edits of labels, followers and references."""
+
+    item: str
+    create: bool = False
+    if_match: int | None = None
+    project: str | None = None
+    title: str | None = None
+    body: str | None = None
+    state: str | None = None
+    assignee: str | None = None
+    priority: str | None = None
+    due: str | None = None
+    parent: str | None = None
+    blocked_by: SetEdit | None = None
+    tags: dict[str, SetEdit] = field(default_factory=dict)
+    mentions: tuple[str, ...] = ()
+    comment: CommentRecord | None = None
+
+
+class TurnRecord(Struct, frozen=True, kw_only=True):
+    """What one turn on an item cost."""
+
+    item: str
+    turn: str
+    seat: str
+    outcome: str
+    tokens: int
+    seconds: float
+    cost_usd: float
+
+
+class PurgeRecord(Struct, frozen=True):
+    item: str
+    if_match: int | None = None

@@ -1,0 +1,133 @@
+"""Decides which seats a change concerns, and writes the text that wakes them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from crewlet.domains.tracker.change import Change, name_of
+from crewlet.domains.tracker.items import TAG_KINDS, Item
+from crewlet.domains.tracker.schema import NAME
+from crewlet.statelog.domain import Wake
+
+REASONS: Final = ("assigned", "asked", "answered", "mentioned", "unblocked", "followed")
+"""Why a seat is woken, strongest first. The lead's reason, `unclaimed`, comes from `lead_of`."""
+
+_LISTS: Final = (*TAG_KINDS, "blocked_by")
+
+
+def wakes_of(change: Change, followers: Iterable[str], body: str) -> tuple[Wake, ...]:
+    """Return the wake about the item, if it concerns any seat, and one per unblocked item."""
+    item = change.item
+    to = _concerned(change, followers)
+    lead_of = item.project if not to and _is_unclaimed(change) else ""
+    others = unblocked_wakes(change, f"is {item.state}")
+    progress = "state" in change.fields
+    if not (to or lead_of or progress):  # a change of state resets the loop guard in any case
+        return others
+    wake = Wake(
+        conversation=f"{NAME}:{item.key}",
+        event_type=_event_type(change),
+        subject=_subject(item),
+        text="\n".join(_lines(change, body)),
+        to=to,
+        lead_of=lead_of,
+        progress=progress,
+    )
+    return (wake, *others)
+
+
+def unblocked_wakes(change: Change, what_happened: str) -> tuple[Wake, ...]:
+    """Wake the assignees of the items that waited, even if one of them is the author."""
+    cause = f"{change.item.key} {what_happened} ({name_of(change.by)})"
+    return tuple(
+        Wake(
+            conversation=f"{NAME}:{item.key}",
+            event_type="item.unblocked",
+            subject=_subject(item),
+            text=f"{_subject(item)}\nNothing blocks it any more: {cause}.",
+            to={item.assignee: "unblocked"} if item.assignee else {},
+            lead_of="" if item.assignee else item.project,
+        )
+        for item in change.unblocked
+    )
+
+
+def _concerned(change: Change, followers: Iterable[str]) -> dict[str, str]:
+    item, comment = change.item, change.comment
+    before, assigned = change.fields.get("assignee", ("", ""))
+    only_followers = set(change.fields) == {"followers"} and comment is None
+    named = (
+        [assigned] if item.open else [],
+        [comment.ask] if comment else [],
+        [change.asker],
+        change.mentions,
+        [item.assignee] if change.freed else [],
+        [] if only_followers else [item.assignee, before, *sorted(followers)],
+    )
+    to: dict[str, str] = {}
+    for reason, handles in zip(REASONS, named, strict=True):
+        for handle in handles:
+            if handle and handle not in (change.by.name, change.by.seat):
+                to.setdefault(handle, reason)
+    return to
+
+
+def _is_unclaimed(change: Change) -> bool:
+    """Whether open work without an assignee has news that a lead should act on."""
+    news = change.comment is not None or change.freed
+    news = news or not change.fields.keys().isdisjoint(("key", "assignee", "state", "priority"))
+    return news and bool(change.item.open) and not change.item.assignee
+
+
+def _event_type(change: Change) -> str:
+    if change.created:
+        return "item.created"
+    if change.fields or change.comment is None:
+        return "item.changed"
+    if change.comment.ask:
+        return "comment.asked"
+    return "comment.answered" if change.comment.answers else "comment.created"
+
+
+def _subject(item: Item) -> str:
+    return f"{item.key}: {item.title}"
+
+
+def _lines(change: Change, body: str) -> Iterator[str]:
+    """One line a field, then the body if it is news to a reader, then the comment in full."""
+    who = name_of(change.by)
+    verb = "filed" if change.created else "changed" if change.fields else "commented on"
+    yield f"{who} {verb} {_subject(change.item)}"
+    for name, (old, new) in change.fields.items():
+        if change.created:
+            if name not in ("key", "title", "body"):
+                yield f"{name}: {new}"
+        elif name in _LISTS:
+            parts = (f"added {new}" if new else "", f"removed {old}" if old else "")
+            yield f"{name}: {'; '.join(filter(None, parts))}"
+        elif name == "body":
+            yield "body: edited" if new else "body: cleared"
+        else:
+            yield f"{name}: {old or '(none)'} -> {new or '(none)'}"
+    if body and ("body" in change.fields or change.fields.get("assignee", ("", ""))[1]):
+        yield from ("", body)
+    yield from _comment_lines(change, who)
+
+
+def _comment_lines(change: Change, who: str) -> Iterator[str]:
+    if (comment := change.comment) is None:
+        return
+    acts = []
+    if comment.answers:
+        choice = f" with {comment.choice!r}" if comment.choice else ""
+        acts.append(f"answers comment {comment.answers}{choice}")
+    if comment.ask:
+        acts.append(f"asks {comment.ask}")
+    yield from ("", f"Comment {change.number}, {who} {' and '.join(acts) or 'writes'}:")
+    yield comment.text
+    if comment.options:
+        yield f"Options: {' | '.join(comment.options)}"
+    if comment.ask:
+        how = f'work_comment {{"key": "{change.item.key}", "answers": {change.number}, ...}}'
+        yield from ("", f"The question stays open until {comment.ask} answers it: {how}")
