@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from crewlet.company import Company, NodeSettings, load_company
     from crewlet.errors import TurnStopped
     from crewlet.node import Node
+    from crewlet.statelog.domain import Rejected
     from crewlet.turn import (
         Abandon,
         Ack,
@@ -40,6 +41,7 @@ _MODULE_OF = {
     "Node": "crewlet.node",
     "NodeSettings": "crewlet.company",
     "Outcome": "crewlet.turn",
+    "Rejected": "crewlet.statelog.domain",
     "Suspend": "crewlet.turn",
     "Turn": "crewlet.turn",
     "TurnEvent": "crewlet.turn",
@@ -59,6 +61,7 @@ __all__ = [
     "Node",
     "NodeSettings",
     "Outcome",
+    "Rejected",
     "Suspend",
     "Turn",
     "TurnEvent",

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, TypeVar, cast
 
 from msgspec import Struct, field
 
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from crewlet.agents.phases import Phase
     from crewlet.agents.session import AgentSession
     from crewlet.approvals.decision import Parked
+    from crewlet.domains.client import AsyncReply, Reply
+    from crewlet.domains.work_client import WorkClient
     from crewlet.tools.tool import Tool, ToolResult
 
 _T = TypeVar("_T")
@@ -346,6 +348,30 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
     ) -> ToolResult | Parked:
         """`call_tool`, for a handler that runs in a thread."""
         return self._blocking(lambda: self.call_tool(name, arguments), "call_tool")
+
+    @property
+    def work(self) -> WorkClient[AsyncReply]:
+        """The tracker: `await turn.work.create("Fix sign-up", assignee="dev")`."""
+        from crewlet.domains.work_client import WorkClient  # most companies have no tracker
+
+        return WorkClient(self._call_domain)
+
+    @property
+    def work_blocking(self) -> WorkClient[Reply]:
+        """`work`, for a handler that runs in a thread: `turn.work_blocking.take("ENG-7")`."""
+        from crewlet.domains.work_client import WorkClient
+
+        return WorkClient(self._call_domain_blocking)
+
+    async def _call_domain(self, name: str, arguments: Mapping[str, Any]) -> Reply:
+        from crewlet.domains.client import reply_of
+
+        # The tools of domains need no approval, so the call is never parked.
+        result = cast("ToolResult", await self.call_tool(name, arguments))
+        return reply_of(result.text, failed=result.failed, unknown=result.unknown)
+
+    def _call_domain_blocking(self, name: str, arguments: Mapping[str, Any]) -> Reply:
+        return self._blocking(lambda: self._call_domain(name, arguments), name.replace("_", "."))
 
     async def _session(self) -> AgentSession | None:
         agents = getattr(self.desk, "agents", None)

@@ -7,7 +7,7 @@ from typing import Final
 from crewlet.domains.tracker.apply import apply
 from crewlet.domains.tracker.commands import COMMANDS
 from crewlet.domains.tracker.questions import QUESTIONS
-from crewlet.domains.tracker.schema import NAME, SCHEMA, STREAM
+from crewlet.domains.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
 from crewlet.statelog.domain import Domain
 
 TRACKER: Final = Domain(
@@ -19,4 +19,5 @@ TRACKER: Final = Domain(
     apply=apply,
     commands=COMMANDS,
     questions=QUESTIONS,
+    corpus=CORPUS,
 )

@@ -1,5 +1,7 @@
 """Applies one record of the tracker to the rows. It reads only rows in the record's scope."""
 
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
 from __future__ import annotations
 
 from typing import Any
@@ -9,7 +11,7 @@ import msgspec
 from crewlet.domains.tracker.change import Change, name_of
 from crewlet.domains.tracker.comments import add_comment
 from crewlet.domains.tracker.edits import edit, follow
-from crewlet.domains.tracker.items import Item, body_of, by_id, check_version, tags_of
+from crewlet.domains.tracker.items import Item, by_id, check_version
 from crewlet.domains.tracker.links import set_open
 from crewlet.domains.tracker.records import (
     COMMENT,
@@ -75,11 +77,8 @@ def _comment(tables: Tables, stored: Stored, record: CommentRecord) -> Applied:
 def _finish(tables: Tables, change: Change) -> Applied:
     change.touch(tables)
     change.write_history(tables)
-    item = change.item
-    result = result_of(item) | ({"comment": change.number} if change.number else {})
-    return Applied(
-        result, wakes_of(change, tags_of(tables, item, "followers"), body_of(tables, item))
-    )
+    result = result_of(change.item) | ({"comment": change.number} if change.number else {})
+    return Applied(result, wakes_of(tables, change))
 
 
 def _turn(tables: Tables, stored: Stored, record: TurnRecord) -> Applied:
@@ -98,8 +97,8 @@ def _purge(tables: Tables, stored: Stored, record: PurgeRecord) -> Applied:
     tables.execute("UPDATE item SET parent = '' WHERE parent = ? AND parent != ''", (item.id,))
     tables.execute("DELETE FROM item WHERE id = ?", (item.id,))
     tables.execute("DELETE FROM link WHERE blocker = ?", (item.id,))
-    for table in ("body", "tag", "link", "comment", "history", "cost"):
+    for table in ("body", "searched", "tag", "link", "comment", "history", "cost"):
         tables.execute(f"DELETE FROM {table} WHERE item = ?", (item.id,))
     change.write_history(tables)
     marked = tuple((kind, item.id) for kind in (ITEM, COMMENT, TURN))
-    return Applied({"key": item.key}, unblocked_wakes(change, "was purged"), marked)
+    return Applied({"key": item.key}, unblocked_wakes(tables, change, "was purged"), marked)

@@ -8,12 +8,12 @@ from crewlet.domains.tracker.items import Item, save
 from crewlet.domains.tracker.records import CommentRecord
 from crewlet.domains.tracker.schema import packed
 from crewlet.statelog.domain import Stored, Tables
-from crewlet.statelog.envelope import Author
+from crewlet.statelog.envelope import SYSTEM, Author
 
 
 def name_of(author: Author) -> str:
     """The name under which an author appears: the seat's handle if there is one."""
-    return author.seat or author.name
+    return author.name if author.role == SYSTEM else author.seat or author.name
 
 
 @dataclass

@@ -15,6 +15,8 @@ from crewlet.domains.tracker.links import (
 )
 from crewlet.domains.tracker.records import ItemRecord, SetEdit
 from crewlet.statelog.domain import Rejected, Tables
+from crewlet.statelog.envelope import SYSTEM
+from crewlet.statelog.search.corpus import stamp
 
 MAX_ENTRIES: Final = 50
 """The most labels, references or blockers of an item, and the most followers that can be added."""
@@ -48,11 +50,14 @@ def edit(tables: Tables, change: Change, record: ItemRecord) -> None:
     if record.body is not None:
         change.note("body", body_of(tables, item), record.body)
         tables.execute("REPLACE INTO body VALUES (?, ?)", (item.id, record.body))
+    if not change.fields.keys().isdisjoint(("title", "body", "key")):
+        values = (item.id, stamp(change.stored.position))
+        tables.execute("REPLACE INTO searched VALUES (?, ?)", values)
 
 
 def follow(tables: Tables, change: Change) -> None:
     """Make the author's seat a follower of the item."""
-    if seat := change.by.seat:
+    if (seat := change.by.seat) and change.by.role != SYSTEM:
         tables.execute("REPLACE INTO tag VALUES (?, 'followers', ?)", (change.item.id, seat))
 
 

@@ -8,6 +8,8 @@ A record's scope must cover all that `apply` reads or writes for it. Three kinds
 - PARENTS and BLOCKERS cover the shape of the two graphs, which the checks for circles walk.
 """
 
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
 from __future__ import annotations
 
 from collections.abc import Iterable

@@ -1,9 +1,10 @@
 """Lists of items: filters, orders and pages."""
 
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from typing import Any, Final
 
 import msgspec
@@ -12,7 +13,10 @@ from crewlet.domains.tracker.items import OPEN_STATES, PRIORITIES, Item, by_key
 from crewlet.domains.tracker.queries import Filter, start_of
 from crewlet.domains.tracker.results import Listing, OpenQuestion, Summary
 from crewlet.domains.tracker.schema import time_text, token
-from crewlet.statelog.domain import Rejected, Tables, Value
+from crewlet.statelog.domain import Rejected, Search, Tables, Value
+
+MAX_MATCHES: Final = 1000
+"""The best matches of a search to which the other filters are applied."""
 
 _TAGGED: Final = "id IN (SELECT item FROM tag WHERE kind = '{}' AND value = ?)"
 _ASKED: Final = "id IN (SELECT item FROM comment WHERE ask = ? AND ask != '' AND answered_in = 0)"
@@ -39,20 +43,25 @@ def list_items(tables: Tables, args: Filter) -> Listing:
     return Listing(items=[Summary(**summary_of(tables, one)) for one in items], next=cursor)
 
 
-def list_ranked(tables: Tables, args: Filter, ids: Sequence[str]) -> Listing:
-    """Return one page of those of `ids` that pass the filter, in the order of `ids`."""
+def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
+    """Return one page of the best matches of `text` that pass the filter, best first."""
     if args.after and not re.fullmatch(r"match/[0-9]{1,6}", args.after):
         raise _bad_cursor()
     start = int(args.after.partition("/")[2] or 0)
+    found = search(args.text, args.project, MAX_MATCHES)
     where, values = _where(_conditions(tables, args))
     rows = tables.all(
         "SELECT item.* FROM (SELECT key AS place, value AS found FROM json_each(?))"
         f" CROSS JOIN item ON id = found WHERE {where} ORDER BY place LIMIT ? OFFSET ?",
-        (msgspec.json.encode(ids).decode(), *values, args.limit + 1, start),
+        (msgspec.json.encode(found.ids).decode(), *values, args.limit + 1, start),
     )
     items = [Summary(**summary_of(tables, Item(*row))) for row in rows[: args.limit]]
-    more = len(rows) > args.limit
-    return Listing(items=items, next=f"match/{start + args.limit}" if more else None)
+    return Listing(
+        items=items,
+        next=f"match/{start + args.limit}" if len(rows) > args.limit else None,
+        indexing=found.indexing,
+        partial_match=bool(items) and found.matched == "some",
+    )
 
 
 def summary_of(tables: Tables, item: Item) -> dict[str, Any]:

@@ -61,25 +61,27 @@ class ListItems(Filter, kw_only=True):
     asked_of_me: Annotated[bool, Meta(description="Items with an open question to you.")] = False
 
 
-class Show(Arguments, kw_only=True):
+class OneItem(Arguments, kw_only=True):
     key: Key
+
+    def __post_init__(self) -> None:
+        self.key = fields.key(self.key)
+
+
+class Show(OneItem, kw_only=True):
     comments: Annotated[Limit, Meta(description="The most comments; the latest are shown.")] = 100
     comments_before: Annotated[
         int, Meta(ge=0, le=10**9, description="Only comments with a lower number.")
     ] = 0
 
-    def __post_init__(self) -> None:
-        self.key = fields.key(self.key)
 
-
-class ItemHistory(Arguments, kw_only=True):
-    key: Key
+class ItemHistory(OneItem, kw_only=True):
     since: Since = ""
     limit: Limit = 200
     whole: Whole = False
 
     def __post_init__(self) -> None:
-        self.key = fields.key(self.key)
+        super().__post_init__()
         start_of(self.since)
 
 

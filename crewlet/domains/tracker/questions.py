@@ -1,5 +1,7 @@
 """The tracker's reads, and the scope that each is about."""
 
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
 from __future__ import annotations
 
 from collections.abc import Iterable
@@ -17,8 +19,16 @@ from crewlet.domains.tracker.items import (
     tags_of,
 )
 from crewlet.domains.tracker.links import blockers_of, dependents_of
-from crewlet.domains.tracker.listing import list_items, summary_of
-from crewlet.domains.tracker.queries import Changes, Filter, ItemHistory, LoadOf, Show, start_of
+from crewlet.domains.tracker.listing import list_items, search_items, summary_of
+from crewlet.domains.tracker.queries import (
+    Changes,
+    Filter,
+    ItemHistory,
+    LoadOf,
+    OneItem,
+    Show,
+    start_of,
+)
 from crewlet.domains.tracker.results import (
     CommentView,
     Cost,
@@ -55,10 +65,6 @@ def _show(tables: Tables, args: Show) -> Detail:
         f" ORDER BY at_us DESC, turn DESC LIMIT {MAX_TURNS}",
         this,
     )
-    [(count, tokens, seconds, cost_usd)] = tables.all(
-        "SELECT count(*), total(tokens), total(seconds), total(cost_usd) FROM cost WHERE item = ?",
-        this,
-    )
     return Detail(
         **summary_of(tables, item),
         id=item.id,
@@ -76,8 +82,16 @@ def _show(tables: Tables, args: Show) -> Detail:
         comment_count=tables.all("SELECT count(*) FROM comment WHERE item = ?", this)[0][0],
         history=[_entry(row, whole=False) for row in reversed(history)],
         turns=[TurnView(*(*row[:-1], time_text(row[-1]))) for row in reversed(turns)],
-        cost=Cost(count, int(tokens), round(seconds, 3), round(cost_usd, 9)),
+        cost=_cost(tables, args),
     )
+
+
+def _cost(tables: Tables, args: OneItem) -> Cost:
+    [(turns, tokens, seconds, cost_usd)] = tables.all(
+        "SELECT count(*), total(tokens), total(seconds), total(cost_usd) FROM cost WHERE item = ?",
+        (by_key(tables, args.key).id,),
+    )
+    return Cost(turns, int(tokens), round(seconds, 3), round(cost_usd, 9))
 
 
 def _related(items: Iterable[Item]) -> list[Related]:
@@ -179,7 +193,7 @@ def _load(tables: Tables, args: LoadOf) -> Load:
     return Load([seats[name] for name in sorted(seats, key=lambda name: (not name, name))])
 
 
-def _item_scope(tables: Tables, args: Show | ItemHistory) -> tuple[str, ...]:
+def _item_scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
     return paths_of_key(tables, args.key)
 
 
@@ -192,9 +206,21 @@ def _project_scope(tables: Tables, args: Filter | Changes | LoadOf) -> tuple[str
 
 
 LIST: Final = Question(NAME, "list", Filter, Listing, _project_scope, list_items)
+SEARCH: Final = Question(
+    NAME, "search", Filter, Listing, _project_scope, list_items, search=search_items, ranked=True
+)
+COST: Final = Question(NAME, "cost", OneItem, Cost, _item_scope, _cost, point=True, light=True)
 SHOW: Final = Question(NAME, "show", Show, Detail, _item_scope, _show, point=True)
 HISTORY: Final = Question(NAME, "history", ItemHistory, History, _item_scope, _history, point=True)
 CHANGES: Final = Question(NAME, "changes", Changes, History, _project_scope, _changes)
 LOAD: Final = Question(NAME, "load", LoadOf, Load, _project_scope, _load)
 
-QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (LIST, SHOW, HISTORY, CHANGES, LOAD)
+QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
+    LIST,
+    SEARCH,
+    COST,
+    SHOW,
+    HISTORY,
+    CHANGES,
+    LOAD,
+)

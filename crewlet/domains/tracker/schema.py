@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from crewlet.statelog.position import Position
+from crewlet.statelog.search.corpus import Corpus
 
 NAME: Final = "tracker"
 STREAM: Final = "CREWLET_TRACKER_LOG"
@@ -37,6 +38,9 @@ SCHEMA: Final = (
     "CREATE INDEX item_due ON item (due) WHERE due != ''",
     "CREATE INDEX item_moved ON item (project, home) WHERE home != project",
     "CREATE TABLE body (item TEXT PRIMARY KEY, text TEXT NOT NULL) WITHOUT ROWID",
+    # When the title, body or project last changed; the search index follows it.
+    "CREATE TABLE searched (item TEXT PRIMARY KEY, stamp INTEGER NOT NULL) WITHOUT ROWID",
+    "CREATE INDEX searched_stamp ON searched (stamp, item)",
     # `kind` is labels, followers or references.
     "CREATE TABLE tag (item TEXT, kind TEXT, value TEXT, PRIMARY KEY (item, kind, value))"
     " WITHOUT ROWID",
@@ -63,6 +67,12 @@ SCHEMA: Final = (
         seconds REAL NOT NULL, cost_usd REAL NOT NULL, at_us INTEGER NOT NULL,
         PRIMARY KEY (item, turn)
     ) WITHOUT ROWID""",
+)
+
+CORPUS: Final = Corpus(
+    stamps="SELECT item AS id, stamp FROM searched",
+    document="SELECT project, title, coalesce(text, '') FROM item LEFT JOIN body ON body.item = id"
+    " WHERE id = ?",
 )
 
 

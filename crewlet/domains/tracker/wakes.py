@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from crewlet.domains.tracker.change import Change, name_of
-from crewlet.domains.tracker.items import TAG_KINDS, Item
+from crewlet.domains.tracker.items import TAG_KINDS, Item, body_of, tags_of
 from crewlet.domains.tracker.schema import NAME
-from crewlet.statelog.domain import Wake
+from crewlet.statelog.domain import Tables, Wake
 
 REASONS: Final = ("assigned", "asked", "answered", "mentioned", "unblocked", "followed")
 """Why a seat is woken, strongest first. The lead's reason, `unclaimed`, comes from `lead_of`."""
@@ -16,28 +16,26 @@ REASONS: Final = ("assigned", "asked", "answered", "mentioned", "unblocked", "fo
 _LISTS: Final = (*TAG_KINDS, "blocked_by")
 
 
-def wakes_of(change: Change, followers: Iterable[str], body: str) -> tuple[Wake, ...]:
-    """Return the wake about the item, if it concerns any seat, and one per unblocked item."""
+def wakes_of(tables: Tables, change: Change) -> tuple[Wake, ...]:
+    """Return the wake about the item, and one for each item that it unblocked.
+
+    The first may concern no seat: a route can still match it."""
     item = change.item
-    to = _concerned(change, followers)
-    lead_of = item.project if not to and _is_unclaimed(change) else ""
-    others = unblocked_wakes(change, f"is {item.state}")
-    progress = "state" in change.fields
-    if not (to or lead_of or progress):  # a change of state resets the loop guard in any case
-        return others
+    to = _concerned(change, tags_of(tables, item, "followers"))
     wake = Wake(
         conversation=f"{NAME}:{item.key}",
         event_type=_event_type(change),
         subject=_subject(item),
-        text="\n".join(_lines(change, body)),
+        text="\n".join(_lines(change, body_of(tables, item))),
         to=to,
-        lead_of=lead_of,
-        progress=progress,
+        lead_of=item.project if not to and _is_unclaimed(change) else "",
+        progress="state" in change.fields,
+        metadata=_metadata(tables, item),
     )
-    return (wake, *others)
+    return (wake, *unblocked_wakes(tables, change, f"is {item.state}"))
 
 
-def unblocked_wakes(change: Change, what_happened: str) -> tuple[Wake, ...]:
+def unblocked_wakes(tables: Tables, change: Change, what_happened: str) -> tuple[Wake, ...]:
     """Wake the assignees of the items that waited, even if one of them is the author."""
     cause = f"{change.item.key} {what_happened} ({name_of(change.by)})"
     return tuple(
@@ -48,9 +46,21 @@ def unblocked_wakes(change: Change, what_happened: str) -> tuple[Wake, ...]:
             text=f"{_subject(item)}\nNothing blocks it any more: {cause}.",
             to={item.assignee: "unblocked"} if item.assignee else {},
             lead_of="" if item.assignee else item.project,
+            metadata=_metadata(tables, item),
         )
         for item in change.unblocked
     )
+
+
+def _metadata(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
+    return {
+        "project": item.project,
+        "key": item.key,
+        "state": item.state,
+        "assignee": item.assignee,
+        "priority": item.priority,
+        "labels": tuple(sorted(tags_of(tables, item, "labels"))),
+    }
 
 
 def _concerned(change: Change, followers: Iterable[str]) -> dict[str, str]:
