@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
 from msgspec import Raw, Struct
 
-from crewlet.statelog.position import Mark
+from crewlet.statelog.position import NEVER, Mark
+from crewlet.statelog.scope import is_path
 
 SEAT: Final = "seat"
 OPERATOR: Final = "operator"
@@ -33,6 +35,8 @@ class Envelope(Struct, frozen=True, kw_only=True):
     - `op`: the operation id.
     - `bases`: for each path that the decision rests on, the last mark that the writer saw.
     - `gen`, `node`: the generation that the writer was in, and its node.
+    - `seen`: the writer's checkpoint when it decided.
+    - `request`: a digest of the command and its arguments, to tell a repeat from a reused id.
     """
 
     v: int
@@ -45,3 +49,21 @@ class Envelope(Struct, frozen=True, kw_only=True):
     node: str
     by: Author
     body: Raw
+    seen: Mark = NEVER
+    request: str = ""
+
+
+_DECODER: Final = msgspec.json.Decoder(Envelope)
+
+
+def encode(record: Envelope) -> bytes:
+    return msgspec.json.encode(record)
+
+
+def decode(data: bytes) -> Envelope | None:
+    """Read a record. Return None if the envelope, and so its scope, cannot be read."""
+    try:
+        record = _DECODER.decode(data)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return None
+    return record if record.scope and all(map(is_path, record.scope)) else None

@@ -1,0 +1,56 @@
+"""Opens SQLite databases with apsw, which brings the same SQLite to every node."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+from typing import Final
+
+import apsw
+
+BUSY_MS: Final = 250
+CACHE_KIB: Final = 16 * 1024
+WAL_BYTES: Final = 32 * 2**20
+CHECKPOINT_PAGES: Final = 4000
+
+CORRUPT: Final = (apsw.CorruptError, apsw.NotADBError)
+
+
+def create_private(path: Path) -> None:
+    """Create an empty file with mode 0600 if there is none. SQLite's other files inherit it."""
+    # Only a new file is opened, because closing a descriptor releases all locks that the process
+    # has on the file.
+    with contextlib.suppress(FileExistsError):
+        os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
+
+
+def open_writer(path: Path) -> apsw.Connection:
+    """Open or create a database in WAL mode. A power loss may undo its last commits."""
+    create_private(path)
+    db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)
+    try:
+        db.set_busy_timeout(BUSY_MS)
+        is_new = not db.pragma("user_version")
+        db.pragma("synchronous", "OFF" if is_new else "NORMAL")  # a new file has nothing to lose
+        db.pragma("journal_mode", "WAL")
+        db.pragma("synchronous", "NORMAL")
+        db.pragma("cache_size", -CACHE_KIB)
+        db.pragma("temp_store", "MEMORY")  # for the journals of statements and savepoints
+        db.pragma("journal_size_limit", WAL_BYTES)
+        db.pragma("wal_autocheckpoint", CHECKPOINT_PAGES)
+    except BaseException:
+        db.close(True)
+        raise
+    return db
+
+
+def open_reader(path: Path, *, cache_kib: int, statements: int = 100) -> apsw.Connection:
+    db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY, statementcachesize=statements)
+    try:
+        db.set_busy_timeout(BUSY_MS)
+        db.pragma("cache_size", -cache_kib)
+    except BaseException:
+        db.close(True)
+        raise
+    return db

@@ -1,0 +1,29 @@
+"""Decides which readers share a barrier. A reader may rely only on one sent after it arrived."""
+
+from __future__ import annotations
+
+from typing import Final, Generic, TypeVar
+
+W = TypeVar("W")
+
+DEADLINE_S: Final = 5.0
+
+
+class Flights(Generic[W]):
+    """One barrier is in flight at a time. `W` is whatever stands for a waiting reader."""
+
+    def __init__(self) -> None:
+        self._waiting: list[W] = []
+        self._busy = False
+
+    def join(self, reader: W) -> bool:
+        """Add a reader to the next flight. Return True if the caller must start sending."""
+        self._waiting.append(reader)
+        idle, self._busy = not self._busy, True
+        return idle
+
+    def depart(self) -> list[W]:
+        """The readers of the barrier that is sent now. If there are none, sending ends."""
+        readers, self._waiting = self._waiting, []
+        self._busy = bool(readers)
+        return readers

@@ -1,0 +1,137 @@
+"""`DomainTester`: one copy of a domain in memory, without a broker or an event loop."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+import apsw
+import msgspec
+
+from actors.system.clock import EPOCH
+from crewlet.broker.logs import LogEntry
+from crewlet.statelog import decisions, envelope, fold, questions, schema
+from crewlet.statelog.answers import Answer, Lag, Written
+from crewlet.statelog.decisions import NoChange, Proposal
+from crewlet.statelog.domain import A, Command, Domain, Question, R, Wake
+from crewlet.statelog.envelope import OPERATOR, Author, Envelope
+from crewlet.statelog.operation_id import derived_op_id
+from crewlet.statelog.position import NEVER, Position
+
+TESTER: Final = Author(name="tester", role=OPERATOR)
+
+
+class DomainTester:
+    """Runs commands and questions through the code that a node uses.
+
+        tester = DomainTester(REGISTERS)
+        tester.write(SET, Amount("a", 5))
+        assert tester.read(GET, Key("a")) == 5
+
+    To test a race, `propose` two records and then `append` both. An error in the domain's `apply`
+    is raised, where a node would only retain the record. `now` is the broker's time; each record
+    advances it by a millisecond. `tables` reads the rows, and `log` holds the records.
+    """
+
+    def __init__(self, domain: Domain, *, now: datetime = EPOCH) -> None:
+        self.domain = domain
+        self.now = now
+        self.log: list[LogEntry] = []
+        self.db = apsw.Connection(":memory:")
+        self.tables = schema.Reading(self.db)
+        self._operations = 0
+        schema.prepare(self.db, domain)
+
+    @property
+    def position(self) -> Position:
+        return schema.checkpoint(self.tables).position
+
+    def write(
+        self, command: Command[A], args: A, *, by: Author = TESTER, op_id: str | None = None
+    ) -> Written:
+        """Decide and apply. Raises Rejected and WriteRefused."""
+        op = self._operation(command, args, by, op_id)
+        decision = decisions.decide(self.tables, self.domain, "tester", op)
+        if isinstance(decision, Written):
+            return decision
+        if isinstance(decision, NoChange):
+            return decisions.answer_unchanged(decision, op)
+        outcome = self.append(decision.record)
+        if outcome.entry is None:
+            return Written(outcome="pending", position=self.position, op_id=op.id)
+        return decisions.answer_of(outcome.entry, self.domain.stream, op)
+
+    def propose(
+        self, command: Command[A], args: A, *, by: Author = TESTER, op_id: str | None = None
+    ) -> Envelope:
+        """Return the record that a command would append now."""
+        op = self._operation(command, args, by, op_id)
+        decision = decisions.decide(self.tables, self.domain, "tester", op)
+        if isinstance(decision, NoChange):
+            decisions.answer_unchanged(decision, op)
+        if not isinstance(decision, Proposal):
+            raise AssertionError(f"{command.name} would append nothing")
+        return decision.record
+
+    def append(self, record: Envelope) -> fold.Outcome:
+        """Apply a record. Its `verdict` is `apply` also if the domain rejects it: see `entry`."""
+        batch = self.append_bytes(record.subject, envelope.encode(record))
+        for error in batch.failures.values():
+            raise error
+        if not batch.outcomes:
+            raise AssertionError(batch.halted or batch.foreign or "the envelope is invalid")
+        return batch.outcomes[0]
+
+    def append_bytes(self, subject: str, data: bytes) -> fold.Batch:
+        self.now += timedelta(milliseconds=1)
+        at_us = (self.now - datetime(1970, 1, 1, tzinfo=UTC)) // timedelta(microseconds=1)
+        self.log.append(LogEntry(len(self.log) + 1, subject, data, at_us))
+        return fold.apply_batch(self.db, self.domain, self.log[-1:])
+
+    def read(self, question: Question[A, R], args: A) -> R:
+        return self.answer(question, args).value
+
+    def answer(self, question: Question[A, R], args: A) -> Answer[R]:
+        """Like `read`, with position and coverage. Raises Rejected and ReadRefused."""
+        value, position, missing = questions.ask(self.tables, self.domain.stream, question, args)
+        # A node without data gets the result as JSON.
+        value = msgspec.json.decode(msgspec.json.encode(value), type=question.result)
+        return Answer(
+            value=value,
+            level="linearizable",
+            position=position,
+            lag=Lag(0, 0.0),
+            node="tester",
+            complete=missing is None,
+            incomplete=missing,
+        )
+
+    def wakes(self, after: Position | None = None) -> list[Wake]:
+        page = schema.wakes(self.tables, NEVER if after is None else after.mark, -1)
+        return [wake for row in page.rows for wake in row.wakes]
+
+    def digest(self) -> str:
+        return schema.digest(self.db)
+
+    def upgrade(self, domain: Domain) -> None:
+        """Restart as another build, which applies the retained records that it can read."""
+        self.domain = domain
+        schema.prepare(self.db, domain)
+        for error in fold.apply_retained(self.db, domain).failures.values():
+            raise error
+
+    def replayed(self, domain: Domain | None = None) -> DomainTester:
+        """Another copy, of this build or another, that has applied the same log."""
+        other = DomainTester(domain or self.domain, now=self.now)
+        other.log, other._operations = list(self.log), self._operations
+        done = 0
+        while records := fold.apply_batch(other.db, other.domain, self.log[done:]).records:
+            done += records
+        return other
+
+    def _operation(
+        self, command: Command[A], args: A, by: Author, op_id: str | None
+    ) -> decisions.Operation:
+        self._operations += 1
+        op_id = op_id or derived_op_id(self.now, self._operations, step=command.name)
+        return decisions.operation(command, args, by, op_id)
