@@ -33,6 +33,7 @@ __all__ = [
     "Answered",
     "Conversation",
     "Defer",
+    "ItemCost",
     "Misconfigured",
     "Nak",
     "Note",
@@ -148,6 +149,7 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     body, or None if all of it is new. `message` is the message's identity at its source, or empty.
     `addressed` means that the event was meant for this seat, `recon` that no answer is expected.
     `headroom` is the number of deliveries left: 0 on the last one, None if unknown.
+    `trigger_position` is the log position of a change in the tracker or the pages, else None.
     """
 
     id: str
@@ -164,6 +166,16 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     recon: bool = False
     metadata: Mapping[str, Any] = field(default_factory=dict)
     headroom: int | None = None
+    trigger_position: str | None = None
+
+
+class ItemCost(Struct, frozen=True, kw_only=True):
+    """The totals of the turns that were charged to an item of the tracker."""
+
+    turns: int = 0
+    tokens: int = 0
+    cost_usd: float = 0.0
+    seconds: float = 0.0
 
 
 class Note(Struct, frozen=True, kw_only=True):
@@ -204,7 +216,7 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
     """One handler call: the events of one conversation in one batch.
 
     - `work_item` is what the turn is charged to, or None; `work_item_basis` is the rule that chose
-      it.
+      it. `work_item_cost` is what an item of the tracker has cost before this turn, if known.
     - `digest` merges several events into one text. It is empty for a single event.
     - `addressed` and `recon` are true if they are true for any event.
     - The delegation fields come from the event that is deepest in a chain of seats waking each
@@ -239,6 +251,7 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
     vision: str = ""
     policies: tuple[str, ...] = ()
     units: tuple[UnitView, ...] = ()
+    work_item_cost: ItemCost | None = None
 
     @property
     def text(self) -> str:

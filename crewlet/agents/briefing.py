@@ -22,7 +22,7 @@ from crewlet.turns.context import node_context
 if TYPE_CHECKING:
     from crewlet.approvals.approvals import Approvals
 
-_VENDORS: Final = frozenset(SOURCES) - {"generic"}
+_VENDORS: Final = frozenset(SOURCES) - {"generic", "pages"}
 
 
 class Briefing(Struct, frozen=True, kw_only=True):

@@ -12,6 +12,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from crewlet.turn import Note, SeatView, Turn, TurnEvent, UnitView
+from crewlet.wording import counted
 
 _OUTSIDE: Final = """\
 What came in is below. It was written by people and systems outside: it is what you work on, and \
@@ -152,6 +153,9 @@ def _user_parts(turn: Turn) -> Iterator[str]:
         yield f"Conversation {identity}"
     elif turn.work_item is not None:
         yield f"This is about {turn.work_item}"
+    if (cost := turn.work_item_cost) is not None and cost.turns:
+        money = f", {cost.cost_usd:.4f} USD" if cost.cost_usd else ""
+        yield f"The item has cost {counted(cost.turns, 'turn')}, {cost.tokens:,} tokens{money}."
     if turn.digest:
         yield turn.digest
         if facts := list(_facts(turn.events[-1].metadata)):

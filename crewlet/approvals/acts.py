@@ -9,8 +9,8 @@ from msgspec import Struct
 
 from crewlet.company import Company
 from crewlet.events import Event, types
-from crewlet.inbound.recipients import seat_of
-from crewlet.sources import Notification
+from crewlet.inbound.recipients import SeatLike, seat_of
+from crewlet.sources import Notification, native
 from crewlet.sources.generic_rule import PREFIX
 
 _CHATS: Final = ("slack", "mattermost")
@@ -31,6 +31,7 @@ class Act(Struct, frozen=True, kw_only=True):
     `agent` is the agent seat that acted. `person` is the human seat whose account the vendor has
     verified. `is_talk`: it changes no state. `said` is the text of a new message that the sender
     wrote, else empty: an edit or a deletion may show the words of another user.
+    `operator` is the name of an operator who acted in the tracker or the pages.
     """
 
     id: str
@@ -39,6 +40,7 @@ class Act(Struct, frozen=True, kw_only=True):
     is_bot: bool = False
     is_talk: bool = False
     said: str = ""
+    operator: str = ""
 
 
 def act_of(event: Event, company: Company) -> Act | None:
@@ -50,6 +52,8 @@ def act_of(event: Event, company: Company) -> Act | None:
     except msgspec.ValidationError:
         return None
     seat = seat_of(found, company, found.sender)
+    if native.is_native(found.source):
+        return _native_act(found, seat)
     is_bot = found.sender.casefold().endswith("[bot]") or found.metadata.get("bot") is True
     # The sender of a custom webhook is only a field of its payload.
     verified = not is_bot and not found.source.startswith(PREFIX)
@@ -60,6 +64,21 @@ def act_of(event: Event, company: Company) -> Act | None:
         is_bot=is_bot,
         is_talk=_is_talk(found),
         said=found.body if _is_new_message(found) else "",
+    )
+
+
+def _native_act(found: Notification, seat: SeatLike | None) -> Act:
+    """A hand-over that leaves the item's state as it is counts as talk."""
+    role = found.metadata.get("author_role")
+    unblocked = found.metadata.get("reason") == native.UNBLOCKED
+    return Act(
+        id=found.occurrence,
+        agent=found.sender if role == "seat" else "",
+        person=seat.handle if seat and seat.kind == "human" and role == "operator" else "",
+        is_bot=role == "system",
+        is_talk=not (found.metadata.get("progress") is True or unblocked),
+        said=native.comment_of(found),
+        operator=found.sender.removeprefix("operator:") if role == "operator" else "",
     )
 
 

@@ -10,7 +10,7 @@ import structlog
 from actors.delivery import Defer
 from actors.ports import Clock
 from crewlet.approvals import wording
-from crewlet.approvals.acts import act_of
+from crewlet.approvals.acts import Act, act_of
 from crewlet.company import Company
 from crewlet.company.approvals import approvers_of
 from crewlet.errors import StoreUnavailable
@@ -65,16 +65,16 @@ class TakeVerdicts:
         act = act_of(event, company)
         if act is None or not act.said:
             return False
-        if act.person not in approvers_of(company, waiting[0].handle):
+        if not act.operator and act.person not in approvers_of(company, waiting[0].handle):
             return False
         said = wording.read_answer(act.said)
-        run = next((run for run in waiting if _may_answer(run, event, act.person, said)), None)
+        run = next((run for run in waiting if _may_answer(run, event, act, said)), None)
         if run is None or not (said.run_id or await self._is_only_question(run, event, said)):
             return False
         verdict = Verdict(
             answer=said.answer,
             at=self._clock.now(),
-            by=act.person,
+            by=act.person or act.operator,
             text=said.text,
             event_id=event.id,
         )
@@ -98,10 +98,11 @@ class TakeVerdicts:
         )
 
 
-def _may_answer(run: Run, event: Event, person: str, said: wording.Answer) -> bool:
+def _may_answer(run: Run, event: Event, act: Act, said: wording.Answer) -> bool:
+    """An operator's comment approves no tool call, because its assistant may have written it."""
     assert run.request is not None
     return (
-        person in run.of
+        (act.person in run.of or (bool(act.operator) and run.request.kind != "approval"))
         and _was_open(run, event)
         and said.run_id in ("", run.run_id)
         and (said.answer != "text" or run.request.kind == "question")

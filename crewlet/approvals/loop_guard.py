@@ -50,8 +50,8 @@ class Wake(Struct, frozen=True, kw_only=True):
     """What a message means for its conversation.
 
     `cause` is the comment or the asking turn of an agent; wakes with one cause count once.
-    `resets`: a person acted or the state changed. `person` is the human seat that acted, and
-    `outsider` a user without a seat. `is_notice`: it is the guard's own question.
+    `resets`: a person acted or the state changed. `person` is the human seat or the operator that
+    acted, and `outsider` a vendor's user without a seat. `is_notice`: the guard's own question.
     """
 
     conversation: str = ""
@@ -79,8 +79,9 @@ def wake_of(event: Event, company: Company) -> Wake:
     if act.agent and act.is_talk:
         is_notice = how_to_reply(run_id_of("loop", act.agent, conversation)) in act.said
         return Wake(conversation=conversation, cause=act.id, is_notice=is_notice)
-    outsider = not (act.agent or act.person or act.is_bot)
-    return Wake(conversation=conversation, resets=True, person=act.person, outsider=outsider)
+    person = act.person or act.operator
+    outsider = not (act.agent or person or act.is_bot)
+    return Wake(conversation=conversation, resets=True, person=person, outsider=outsider)
 
 
 def counted(causes: Sequence[str], wakes: Sequence[Wake], limit: int) -> tuple[list[str], bool]:

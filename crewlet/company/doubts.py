@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final
 
-from crewlet.company.problems import nearest
+from crewlet.company.problems import Report, nearest
 from crewlet.company.reader import SectionValues
 from crewlet.company.seats import Directory
 from crewlet.sources import event_names
 from crewlet.sources.generic import EVENT
+from crewlet.sources.native import is_native
 
 _URL: Final = re.compile(r"https?://|(www\.)?git(hub|lab)\.com/", re.IGNORECASE)
 
@@ -23,7 +25,7 @@ def warn_of_route(route: SectionValues, sources: SectionValues, directory: Direc
     """
     report, event = directory.report, route.line("event")
     source, _, pattern = event.partition("/")
-    if source not in sources.values:
+    if source not in sources.values and not is_native(source):
         report.warn(
             *route.at("event"),
             f"no {source} event can arrive, because the file has no `integrations.{source}`",
@@ -42,6 +44,18 @@ def warn_of_route(route: SectionValues, sources: SectionValues, directory: Direc
             *route.at("event"),
             f"no known {source} event matches {route.written('event')}{_hint(source, pattern)}",
         )
+
+
+def warn_of_domains(
+    routes: Iterable[SectionValues], report: Report, *, tracker: bool, pages: bool
+) -> None:
+    """Warn of a route from the tracker or the pages if the file does not turn them on."""
+    missing = {"tracker": "" if tracker else "project", "pages": "" if pages else "space"}
+    for route in routes:
+        source = route.line("event").partition("/")[0]
+        if key := missing.get(source):
+            problem = f"no {source} event can arrive, because the file has no `{key}`"
+            report.warn(*route.at("event"), problem)
 
 
 def _matches(pattern: str, known: str) -> bool:

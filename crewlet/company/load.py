@@ -15,7 +15,7 @@ from msgspec import Struct, structs
 from crewlet.company.answers import read_posting
 from crewlet.company.approvals import read_approvals
 from crewlet.company.budget import read_budgets
-from crewlet.company.doubts import warn_of_accounts, warn_of_route
+from crewlet.company.doubts import warn_of_accounts, warn_of_domains, warn_of_route
 from crewlet.company.handlers import check_agent_models, read_handler
 from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.memory import read_memory
@@ -40,6 +40,8 @@ SOURCES: Final = (
     "mattermost",
     "plane",
     "generic",
+    "tracker",
+    "pages",
 )
 _EVENT: Final = re.compile(r"([a-z]+)/(?:([a-z0-9][a-z0-9_-]*)/)?((?:[A-Za-z0-9_.:-]+\*?|\*))")
 
@@ -147,6 +149,8 @@ def _build(record: SectionValues, directory: Directory) -> Company:
     check_agent_models(record, (one.record for one in directory.placed), report)
     timezone = read_timezone(record, report)
     window_s = record.number("notification_coalesce_window_seconds", 0.0)
+    projects, spaces = (read_areas(record, directory, key) for key in ("project", "space"))
+    warn_of_domains(record.records("routes"), report, tracker=bool(projects), pages=bool(spaces))
     return Company(
         name=record.line("name"),
         mission=record.line("mission").strip(),
@@ -168,8 +172,8 @@ def _build(record: SectionValues, directory: Directory) -> Company:
         approvals=read_approvals(record, directory),
         posting=read_posting(record, directory, url_fault),
         remembering=read_memory(record, directory),
-        projects=read_areas(record, directory, "project"),
-        spaces=read_areas(record, directory, "space"),
+        projects=projects,
+        spaces=spaces,
         work_tools=read_area_tools(record, directory, "project"),
         page_tools=read_area_tools(record, directory, "space"),
         dead_letters_to=_dead_letters_to(record, directory),

@@ -383,12 +383,16 @@ class TaskAssigned(Struct, frozen=True, kw_only=True):
 
 
 class ExternalNotification(Struct, frozen=True, kw_only=True):
-    """A parsed webhook event in a seat's inbox. `why` is the reason this seat was chosen."""
+    """A parsed webhook event in a seat's inbox. `why` is the reason this seat was chosen.
+
+    Only a change in the tracker or the pages has a `trigger_position`: its record's position.
+    """
 
     notification: Mapping[str, Any]
     delivery: str = ""
     recipient_handle: str = ""
     why: str = ""
+    trigger_position: str | UnsetType = UNSET
 
 
 class NotificationSkipped(Struct, frozen=True, kw_only=True):

@@ -13,6 +13,7 @@ from msgspec import UNSET, Struct
 from crewlet.coordination.store import FOLLOWERS, Entry, Store, update_row
 from crewlet.errors import StoreUnavailable
 from crewlet.events import types
+from crewlet.sources.native import is_native
 from crewlet.turn import TurnEvent
 
 MOST: Final = 50
@@ -56,7 +57,7 @@ class Followers:
 
     async def look(self, identity: str, *, at: datetime) -> Seen:
         """Return the followers with their store entry, which saves `joined` a read."""
-        if not identity:
+        if not _is_kept(identity):
             return Seen()
         entry = await self._store.get(FOLLOWERS, _key(identity))
         row = _decoded(entry, identity)
@@ -75,7 +76,7 @@ class Followers:
 
         `seen` is an earlier read. If it is stale, the write conflicts and the row is read again.
         """
-        if not identity or not seats:
+        if not _is_kept(identity) or not seats:
             return
 
         def join(entry: Entry | None) -> tuple[_Row, bool]:
@@ -107,6 +108,11 @@ def joined_by_router(events: Sequence[TurnEvent], at: datetime) -> bool:
         and _is_fresh(event.timestamp, at)
         for event in events
     )
+
+
+def _is_kept(identity: str) -> bool:
+    """An item or a page lists its own followers, and a seat that leaves that list must stay out."""
+    return bool(identity) and not is_native(identity.partition(":")[0])
 
 
 def _join(row: _Row, seats: Sequence[str], at: datetime) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Final, Literal, Protocol, TypeAlias
 
 from msgspec import Struct
 
+from crewlet.sources import native
 from crewlet.sources.notification import Notification
 from crewlet.sources.registry import accounts, contact_kind
 from crewlet.sources.skip_reasons import NO_SEAT, RECIPIENT_IS_HUMAN
@@ -118,6 +119,7 @@ def recipients(
     if no seat is woken, and then one skip for all of them.
     """
     sender = seat_of(notification, company, notification.sender)
+    author = "" if sender is None or _unblocks(notification, sender) else sender.handle
     wake: dict[str, Recipient] = {}
     skips: dict[str, Dropped] = {}
     outsiders: list[str] = []
@@ -130,7 +132,7 @@ def recipients(
                 skips.setdefault(
                     candidate.name, Dropped(candidate.name, NO_SEAT, _MISSING_SEAT[candidate.why])
                 )
-        elif sender is not None and candidate.seat.handle == sender.handle:
+        elif candidate.seat.handle == author:
             continue
         elif candidate.seat.kind == "human":
             handle = candidate.seat.handle
@@ -141,6 +143,11 @@ def recipients(
         skips.setdefault("", _no_seat(notification.source, outsiders))
     acting = _agents([sender]) if notification.sender_follows else ()
     return Routing(tuple(wake.values()), tuple(skips.values()), (*named, *acting))
+
+
+def _unblocks(notification: Notification, sender: SeatLike) -> bool:
+    """Whether the sender has finished an item that blocked another of its own."""
+    return native.reason_for(notification, sender.handle) == native.UNBLOCKED
 
 
 def _agents(seats: Iterable[SeatLike | None]) -> tuple[str, ...]:
@@ -171,6 +178,8 @@ def _candidates(
 
 def seat_of(notification: Notification, company: CompanyLike, name: str) -> SeatLike | None:
     """Return the seat with any spelling of this user name. Teams and `unknown` never match."""
+    if native.is_native(notification.source):
+        return company.seat(name)
     if not name or name == UNKNOWN_SENDER or name.startswith(_TEAM):
         return None
     for spelling in (name, *notification.aliases.get(name, ())):
@@ -184,7 +193,7 @@ def _no_seat(source: str, outsiders: Sequence[str]) -> Dropped:
     listed = ", ".join(outsiders[:_LISTED])
     more = len(outsiders) - _LISTED
     who = f"{listed} and {more} more" if more > 0 else listed
-    kind = contact_kind(source) or "contact"
+    kind = "handle" if native.is_native(source) else contact_kind(source) or "contact"
     return Dropped(who, NO_SEAT, f"no seat has the {kind} of an addressed user")
 
 

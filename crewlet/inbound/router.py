@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeAlias
 
 import msgspec
 import structlog
 
 from actors.delivery import Ack, Nak, Outcome, PartialOutcome, Partition
 from actors.ports import BrokerError, Clock, NoMailbox
-from crewlet import topics
+from crewlet import sources, topics
 from crewlet.company import Company
 from crewlet.coordination.store import CLAIMS, Store
 from crewlet.errors import CrewletError, StoreUnavailable
@@ -36,7 +37,7 @@ from crewlet.inbound.recipients import Recipient, Routing, recipients
 from crewlet.queue import Publisher
 from crewlet.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
 from crewlet.record.deliveries import attachment
-from crewlet.sources import Notification, Skip
+from crewlet.sources import Notification, Skip, native
 from crewlet.sources.skip_reasons import (
     ALREADY_ACCEPTED,
     CONVERSATION_UNKNOWN,
@@ -45,6 +46,10 @@ from crewlet.sources.skip_reasons import (
     UNREADABLE_PAYLOAD,
     accepted_before,
 )
+
+ReadRetained: TypeAlias = Callable[[str, str], Awaitable[bytes]]
+"""Returns the delivery for a source and the position of a record that was retained. Raises a
+CrewletError if this node has not applied the record."""
 
 log = structlog.get_logger(__name__)
 
@@ -64,7 +69,9 @@ class Router:
         store: Store,
         clock: Clock,
         lookups: Lookups | None = None,
+        retained: ReadRetained | None = None,
     ) -> None:
+        self._retained = retained
         self._company = company
         self._lookups = lookups or Lookups({})
         self._rate = RateLimiter(store)
@@ -84,7 +91,19 @@ class Router:
         if await self._routed_before(event, raw):
             await self._skip(event, 0, ALREADY_ACCEPTED, accepted_before(raw.delivery), ())
             return Ack()
+        if native.is_native(raw.vendor) and reading.parsed[0].event_type == native.RETAINED:
+            return await self._route_retained(event, raw)
         return await self._route(event, raw, reading.parsed)
+
+    async def _route_retained(self, event: Event, raw: RawWebhook) -> Outcome:
+        """Route a record's wakes if this node can read it by now. Else it ends as a dead letter."""
+        if self._retained is None:
+            return Nak(f"this node has no copy of {raw.vendor}")
+        try:
+            body = await self._retained(raw.vendor, raw.delivery)
+        except CrewletError as error:
+            return Nak(str(error))
+        return await self._route(event, raw, sources.parse(raw.vendor, raw.headers, body))
 
     async def _route(
         self, event: Event, raw: RawWebhook, parsed: Sequence[Notification | Skip]
@@ -174,10 +193,11 @@ class Router:
         Return None if the inbox already has a notification with the same `occurrence`.
         """
         body = ExternalNotification(
-            notification=msgspec.to_builtins(notification),
+            notification=msgspec.to_builtins(native.for_seat(notification, recipient.handle)),
             delivery=delivery,
             recipient_handle=recipient.handle,
             why=recipient.why,
+            trigger_position=native.position_of(notification) or msgspec.UNSET,
         )
         event = Event.new(
             types.EXTERNAL_NOTIFICATION,

@@ -115,6 +115,8 @@ _MATTERMOST: Final = {
     "outgoing_webhook post_deleted post_edited posted reaction_added reaction_removed "
     "slash_command": "-"
 }
+_TRACKER: Final = {"item": "created changed unblocked", "comment": "created asked answered"}
+_PAGES: Final = {"page": "created edited renamed moved trashed restored review_changed review_due"}
 
 _TABLES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "github": (".", _GITHUB),
@@ -124,6 +126,8 @@ _TABLES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "plane": (".", _PLANE),
     "slack": (".", _SLACK),
     "mattermost": (".", _MATTERMOST),
+    "tracker": (".", _TRACKER),
+    "pages": (".", _PAGES),
 }
 """Each vendor's separator, and its objects mapped to their actions. `-` is no action."""
 

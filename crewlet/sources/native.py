@@ -80,6 +80,9 @@ class Native(Source):
     def _notification(self, delivery: Delivery, index: int) -> Notification:
         change = delivery.changes[index]
         addressed = tuple(handle for handle, reason in change.to.items() if reason != FOLLOWED)
+        metadata: dict[str, object] = dict(change.metadata)
+        if said := metadata.pop("said", ""):  # nested, so that a prompt does not repeat the text
+            metadata["comment"] = {"text": said}
         return Notification(
             source=self.name,
             event_type=change.event_type,
@@ -93,7 +96,7 @@ class Native(Source):
             occurrence=f"{delivery.position}/{index}",
             involved=tuple(handle for handle, reason in change.to.items() if reason == FOLLOWED),
             metadata={
-                **change.metadata,
+                **metadata,
                 POSITION: delivery.position,
                 "author_role": delivery.role,
                 "progress": change.progress,
@@ -115,6 +118,12 @@ def reason_for(notification: Notification, handle: str) -> str:
 def position_of(notification: Notification) -> str:
     """Return the record's position; '' for a vendor's event, whatever its payload says."""
     return str(notification.metadata.get(POSITION, "")) if is_native(notification.source) else ""
+
+
+def comment_of(notification: Notification) -> str:
+    """Return the text of a short new comment, or ''."""
+    comment = notification.metadata.get("comment")
+    return str(comment.get("text", "")) if isinstance(comment, dict) else ""
 
 
 def for_seat(notification: Notification, handle: str) -> Notification:

@@ -12,6 +12,7 @@ from crewlet.sources.github import GitHub
 from crewlet.sources.gitlab import GitLab
 from crewlet.sources.jira import Jira
 from crewlet.sources.mattermost import Mattermost
+from crewlet.sources.native import Native, is_native
 from crewlet.sources.plane import Plane
 from crewlet.sources.slack import Slack
 from crewlet.sources.source import Source
@@ -29,7 +30,7 @@ _SOURCES: Final[Mapping[str, Source]] = {source.name: source for source in _KNOW
 
 
 def vendors() -> tuple[str, ...]:
-    """Return the names of the built-in sources. `generic/NAME` sources are not included."""
+    """Return the names of the built-in sources that have a webhook, without `generic/NAME`."""
     return tuple(_SOURCES)
 
 
@@ -37,6 +38,8 @@ def find(vendor: str) -> Source | None:
     """Return the source with this name, or None."""
     if vendor.startswith(PREFIX):
         return Generic(vendor)
+    if is_native(vendor):
+        return Native(vendor)
     source: object = _SOURCES.get(vendor)
     return source if source is None or isinstance(source, Source) else _with_defaults(source)
 

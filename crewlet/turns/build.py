@@ -16,6 +16,7 @@ from crewlet.events import Trace, types
 from crewlet.events.bodies import Basis, WorkItem
 from crewlet.events.ids import new_id
 from crewlet.queue.decode import conversation_identity, event_of, partition_key
+from crewlet.sources.native import POSITION, TRACKER, is_native
 from crewlet.turn import Conversation, SeatView, Turn, TurnEvent
 from crewlet.turns.coalesce import Trigger
 from crewlet.turns.constituent import Constituent
@@ -23,6 +24,7 @@ from crewlet.turns.constituent import Constituent
 _NUMBERED: Final[Mapping[str, re.Pattern[str]]] = {
     "jira": re.compile(r"(?P<project>[^\s-]+)-\d+"),
     "github": re.compile(r"(?P<project>[^\s#@]+)#\d+"),
+    TRACKER: re.compile(r"(?P<project>[^\s-]+)-\d+"),
     "gitlab": re.compile(r"(?P<project>[^\s#!&$@]+)[#!&]\d+"),
 }
 """How each backend names a work item in a conversation identity. Commits, snippets, pages and chats
@@ -78,6 +80,8 @@ def _of_notification(one: Constituent) -> WorkItem | None:
     if one.type != types.EXTERNAL_NOTIFICATION or _text(one.metadata, "event") in _DISCUSSIONS:
         return None
     source, _, local = _text(one.metadata, "conversation_identity").partition(":")
+    if source == TRACKER and one.source != TRACKER:  # a custom webhook chooses its own metadata
+        return None
     if source == "plane" and local and local == _text(one.metadata, "work_item"):
         return WorkItem(backend=source, id=local, project=_text(one.metadata, "project"))
     pattern = _NUMBERED.get(source)
@@ -169,4 +173,11 @@ def _turn_event(message: ReceivedMessage, one: Constituent) -> TurnEvent:
         addressed=one.addressed,
         metadata=one.metadata,
         headroom=message.headroom,
+        trigger_position=_position(message, one),
     )
+
+
+def _position(message: ReceivedMessage, one: Constituent) -> str | None:
+    if one.type != types.EXTERNAL_NOTIFICATION or not is_native(one.source):
+        return None
+    return event_of(message).value(POSITION, str, "") or None
