@@ -17,6 +17,7 @@ from crewlet.broker.health import Trouble
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
 from crewlet.broker.jetstream.credentials import address_of
+from crewlet.broker.logs import LogRefused
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.server.leaf_monitor import LinkWatch
@@ -35,6 +36,7 @@ boot this lasts until the last member has started."""
 RESTORE_AGAIN_S: Final = 0.1
 
 _EVENTS: Final = topics.EVENTS.removesuffix(">")
+_BARRIERS: Final = frozenset(map(topics.state_barrier, topics.STATE_DOMAINS))
 
 log = structlog.get_logger(__name__)
 
@@ -68,6 +70,7 @@ class EmbeddedBroker(JetStreamBroker):
         self.on_failure: Callable[[str], None] = lambda reason: None
         self.linger_s = 0.0
         server.on_failure = lambda reason: self.on_failure(reason)  # noqa: PLW0108 - set later
+        self.logs.check_space = self._check_log_space
         self._dropped_events = 0
         self._ensured: dict[Mailbox, None] = {}
         self._restoring: asyncio.Task[None] | None = None
@@ -123,6 +126,11 @@ class EmbeddedBroker(JetStreamBroker):
             self.linger_s = 0.0
         finally:
             await self._server.stop()
+
+    def _check_log_space(self, subject: str) -> None:
+        """Keep the rest of the reserve for the mailboxes. Barriers pass, so reads continue."""
+        if subject not in _BARRIERS and self._server.space.scarce:
+            raise LogRefused("the broker's disk is almost full: free space on it")
 
     def _restore_soon(self) -> None:
         log.error("broker_memory_lost", note="without stream.store_dir, a restart loses messages")

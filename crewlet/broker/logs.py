@@ -132,7 +132,8 @@ class StateLogs(Protocol):
     ) -> Appended:
         """Store a record if `expect` is None or the subject's last sequence (0: it has none).
 
-        A message id that was stored in the last two minutes is a duplicate, whatever `expect` is.
+        A message id that was stored in the last two minutes is a duplicate. If `expect` is wrong
+        as well, a cluster reports the duplicate and a single server raises WrongSequence.
         """
 
     async def follow(

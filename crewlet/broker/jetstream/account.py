@@ -25,6 +25,13 @@ class Account(Struct, frozen=True):
     max_consumers: int = 0
     max_ack_pending: int = 0
     max_bytes_required: bool = False
+    max_storage: int = 0
+    max_stream_bytes: int = 0
+
+    @property
+    def log_bytes(self) -> int:
+        """The most that a new state log may take: a full log must leave room for the mailboxes."""
+        return min(filter(None, (self.max_storage // 8, self.max_stream_bytes)), default=0)
 
     def check_room(self, missing: int) -> None:
         """Raise BrokerRefused unless the account lets `missing` more streams be created."""
@@ -52,6 +59,9 @@ def read_account(info: Mapping[str, Any], replicas: int) -> Account:
         max_consumers=max(0, limits.get("max_consumers", 0)),
         max_ack_pending=max(0, limits.get("max_ack_pending", 0)),
         max_bytes_required=bool(limits.get("max_bytes_required")),
+        # Without tiers, every replica counts against the account's storage.
+        max_storage=max(0, limits.get("max_storage", 0)) // (replicas if tier is info else 1),
+        max_stream_bytes=max(0, limits.get("storage_max_stream_bytes", 0)),
     )
 
 

@@ -109,7 +109,7 @@ class Api:
             left_s = max(0.001, deadline - time.monotonic())
             try:
                 answer = await self._wire.request(subject, body, wait_s=left_s, headers=headers)
-                return _decoded(answer.data)
+                return decoded(answer.data)
             except (NoResponders, ApiError) as error:
                 if isinstance(error, ApiError) and error.code not in _NO_LEADER:
                     raise
@@ -164,7 +164,8 @@ class Api:
         return _stored(answer["message"])
 
 
-def _decoded(data: bytes) -> dict[str, Any]:
+def decoded(data: bytes) -> dict[str, Any]:
+    """Decode a reply of JetStream. Raises ApiError if it is a refusal."""
     answer: dict[str, Any] = msgspec.json.decode(data)
     error = answer.get("error")
     if error is not None:

@@ -46,6 +46,7 @@ from crewlet.broker.jetstream.seat_listing import list_seats, peek_seat
 from crewlet.broker.jetstream.seat_stream import SeatStream
 from crewlet.broker.jetstream.settle import Settler
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
+from crewlet.broker.jetstream.state_logs import JetStreamLogs
 from crewlet.broker.jetstream.store import JetStreamStore
 from crewlet.broker.jetstream.stream_reader import History, peek, stuck
 from crewlet.broker.jetstream.streams import Topology
@@ -132,6 +133,7 @@ class JetStreamBroker:
         self._settler = Settler(self._wire, self._dead_letters)
         self._mailboxes = Mailboxes(self._wire, self._api, self._topology)
         self._store = JetStreamStore(self._api, self._topology.ensure_bucket)
+        self.logs = JetStreamLogs(self._api, self._topology)
         self._questions = RequestReply(self._wire)
         self._exclusive = exclusive
         self._patience_s = patience_s
@@ -233,6 +235,7 @@ class JetStreamBroker:
         self._cleanup.close()
         self._seats.close()
         self._pulls.clear()
+        self.logs.end()
         await self._questions.end()
         await self._wire.close()  # fails every request that still waits
         await asyncio.gather(*leaving, return_exceptions=True)

@@ -46,6 +46,13 @@ def stored_at(subject: str) -> datetime:
     return datetime.fromtimestamp(0, UTC) + timedelta(microseconds=nanoseconds // 1000)
 
 
+def time_and_pending(subject: str) -> tuple[int, int]:
+    """The time of storing, in microseconds since 1970, and the number of messages behind it."""
+    tokens = subject.split(".")
+    first = 7 if len(tokens) == 9 else 9
+    return int(tokens[first]) // 1000, int(tokens[first + 1])
+
+
 def to(stream: str, consumer: str) -> str:
     """The prefix of a consumer's receipts."""
     return f"{_PREFIX}{stream}.{consumer}."

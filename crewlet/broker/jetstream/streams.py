@@ -103,6 +103,10 @@ class Topology:
         """Several servers hold each message."""
         return self._replicas > 1
 
+    @property
+    def account(self) -> Account:
+        return self._account
+
     async def fit(self, info: Mapping[str, Any], buckets: Iterable[Bucket]) -> None:
         """Keep to the limits in the account's `info` from now on. Raises BrokerRefused if they
         leave no room for the built-in streams and the buckets."""
@@ -180,6 +184,10 @@ class Topology:
         """The seats' stream: it keeps a message until the seat's owner deletes it."""
         config = self._stream(names.AGENT, [topics.AGENT, topics.MARKERS], "limits")
         return config | {"allow_direct": True, "metadata": {FORMAT_KEY: str(FORMAT)}}
+
+    def unlimited(self, name: str, subjects: str) -> Config:
+        """A stream that keeps every message, with this deployment's storage and replicas."""
+        return self._stream(name, [subjects], "limits")
 
     def copy(self, name: str, source: str, inbox: str) -> Config:
         """A stream that the consumer `source` of the seats' stream feeds through `inbox`."""
@@ -302,7 +310,7 @@ class Topology:
         try:
             made: Config = (await self._api.call(f"STREAM.CREATE.{name}", config))["config"]
         except ApiError as error:
-            if (shorter := _with_shorter_window(config, error)) is not None:
+            if (shorter := with_shorter_window(config, error)) is not None:
                 return await self._create(shorter)
             if error.code != STREAM_EXISTS:
                 raise _refused(name, error) from error
@@ -321,7 +329,7 @@ def _lesser(wanted: int, limit: int) -> int:
     return min(wanted, limit or wanted)
 
 
-def _with_shorter_window(config: Config, refusal: ApiError) -> Config | None:
+def with_shorter_window(config: Config, refusal: ApiError) -> Config | None:
     """The configuration with the server's longest duplicate window, if that was the refusal."""
     limit_s = duplicate_limit_s(refusal)
     if limit_s is None or limit_s * SECOND >= config["duplicate_window"]:

@@ -69,9 +69,14 @@ class StoredLog:
         )
 
     def append(
-        self, subject: str, body: bytes, expect: int | None, message_id: str, now_us: int
+        self,
+        subject: str,
+        body: bytes,
+        expect: int | None,
+        message_id: str,
+        now_us: int,
+        duplicates_first: bool = False,
     ) -> Appended:
-        """The checks are in JetStream's order: a duplicate wins over a wrong sequence."""
         if not matches(self.spec.subjects, subject):
             raise ValueError(f"{subject} is not a subject of the log {self.spec.stream}")
         if len(body) > self.spec.max_record_bytes:
@@ -79,10 +84,11 @@ class StoredLog:
         self.check_unsealed()
         while self._ids and now_us - next(iter(self._ids.values())).at_us >= DEDUPE_S * 1e6:
             del self._ids[next(iter(self._ids))]
-        if message_id in self._ids:
-            return Appended(self._ids[message_id].seq, duplicate=True)
         last = self.newest[subject].seq if subject in self.newest else 0
-        if expect is not None and expect != last:
+        expected = expect is None or expect == last
+        if message_id in self._ids and (expected or duplicates_first):
+            return Appended(self._ids[message_id].seq, duplicate=True)
+        if not expected:
             raise WrongSequence(last)
         entry = LogEntry(self.last + 1, subject, body, now_us, message_id)
         if self.bytes + _size(entry) > self.spec.max_bytes:
@@ -119,10 +125,12 @@ class MemoryLogs:
     """The logs that all clients of one in-memory broker share: `MemoryBroker.logs`.
 
     While `quorum` is False, every call waits for its deadline and raises NoQuorum without effect.
+    With `duplicates_first`, the message id is checked before the sequence, as in a cluster.
     A simulation replaces `new_identity` to be repeatable."""
 
     def __init__(self, now: Callable[[], datetime]) -> None:
         self.quorum = True
+        self.duplicates_first = False
         self.new_identity: Callable[[], str] = lambda: secrets.token_hex(16)
         self.followers: list[MemoryFollower] = []
         self._now = now
@@ -270,7 +278,14 @@ class MemoryStateLogs:
         check_append(subject, message_id)
         await self._reach(within_s)
         stored = self._logs.get(stream)
-        appended = stored.append(subject, bytes(body), expect, message_id, self._logs.now_us())
+        appended = stored.append(
+            subject,
+            bytes(body),
+            expect,
+            message_id,
+            self._logs.now_us(),
+            self._logs.duplicates_first,
+        )
         for follower in self._logs.followers:
             if follower.stream == stream:
                 follower.wake()

@@ -8,8 +8,9 @@ Write a `Harness` for your broker and run the tables on it::
     def test_mine(case):
         asyncio.run(case.run(MyHarness()))
 
-If the broker has `begin` (`actors.ports.LeasingBroker`), add `leased_cases`. Skip a case whose
-`needs` your harness cannot meet: a restart of the broker, or virtual time.
+If the broker has `begin` (`actors.ports.LeasingBroker`), add `leased_cases`; if it has `logs`
+(`crewlet.broker.logs.HasStateLogs`), add `log_cases`. Skip a case whose `needs` your harness cannot
+meet: a restart of the broker, or virtual time.
 
 `queue_cases` test `EventQueue` on the broker. They take a `QueueHarness`.
 """
@@ -21,6 +22,7 @@ from crewlet.testing.conformance import (
     lifecycle,
     mailboxes,
     peeks,
+    state_logs,
     store_records,
     store_watches,
     stores,
@@ -54,6 +56,9 @@ leased_cases: tuple[Case, ...] = leased_table(broker_cases)
 store_cases: tuple[Case, ...] = (*stores.CASES, *store_watches.CASES, *store_records.CASES)
 """The coordination store of `crewlet.coordination.store.Store`."""
 
+log_cases: tuple[Case, ...] = tuple(state_logs.CASES)
+"""The state logs of `crewlet.broker.logs.StateLogs`; only for a broker that has `logs`."""
+
 queue_cases: tuple[QueueCase, ...] = _QUEUE_CASES
 """The methods and handlers of `crewlet.queue.EventQueue`."""
 
@@ -65,6 +70,7 @@ __all__ = [
     "QueueHarness",
     "broker_cases",
     "leased_cases",
+    "log_cases",
     "queue_cases",
     "store_cases",
 ]

@@ -1,0 +1,56 @@
+"""The state logs of the in-memory broker, a single server, a leaf and a cluster pass one suite."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from crewlet.broker.memory import MemoryBroker
+from crewlet.testing.conformance import log_cases
+from tests.conformance import twin_run
+from tests.conformance.real_harness import RealHarness
+from tests.conformance.test_cluster_real import members
+from tests.conformance.test_leaf_real import leaf
+from tests.conformance.test_real import embedded, external
+
+__all__ = ["embedded", "external", "leaf", "members"]
+
+CAN_RESTART = {"external": True, "embedded": True, "leaf": False, "members": False}
+
+
+@pytest.mark.parametrize(
+    "case", [case for case in log_cases if case.needs != "restart"], ids=lambda case: case.name
+)
+def test_in_memory(case):
+    for seed, duplicates_first in enumerate((False, True)):
+        broker = MemoryBroker()
+        broker.logs.duplicates_first = duplicates_first
+        twin_run.run(case, seed=seed, broker=broker)
+
+
+@pytest.mark.parametrize(
+    ("server", "case"),
+    [
+        pytest.param(
+            server,
+            case,
+            id=f"{server}-{case.name}",
+            marks=[] if server == "external" else [pytest.mark.long],
+        )
+        for server, can_restart in CAN_RESTART.items()
+        for case in log_cases
+        if case.needs is None or (case.needs == "restart" and can_restart)
+    ],
+)
+def test_on_jetstream(server, case, runner, request):
+    harness = RealHarness(request.getfixturevalue(server), case.name)
+
+    async def main():
+        try:
+            async with asyncio.timeout(60):
+                await case.run(harness)
+        finally:
+            await harness.close()
+
+    runner.run(main())
