@@ -111,7 +111,9 @@ class Follower(Protocol):
 
 
 Heard = Callable[[Sequence[LogEntry], int], None]
-"""Called on the event loop with the next records and the number still pending behind them."""
+"""Called on the event loop with the next records and the number still pending behind them.
+
+A new follower's first call has no records: it only tells how many are pending."""
 
 
 class StateLogs(Protocol):

@@ -82,7 +82,7 @@ class JetStreamFollower:
         self._in_doubt = False
         self._deliveries = 0
         self._entries: list[LogEntry] = []
-        self._pending = 0
+        self._pending: int = info["num_pending"]
         self._silent_checks = 0
         self._large_reads = wire.large_reads
         self._pulls: dict[str, float] = {}
@@ -92,6 +92,7 @@ class JetStreamFollower:
         self._route = wire.route(f"{self._inbox}.*", self._on_message)
         self._timer = self._loop.call_later(HEARTBEAT_S, self._check)
         wire.on_up.append(self._on_reconnect)
+        self._loop.call_soon(self._report, context=self._context)
         self._pull()
 
     def pause(self) -> None:

@@ -198,6 +198,7 @@ class MemoryFollower:
         self._paused = False
         self._in_doubt = False
         self._due = False
+        self._begun = False
         logs.followers.append(self)
         self.wake()
 
@@ -230,14 +231,16 @@ class MemoryFollower:
         if self.open and self._in_doubt:
             self.end()
             self._doubt()
-        if not self.open or self._paused:
+        if not self.open or (self._paused and self._begun):
             return
         stored = self._logs.get(self.stream)
         start = stored.index_after(self._after)
-        entries = stored.entries[start : start + BATCH]
-        if not entries:
+        entries = stored.entries[start : start + BATCH] if self._begun else []
+        if entries:
+            self._after = entries[-1].seq
+        elif self._begun:
             return
-        self._after = entries[-1].seq
+        self._begun = True
         pending = len(stored.entries) - start - len(entries)
         if pending:
             self.wake()

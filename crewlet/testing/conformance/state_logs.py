@@ -326,6 +326,16 @@ async def a_follower_starts_after_its_position_and_skips_purged_records(harness:
 
 
 @CASES.case()
+async def a_follower_learns_that_nothing_is_pending_behind_purged_records(harness: Harness) -> None:
+    log = await _log(harness)
+    await log.fill("abb")
+    await log.logs.purge(log.stream, below=4, subject=log.subject("b"))
+    listener = await log.follow(after=1)
+    await pass_time(0.001)
+    assert (listener.seqs, listener.pending) == ([], 0)
+
+
+@CASES.case()
 async def an_idle_follower_hears_a_new_record_at_once(harness: Harness) -> None:
     log = await _log(harness)
     listener = await (await _log(harness, log.domain)).follow()
