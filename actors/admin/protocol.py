@@ -37,11 +37,13 @@ class End(Struct, frozen=True):
 
 class Failure(Struct, frozen=True):
     """The last line of a failed reply. `code` is stable and `message` is a sentence. `exit` is the
-    command's exit code: 1 failed, 2 usage, 3 refused, 4 partial."""
+    command's exit code: 1 failed, 2 usage, 3 refused, 4 partial. `details` are further facts for
+    programs."""
 
     code: str
     message: str
     exit: int = 1
+    details: dict[str, Any] | UnsetType = UNSET
 
 
 class Frame(Struct, frozen=True):
@@ -99,9 +101,11 @@ def decode_frame(line: bytes) -> Frame:
 class Refused(Exception):
     """Raised by a verb to refuse a request. The client receives the message."""
 
-    def __init__(self, code: str, message: str, exit: int = 3) -> None:
+    def __init__(
+        self, code: str, message: str, exit: int = 3, details: dict[str, Any] | UnsetType = UNSET
+    ) -> None:
         super().__init__(message)
-        self.failure = Failure(code=code, message=message, exit=exit)
+        self.failure = Failure(code=code, message=message, exit=exit, details=details)
 
 
 class Caller(Struct, frozen=True):

@@ -39,6 +39,7 @@ from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.handlers.openai.prompt import opening
 from crewlet.handlers.openai.reply import Call, decoded
 from crewlet.handlers.outcomes import raised
+from crewlet.statelog.operation_id import derived_op_id
 from crewlet.tools.tool import Tool, ToolResult, ToolSource
 from crewlet.turn import Turn
 from crewlet.turns.context import node_context
@@ -59,7 +60,7 @@ class _Request(Struct, frozen=True, kw_only=True):
     """A call whose tool and arguments are known.
 
     `logged` is its entry in the log if a model made it. `told` has the positions of the writes
-    that had been reported as unknown in this attempt when the call arrived.
+    that had been answered in this attempt when the call arrived.
     """
 
     call: Call
@@ -115,7 +116,7 @@ class AgentSession:
             if self._opened:
                 return
             turn, state = self._turn, self.log.state
-            now = self._agents.clock.now() if self._agents else datetime.now(UTC)
+            now = self._now()
             rows = None
             if self._store is not None and self._context is not None:
                 with self.log.guarded():
@@ -253,6 +254,7 @@ class AgentSession:
         digest = call_digest(tool.name, request.arguments)
         match decide_write(tool, digest, writes, request.was_told, request.max_writes):
             case Replay(write):
+                self._told.add(write.position)
                 return ToolResult(write.result)
             case ReportUnknown(write):
                 return await self._record(write.position, ToolResult(write.result, unknown=True))
@@ -269,7 +271,7 @@ class AgentSession:
         self._turn.checkpoint()
         if self._is_over():  # the call may have waited behind another write
             return ToolResult(TURN_OVER, failed=True)
-        key = key or idempotency_key(self.log.id, self.log.last + 1, tool.name)
+        key = key or self._new_key(tool)
         shown = shortened(json.dumps(arguments, ensure_ascii=False), ARGUMENT_CHARS)
         reached("before_write_begun")
         position = await self.log.write(
@@ -284,14 +286,22 @@ class AgentSession:
         reached("after_write_recorded")
         return result
 
+    def _new_key(self, tool: Tool) -> str:
+        """An operation id holds the time of its first attempt. Later ones read it from the log."""
+        key = idempotency_key(self.log.id, self.log.last + 1, tool.name)
+        return derived_op_id(self._now(), key, step=tool.name) if tool.operation else key
+
+    def _now(self) -> datetime:
+        return self._agents.clock.now() if self._agents else datetime.now(UTC)
+
     async def _record(self, begun: int, result: ToolResult) -> ToolResult:
         """Log the outcome of a write, and return it as the caller gets it."""
         status: Status = "unknown" if result.unknown else "failed" if result.failed else "succeeded"
         text = shortened(result.text, STORED_RESULT_CHARS)
         await self.log.write(Result(begun=begun, status=status, text=text))
+        self._told.add(begun)
         if not result.unknown:
             return result
-        self._told.add(begun)
         return ToolResult(f"{UNKNOWN}\n{result.text}".strip(), failed=True, unknown=True)
 
     async def _invoke(self, request: _Request, arguments: Mapping[str, Any]) -> ToolResult:

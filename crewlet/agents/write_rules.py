@@ -55,8 +55,11 @@ def decide_write(
 ) -> Decision:
     """Decide a call. `was_told` says whether the caller knew a write's outcome when it called."""
     equal = sorted((one for one in writes if one.digest == digest), key=lambda one: one.position)
+    if tool.operation:  # setting a state to A, B and A again is three writes
+        seen = {one.key for one in equal if one.status == "succeeded" and was_told(one)}
+        equal = [one for one in equal if one.key not in seen]
     if succeeded := [one for one in equal if one.status == "succeeded"]:
-        return Replay(succeeded[-1])
+        return Replay(succeeded[0])
     unknown = [one for one in equal if one.status != "failed"]
     if unknown and tool.idempotent:
         return Make(unknown[-1].key, repeats=True)

@@ -7,13 +7,14 @@ from functools import cache, partial
 from typing import Final, TypeAlias
 
 from starlette.exceptions import HTTPException
-from starlette.requests import Request
+from starlette.requests import HTTPConnection, Request
 from starlette.responses import Response
 from starlette.routing import Route, Router, WebSocketRoute
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from actors.admin import Refused
 from crewlet.api.desk import Desk, check_role
+from crewlet.api.domains import status_and_headers, write_args
 from crewlet.api.guard import Login, error_response, guarded, json_body
 from crewlet.api.openapi import document
 from crewlet.api.origins import Origins
@@ -22,6 +23,7 @@ from crewlet.api.session import serve_session
 from crewlet.api.sockets import Sockets, Stream
 from crewlet.api.static import serve_file
 from crewlet.api.table import ENDPOINTS, Endpoint
+from crewlet.domains.register import IMPLEMENTED
 from crewlet.web.responses import json_response
 
 Application: TypeAlias = ASGIApp
@@ -45,7 +47,7 @@ def make_api(
 
     async def serve_openapi(request: Request) -> Response:
         await login.grant_of(request)
-        return json_response(200, described())
+        return json_response(200, described(desk.domain_endpoints()))
 
     routes = [
         Route("/", serve_file),
@@ -54,12 +56,9 @@ def make_api(
         Route("/metrics", serve_metrics),
         Route("/openapi.json", serve_openapi),
         WebSocketRoute("/ws/stream", Sockets(login, desk, stream)),
-        *(
-            Route(each.path, partial(_serve_verb, desk, login, each), methods=[each.method])
-            for each in ENDPOINTS
-        ),
+        *(_route(desk, login, each) for each in ENDPOINTS),
     ]
-    router = Router(routes, redirect_slashes=False, default=_not_found)
+    router = Router(routes, redirect_slashes=False, default=_DomainRoutes(desk, login))
 
     async def routed(scope: Scope, receive: Receive, send: Send) -> None:
         try:
@@ -75,6 +74,35 @@ def make_api(
     return guarded(routed, origins)
 
 
+class _DomainRoutes:
+    """Serves the paths of the domains. A revision can turn a domain on or off."""
+
+    def __init__(self, desk: Desk, login: Login) -> None:
+        self._desk = desk
+        self._login = login
+        self._routers: dict[str, Router] = {}
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        path = scope["path"]
+        domain = next((one for one in IMPLEMENTED if f"{path}/".startswith(f"{one.path}/")), None)
+        if domain is None:
+            return await _not_found(scope, receive, send)
+        try:
+            endpoints = self._desk.endpoints_of(domain)
+        except Refused:  # only a caller who is logged in learns what the company uses
+            await self._login.grant_of(HTTPConnection(scope))
+            raise
+        if domain.name not in self._routers:
+            routes = [_route(self._desk, self._login, each) for each in endpoints]
+            self._routers[domain.name] = Router(routes, redirect_slashes=False, default=_not_found)
+        return await self._routers[domain.name](scope, receive, send)
+
+
+def _route(desk: Desk, login: Login, endpoint: Endpoint) -> Route:
+    serve = partial(_serve_verb, desk, login, endpoint)
+    return Route(endpoint.path, serve, methods=[endpoint.method])
+
+
 async def _not_found(scope: Scope, receive: Receive, send: Send) -> None:
     raise Refused("not_found", f"no path {scope['path'][:100]!r}; /openapi.json lists all")
 
@@ -85,7 +113,12 @@ async def _serve_verb(desk: Desk, login: Login, endpoint: Endpoint, request: Req
     if endpoint.act:
         if request.query_params:  # such as `?dry_run=true`, which must not be ignored
             raise Refused("bad_args", "an act takes its arguments in the body only", exit=2)
-        args = await json_body(request)
+        if endpoint.domain is None:
+            args = await json_body(request)
+        else:
+            empty = request.method == "DELETE" and "content-type" not in request.headers
+            body = {} if empty else await json_body(request, endpoint.domain.body_bytes)
+            args = write_args(request, endpoint, body)
         if not await login.authenticator.confirmed(grant):
             raise unauthorized()
     else:
@@ -94,4 +127,6 @@ async def _serve_verb(desk: Desk, login: Login, endpoint: Endpoint, request: Req
             if name in args:
                 raise Refused("bad_args", f"{name[:64]!r} is given twice", exit=2)
             args[name] = value
-    return Response(await desk.answer(grant, endpoint, args), media_type="application/json")
+    answer = await desk.answer(grant, endpoint, args)
+    status, headers = status_and_headers(endpoint, answer) if endpoint.domain else (200, {})
+    return Response(answer, status, headers, media_type="application/json")

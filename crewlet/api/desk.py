@@ -6,7 +6,7 @@ The verbs are those of the node's socket, so all three get the same rows and ref
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from typing import Any, Final
 
@@ -14,10 +14,14 @@ import msgspec
 
 from actors.admin import Caller, Refused
 from actors.admin.protocol import AnyVerb
+from crewlet.api.domains import endpoints_of
 from crewlet.api.redact import without_secrets
 from crewlet.api.refusals import failure_of
 from crewlet.api.table import BY_VERB, Endpoint, Error, Rows
 from crewlet.api.tokens import Grant
+from crewlet.company import Company
+from crewlet.domains.register import Implemented, of_verb, used_by
+from crewlet.node.verbs.state import READ, WRITE, parts_in_use
 from crewlet.redaction import redacted
 
 HISTORY_AT_ONCE: Final = 8
@@ -30,9 +34,18 @@ NO_UID: Final = -1
 
 
 class Desk:
-    def __init__(self, verbs: Mapping[str, AnyVerb]) -> None:
+    def __init__(self, verbs: Mapping[str, AnyVerb], company: Callable[[], Company]) -> None:
         self.verbs = verbs
+        self._company = company
         self._history = 0
+
+    def endpoints_of(self, domain: Implemented) -> tuple[Endpoint, ...]:
+        """Raises Refused if the company does not use the domain."""
+        return endpoints_of(parts_in_use(domain, self._company()))
+
+    def domain_endpoints(self) -> tuple[Endpoint, ...]:
+        """The endpoints of all domains in use."""
+        return tuple(one for each in used_by(self._company()) for one in self.endpoints_of(each))
 
     async def answer(self, grant: Grant, endpoint: Endpoint, args: object) -> bytes:
         """Return the JSON answer of an endpoint. Raises only Refused."""
@@ -43,20 +56,28 @@ class Desk:
         self._history += endpoint.history
         try:
             caller = Caller(uid=NO_UID, user=grant.name)
-            found = await self._run(endpoint.verb, args, caller, strict=endpoint.act)
-            answer = found.rows[0] if endpoint.history else found
+            verb = endpoint.verb
+            if endpoint.domain is not None:
+                verb, args = WRITE if endpoint.act else READ, {"verb": verb, "args": args}
+            found = await self._run(verb, args, caller, strict=endpoint.act)
+            answer = found.rows[0] if endpoint.history or endpoint.domain else found
             return without_secrets(msgspec.json.encode(answer))
         except Exception as error:
             failure = failure_of(error)
-            raise Refused(failure.code, redacted(failure.message), failure.exit) from None
+            details = failure.details
+            if details is not msgspec.UNSET:
+                details = msgspec.json.decode(without_secrets(msgspec.json.encode(details)))
+            raise Refused(failure.code, redacted(failure.message), failure.exit, details) from None
         finally:
             self._history -= endpoint.history
 
     async def query(self, grant: Grant, verb: str, args: object) -> bytes:
         """Answer a question by the name of its verb. Acts are for `POST /acts` only."""
-        endpoint = BY_VERB.get(verb)
+        domain = of_verb(verb)
+        table = BY_VERB if domain is None else {one.verb: one for one in self.endpoints_of(domain)}
+        endpoint = table.get(verb)
         if endpoint is None or endpoint.act:
-            known = ", ".join(name for name, each in BY_VERB.items() if not each.act)
+            known = ", ".join(name for name, each in table.items() if not each.act)
             raise Refused("unknown_verb", f"no question {verb[:64]!r}; there are: {known}")
         return await self.answer(grant, endpoint, args)
 

@@ -17,7 +17,6 @@ from crewlet.api.authenticator import Authenticator
 from crewlet.api.origins import Origins
 from crewlet.api.rate import PER_SECOND
 from crewlet.api.refusals import failure_of, status_of, unauthorized
-from crewlet.api.table import Error
 from crewlet.api.tokens import Grant
 from crewlet.web.responses import json_response
 
@@ -44,8 +43,11 @@ _HEADERS_BY_STATUS: Final = {
 def error_response(error: Exception) -> Response:
     failure = failure_of(error)
     status = status_of(failure)
-    body = Error(failure.code, failure.message)
-    return json_response(status, body, _HEADERS_BY_STATUS.get(status))
+    details, headers = failure.details or {}, _HEADERS_BY_STATUS.get(status)
+    if "retry" in details:  # the table of a state log's refusals decides
+        headers = {"retry-after": str(details["retry_after_s"])} if details["retry"] else None
+    body = {"error": failure.code, "message": failure.message, **details}
+    return json_response(status, body, headers)
 
 
 def guarded(app: ASGIApp, origins: Origins) -> ASGIApp:
@@ -115,7 +117,7 @@ class Login:
             raise Refused("too_many", why)
 
 
-async def json_body(request: Request) -> Any:
+async def json_body(request: Request, limit: int = BODY_BYTES) -> Any:
     """Read a POST's body. A form on another site cannot send this content type."""
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if kind != "application/json":
@@ -125,8 +127,8 @@ async def json_body(request: Request) -> Any:
         async with asyncio.timeout(BODY_S):
             async for chunk in request.stream():
                 body += chunk
-                if len(body) > BODY_BYTES:
-                    raise Refused("too_large", f"a body has at most {BODY_BYTES} bytes")
+                if len(body) > limit:
+                    raise Refused("too_large", f"a body has at most {limit} bytes")
     except (TimeoutError, ClientDisconnect):
         raise Refused("timeout", f"the body did not arrive within {BODY_S:.0f} s") from None
     try:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 import structlog
+from msgspec import UNSET
 
 from actors.admin import Failure, Refused
 from crewlet.node.verbs.dispatcher import explained
+from crewlet.statelog.refusals import READ_REFUSALS, WRITE_REFUSALS
 
 log = structlog.get_logger(__name__)
 
@@ -18,13 +20,16 @@ _BY_CODE: Final = {
     "bad_host": 403,
     "not_found": 404,
     "no_node": 404,
+    "domain_off": 404,
     "method_not_allowed": 405,
     "timeout": 408,
+    "version_mismatch": 412,
     "too_large": 413,
     "not_json": 415,
     "too_many": 429,
     "internal": 500,
     "no_event_store": 503,
+    **{code: row.http for code, row in {**READ_REFUSALS, **WRITE_REFUSALS}.items()},
 }
 _BY_EXIT: Final = {2: 400, 3: 409}
 
@@ -42,7 +47,7 @@ def failure_of(error: Exception) -> Failure:
 def status_of(failure: Failure) -> int:
     if failure.code in _BY_CODE:
         return _BY_CODE[failure.code]
-    if failure.code.startswith("unknown_"):
+    if failure.code.startswith("unknown_") and failure.details is UNSET:  # not a domain's rule
         return 404
     return 400 if failure.code.startswith("bad_") else _BY_EXIT.get(failure.exit, 503)
 

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from crewlet.alarms import Alarm
 from crewlet.api.tokens import Role
+from crewlet.domains.parts import DomainVerb
 from crewlet.history import answers
 from crewlet.node.dead_letters import LetterRow, ReplayRow
 from crewlet.node.verbs.budget import BudgetRow
@@ -38,16 +39,21 @@ class Rows(Struct, Generic[T], frozen=True, omit_defaults=True):
 
 @dataclass(frozen=True)
 class Endpoint:
-    """A verb and its path. The names in braces and the query string are a question's arguments."""
+    """A verb and its path. The names in braces and the query string are a question's arguments.
+
+    `domain` is set for a verb of a state log's domain, whose answer is one object."""
 
     path: str
     verb: str
     about: str
     row: Any = dict[str, Any]
     act: bool = False
+    domain: DomainVerb | None = None
 
     @property
     def method(self) -> str:
+        if self.domain is not None:
+            return self.domain.route.split()[0]
         return "POST" if self.act else "GET"
 
     @property

@@ -113,11 +113,14 @@ class Answer(Struct, frozen=True, tag="answer"):
 
 
 class Error(Struct, frozen=True, tag="error"):
-    """The query `id` failed; `id` is None for a frame that could not be read."""
+    """The query `id` failed; `id` is None for a frame that could not be read.
+
+    `details` has the further fields of the refusal on REST."""
 
     id: int | str | None
     error: str
     message: str
+    details: dict[str, Any] | UnsetType = UNSET
 
 
 Frame: TypeAlias = Snapshot | Delta | Answer | Error

@@ -147,7 +147,8 @@ class Tab:
         try:
             return Answer(query.id, msgspec.Raw(await self._query(query.verb, query.args)))
         except Refused as refused:
-            return Error(query.id, refused.failure.code, refused.failure.message)
+            failure = refused.failure
+            return Error(query.id, failure.code, failure.message, failure.details)
         except Exception:
             log.exception("stream_query_failed")
             return Error(query.id, "internal", "the query failed; the node's log says why")

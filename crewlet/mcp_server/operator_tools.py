@@ -1,4 +1,4 @@
-"""The tools of an operator's assistant: admin verbs that only read."""
+"""The tools of an operator's assistant: admin verbs that only read, and the domains' tools."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import msgspec
 from actors.admin import Caller, Failure, Refused
 from actors.admin.protocol import AnyVerb
 from crewlet.mcp_server.listener import McpSocket, load_protocol
+from crewlet.mcp_server.served import ServedTools
 from crewlet.tools.tool import Tool, ToolResult
 
 MAX_RESULT_BYTES: Final = 100_000
@@ -94,21 +95,33 @@ TOOLS: Final = (
 
 
 class OperatorTools:
-    """Calls admin verbs as `caller`. A result has one JSON object per line."""
+    """Calls admin verbs as `caller`. A result has one JSON object per line.
 
-    def __init__(self, verbs: Mapping[str, AnyVerb], caller: Caller, explain: Explain) -> None:
+    `more` serves further tools."""
+
+    def __init__(
+        self,
+        verbs: Mapping[str, AnyVerb],
+        caller: Caller,
+        explain: Explain,
+        more: ServedTools | None = None,
+    ) -> None:
+        self._more = more
         self._verbs = verbs
         self._caller = caller
         self._explain = explain
 
     async def tools(self) -> Sequence[Tool]:
-        return TOOLS
+        return TOOLS if self._more is None else (*TOOLS, *await self._more.tools())
 
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
-        tool = next((tool for tool in TOOLS if tool.name == name), None)
+        tools = await self.tools()
+        tool = next((tool for tool in tools if tool.name == name), None)
         if tool is None:
-            known = ", ".join(tool.name for tool in TOOLS)
+            known = ", ".join(tool.name for tool in tools)
             return ToolResult(f"there is no tool {name[:64]!r}; there are: {known}", failed=True)
+        if self._more is not None and tool not in TOOLS:
+            return await self._more.call(name, arguments)
         if unknown := sorted(set(arguments) - set(tool.parameters["properties"])):
             return ToolResult(f"{name} has no argument {unknown[0][:64]!r}", failed=True)
         verb = name.replace("history_", "history.")

@@ -12,6 +12,7 @@ from crewlet.approvals.approvals import Approvals
 from crewlet.approvals.notify import Notifier
 from crewlet.approvals.reminders import Reminders
 from crewlet.budgets import Budgets
+from crewlet.domains.tools import SeatTools
 from crewlet.outbound import Poster
 from crewlet.tools.toolbox import Toolbox
 from crewlet.turn import Turn
@@ -35,7 +36,11 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
         queue=node.queue,
         clock=node.clock,
         data=data,
-        tool_sources=(_toolbox(node, closers), memory),
+        tool_sources=(
+            _toolbox(node, closers),
+            memory,
+            SeatTools(node.state_logs, node.current.get),
+        ),
         open_session=_open_session,
         budgets=budgets,
         workspaces=None if data is None else _workspaces(node, data, closers),

@@ -39,7 +39,9 @@ class NodeApi:
     def desk(self) -> Desk:
         from crewlet.api.desk import Desk  # late, because its table imports this package
 
-        return Desk(VerbDispatcher(self._node, operations_of(self._node)).verbs())
+        return Desk(
+            VerbDispatcher(self._node, operations_of(self._node)).verbs(), self._node.current.get
+        )
 
     @property
     def url(self) -> str:

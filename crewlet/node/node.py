@@ -62,6 +62,7 @@ from crewlet.node.record import open_record
 from crewlet.node.router_takeover import RouterTakeover
 from crewlet.node.seat_factory import Reflect, SeatFactory
 from crewlet.node.seat_handlers import SeatHandlers
+from crewlet.node.state_logs import StateLogRunner, check_state_logs
 from crewlet.node.telemetry import Telemetry
 from crewlet.node.verbs import AdminServer
 from crewlet.queue import Published, Publisher
@@ -200,6 +201,7 @@ class Node:
             runtime=lambda: self.runtime,
         )
         await self.reconcile.begin(alone=self._alone, forced=self._apply)
+        await self._start_state_logs(data)
         in_flight = await ensure_mailboxes(self.broker, first_mailboxes(self.company))
         spec = self._spec(in_flight)
         self.runtime = SeatRuntime(spec, clock=self.clock, on_failure=self._on_failure)
@@ -224,6 +226,13 @@ class Node:
         seats = tuple(seat.handle for seat in self.company.agents())
         self._record(types.ORG_STARTED, OrgStarted(company=self.company.name, seats=seats))
         log.info("node_started", node=self.node_id, company=self.company.name, seats=len(seats))
+
+    async def _start_state_logs(self, data: Path | None) -> None:
+        runner = StateLogRunner(self.broker, node_id=self.node_id, clock=self.clock, data=data)
+        self.state_logs = runner.service
+        self._closers.push_async_callback(runner.stop)
+        self.reconcile.add_listener(runner.follow)
+        await runner.follow(self.company)
 
     async def _start_interfaces(self) -> None:
         if self._web is not None and self._has_role("ingress"):
@@ -472,6 +481,7 @@ class Node:
     def _build_handlers(self, company: Company) -> SeatHandlers:
         """Build the handlers of a company; ConfigError if it cannot run on this node."""
         self._lookups.check(company)
+        check_state_logs(company, self._given_broker, self.settings.stream.type)
         return SeatHandlers(company, self._turn, self.turns, self.strays, self._company_folder)
 
     @property

@@ -19,6 +19,8 @@ class Tool(Struct, frozen=True, kw_only=True):
     - `insiders`: offered only if seats of the company sent all events of the turn.
     - `approve`: a person must approve each call.
     - `key_argument`: the argument that receives an idempotency key, or empty.
+    - `operation`: that key is the operation id of a state log. An equal call is then a new write
+      once the caller has seen the earlier one succeed.
     - `max_calls`: the most calls in one turn, or 0 for no limit of its own.
     """
 
@@ -31,6 +33,7 @@ class Tool(Struct, frozen=True, kw_only=True):
     approve: bool = False
     key_argument: str = ""
     max_calls: int = 0
+    operation: bool = False
 
 
 class ToolResult(Struct, frozen=True):

@@ -24,6 +24,8 @@ GOOD: dict[str, dict[str, object]] = {
     "revision.show": {"number": 1},
     "revision.diff": {"old": 1, "new": 1},
     "dlq.list": {},
+    "state.read": {"verb": "work.ls"},
+    "state.write": {"verb": "a secret thing"},
     "dlq.show": {"id": "17"},
     "dlq.replay": {"ids": ["17", "a secret thing"]},
     "dlq.drop": {"ids": ["17"]},
@@ -134,6 +136,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 wanted = {"send": "dev", "dashboard": "", "dlq.drop": "17", "dlq.replay": ""}.get(
                     verb
                 )
+                wanted = "" if verb == "state.write" else wanted
                 if (
                     verb.startswith(("seat.", "run.", "tools.", "trace.", "webhook."))
                     or verb == "tell"

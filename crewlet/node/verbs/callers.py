@@ -23,13 +23,15 @@ def restricts_agents(company: Company) -> bool:
     In any other company turns may use these verbs, as they could in release 0.1.0.
     """
     has_tools = any(seat.tools for seat in company.seats)
+    has_tools = has_tools or bool(company.work_tools or company.page_tools)
     return has_tools or bool(company.remembering or company.approvals.approvers or company.budgets)
 
 
 def has_insiders_tools(company: Company) -> bool:
     """Whether a turn could gain tools with `send`, because a task counts as an insider's event."""
     servers = (server for seat in company.seats for server in seat.tools)
-    return bool(company.remembering) or any(server.insiders for server in servers)
+    settings = (*company.work_tools.values(), *company.page_tools.values())
+    return bool(company.remembering) or "insiders" in settings or any(s.insiders for s in servers)
 
 
 def started_by_turn(pid: int, *, turn_running: bool) -> bool:

@@ -135,6 +135,7 @@ class VerbDispatcher:
             return
         if started_by_turn(caller.pid, turn_running=bool(self._node.turns.all_running())):
             target = "" if operation.target is None else operation.target(args)
+            name = name if operation.title is None else operation.title(args)
             self._record(name, target, "refused", caller)
             raise Refused(
                 "people_only",
@@ -208,7 +209,8 @@ class VerbDispatcher:
             raise
         finally:
             if operation.target is not None:
-                self._record(name, operation.target(args), outcome, caller)
+                title = name if operation.title is None else operation.title(args)
+                self._record(title, operation.target(args), outcome, caller)
 
     def _record(self, verb: str, target: str, outcome: str, caller: Caller) -> None:
         """Record `operator_acted`. Only valid names are included, never free text of the user."""
@@ -249,7 +251,7 @@ class VerbDispatcher:
                     yield row
                 if reply.failure is not None:
                     failure = reply.failure
-                    raise Refused(failure.code, failure.message, failure.exit)
+                    raise Refused(failure.code, failure.message, failure.exit, failure.details)
                 if not reply.more:
                     return
                 reply = await self._ask(node, request, within_s)

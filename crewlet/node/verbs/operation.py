@@ -104,7 +104,8 @@ class Operation(Generic[A]):
     action as `operator_acted`, with that name and no other argument. `follows` marks an endless
     stream, which another node reads piece by piece. `or_here`: if the responsible node is silent,
     the receiving node does the part that any node can do. `people_only`: the node refuses the verb
-    to the processes of turns; a function decides that for the company that runs."""
+    to the processes of turns; a function decides that for the company that runs. `title` gives the
+    name for the record and for that refusal, if it is not the verb's."""
 
     args: type[A]
     run: Callable[[A, Caller], Rows]
@@ -113,6 +114,7 @@ class Operation(Generic[A]):
     follows: bool = False
     or_here: bool = False
     people_only: bool | Callable[[Company], bool] = False
+    title: Callable[[A], str] | None = None
 
 
 AnyOperation: TypeAlias = Operation[Any]

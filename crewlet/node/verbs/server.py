@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from actors.admin import Caller, Endpoint, Verb
+from crewlet.domains.tools import AssistantTools
 from crewlet.mcp_server.operator_tools import OperatorTools, serve_operator
 from crewlet.node.verbs.alarms import AlarmVerbs
 from crewlet.node.verbs.answer import AnswerVerbs
 from crewlet.node.verbs.budget import BudgetVerbs
+from crewlet.node.verbs.callers import started_by_turn
 from crewlet.node.verbs.channel import ChannelVerbs
 from crewlet.node.verbs.company import CompanyVerbs
 from crewlet.node.verbs.conversation_log import LogVerbs
@@ -27,6 +29,7 @@ from crewlet.node.verbs.revisions import RevisionVerbs
 from crewlet.node.verbs.run import RunVerbs
 from crewlet.node.verbs.schedule import ScheduleVerbs
 from crewlet.node.verbs.seat import SeatVerbs
+from crewlet.node.verbs.state import StateVerbs
 from crewlet.node.verbs.token import TokenVerbs
 from crewlet.node.verbs.tools import ToolVerbs
 from crewlet.node.verbs.top import TopVerbs
@@ -65,6 +68,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **TopVerbs(node).table(),
         **HistoryVerbs(node).table(),
         **TokenVerbs(node).table(),
+        **StateVerbs(node.state_logs, node.current.get).table(),
     }
 
 
@@ -73,6 +77,7 @@ class AdminServer:
 
     def __init__(self, node: Node, data: Path | None) -> None:
         self._dispatcher = VerbDispatcher(node, operations_of(node))
+        self._node = node
         self._data = data
         self._closers = AsyncExitStack()
 
@@ -91,4 +96,7 @@ class AdminServer:
         await self._closers.aclose()
 
     def _mcp(self, _: Nothing, caller: Caller) -> Rows:
-        return serve_operator(OperatorTools(self._dispatcher.verbs(), caller, explained))
+        node = self._node
+        of_turn = started_by_turn(caller.pid, turn_running=bool(node.turns.all_running()))
+        more = AssistantTools(node.state_logs, node.current.get, caller.user, may_write=not of_turn)
+        return serve_operator(OperatorTools(self._dispatcher.verbs(), caller, explained, more))

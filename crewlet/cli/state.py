@@ -1,0 +1,126 @@
+"""The options and the request that the commands of all domains share."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import wraps
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+import click
+
+from crewlet.cli.exits import FAILED, Failed
+from crewlet.cli.node_client import ask
+from crewlet.cli.options import node_option, output_option
+from crewlet.cli.terminal import visible
+from crewlet.wording import counted
+
+Json: TypeAlias = dict[str, Any]
+Callback: TypeAlias = Callable[..., Any]
+
+_READ_OPTIONS: Final = {
+    "read_level": click.option(
+        "--read-level",
+        type=click.Choice(("linearizable", "session", "stale", "consistent_prefix")),
+        metavar="LEVEL",
+        help="linearizable (the default), session, stale or consistent_prefix.",
+    ),
+    "min_position": click.option(
+        "--min-position", metavar="POSITION", help="Include the write that returned POSITION."
+    ),
+    "max_lag_seconds": click.option(
+        "--max-lag-seconds",
+        type=float,
+        metavar="S",
+        help="Read at stale, at most S seconds behind.",
+    ),
+    "max_lag_seq": click.option(
+        "--max-lag-seq", type=int, metavar="N", help="Read at stale, at most N records behind."
+    ),
+}
+_WRITE_OPTIONS: Final = {
+    "op_id": click.option(
+        "--op-id", metavar="ID", help="Repeat the write whose unknown outcome named this id."
+    ),
+}
+
+
+@dataclass(frozen=True)
+class StateCall:
+    """Sends verbs of a domain to the node. `options` are the command's shared options."""
+
+    data: Path
+    writes: bool
+    options: Mapping[str, object]
+
+    def __call__(self, verb: str, args: Mapping[str, object] | None = None) -> Json:
+        """Send the command's own verb. Raises Failed, also if a write's outcome is unknown."""
+        args = {**(args or {}), **self.options}
+        reply = self._send("state.write" if self.writes else "state.read", verb, args)
+        if self.writes and reply["outcome"] == "unknown":
+            raise Failed(
+                "the broker did not confirm the write, so it may or may not have taken effect; "
+                f"to find out, run the same command with --op-id {reply['op_id']}",
+                FAILED,
+            )
+        for note in _write_notes(reply) if self.writes else _read_notes(reply):
+            click.echo(f"crewlet: {visible(note)}", err=True)
+        return reply
+
+    def read(self, verb: str, args: Mapping[str, object] | None = None) -> Json:
+        """Read at linearizable, for a command that needs the state before it writes."""
+        return self._send("state.read", verb, args or {})
+
+    def _send(self, kind: str, verb: str, args: Mapping[str, object]) -> Json:
+        (row,) = ask(self.data, kind, {"verb": verb, "args": args})
+        reply: Json = json.loads(row)
+        return reply
+
+
+def read_options(function: Callback) -> Callback:
+    """Add `--data`, `--on`, `-o`, the level and its bounds. The command gets `call` and `out`."""
+    return _with_call(function, _READ_OPTIONS, writes=False)
+
+
+def write_options(function: Callback) -> Callback:
+    """Add `--data`, `--on`, `-o` and `--op-id`. The command gets `call` and `out`."""
+    return _with_call(function, _WRITE_OPTIONS, writes=True)
+
+
+def _with_call(function: Callback, options: Mapping[str, Callback], *, writes: bool) -> Callback:
+    @wraps(function)
+    def callback(data: Path, **args: Any) -> Any:
+        given = {name: value for name in options if (value := args.pop(name)) is not None}
+        return function(call=StateCall(data, writes, given), **args)
+
+    decorated: Callback = node_option(output_option(callback))
+    for option in reversed(list(options.values())):
+        decorated = option(decorated)
+    return decorated
+
+
+def _write_notes(reply: Json) -> list[str]:
+    if reply["outcome"] != "pending":
+        return []
+    return [
+        f"the write is stored at {reply['position']}, but the node has not applied it yet; "
+        f"for its result, run the same command with --op-id {reply['op_id']}"
+    ]
+
+
+def _read_notes(reply: Json) -> list[str]:
+    notes, level, lag = [], reply["level"], reply["lag"]
+    if level != "linearizable" and lag is None:
+        notes.append(f"read at {level}; {reply['node']} could not measure its lag")
+    elif level != "linearizable" and lag["records"]:
+        behind = counted(lag["records"], "record")
+        notes.append(f"read at {level}; {reply['node']} is {behind} behind")
+    if not reply["complete"]:
+        records = counted(reply["incomplete"]["records"], "record")
+        notes.append(
+            f"the answer may be incomplete: {reply['node']} cannot apply {records} in its scope; "
+            "use another node, or upgrade this one"
+        )
+    return notes

@@ -1,0 +1,140 @@
+"""Serves the domains' tools to seats and to an operator's assistant, always at linearizable."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from crewlet.company import Company
+from crewlet.domains.calls import OP_ID, OP_ID_SCHEMA, decoded, operator, refusal_of, take_op_id
+from crewlet.domains.parts import Access, DomainTool
+from crewlet.domains.register import used_by
+from crewlet.domains.replies import reply_of, tool_text
+from crewlet.statelog.answers import Surface, Written
+from crewlet.statelog.domain import Rejected
+from crewlet.statelog.envelope import SEAT, Author
+from crewlet.statelog.refusals import BadParams, LogRefusal
+from crewlet.statelog.service import StateLogService
+from crewlet.tools.tool import Tool, ToolResult
+from crewlet.turn import Turn
+
+_DEFINITIONS: Final = "#/$defs/"
+
+
+class SeatTools:
+    """A `ToolSource`. The turn's session supplies the operation id of each write."""
+
+    def __init__(self, service: StateLogService, company: Callable[[], Company]) -> None:
+        self._service = service
+        self._company = company
+
+    async def tools(self, turn: Turn) -> Sequence[Tool]:
+        offered = [
+            replace(described(tool), insiders=tool.writes and setting == "insiders")
+            for tool, setting in self._allowed(turn.seat.handle)
+        ]
+        return sorted(offered, key=lambda tool: tool.name)
+
+    async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        handle = turn.seat.handle
+        tool = next((tool for tool, _ in self._allowed(handle) if tool.name == name), None)
+        if tool is None:
+            return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
+        by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id)
+        return await _call(tool, arguments, self._service, self._company(), by, "seat")
+
+    def _allowed(self, handle: str) -> list[tuple[DomainTool, str]]:
+        company, allowed = self._company(), []
+        for domain in used_by(company):
+            setting = domain.tool_settings(company).get(handle, "all")
+            for tool in () if setting == "none" else domain.parts().tools:
+                if not (tool.writes and setting == "read"):
+                    allowed.append((tool, setting))
+        return allowed
+
+
+class AssistantTools:
+    """The tools of the operator `name`, for `crewlet mcp`. The writing ones need `may_write`."""
+
+    def __init__(
+        self,
+        service: StateLogService,
+        company: Callable[[], Company],
+        name: str,
+        *,
+        may_write: bool,
+    ) -> None:
+        self._service = service
+        self._company = company
+        self._name = name
+        self._may_write = may_write
+
+    async def tools(self) -> Sequence[Tool]:
+        return [described(tool) for tool in self._allowed()]
+
+    async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        tool = next((tool for tool in self._allowed() if tool.name == name), None)
+        if tool is None:
+            return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
+        company = self._company()
+        by = operator(company, self._name)
+        return await _call(tool, arguments, self._service, company, by, "operator")
+
+    def _allowed(self) -> list[DomainTool]:
+        tools = (tool for domain in used_by(self._company()) for tool in domain.parts().tools)
+        return [tool for tool in tools if self._may_write or not tool.writes]
+
+
+async def _call(
+    tool: DomainTool,
+    arguments: Mapping[str, Any],
+    service: StateLogService,
+    company: Company,
+    by: Author,
+    surface: Surface,
+) -> ToolResult:
+    given = dict(arguments)
+    try:
+        op_id = take_op_id(given) if tool.writes else ""
+        access = Access(service=service, company=company, by=by, surface=surface, op_id=op_id)
+        outcome = await tool.run(access, decoded(given, tool.args))
+    except (LogRefusal, Rejected, BadParams) as error:
+        return ToolResult(tool_text(refusal_of(error)), failed=True)
+    unknown = isinstance(outcome, Written) and outcome.outcome == "unknown"
+    return ToolResult(tool_text(reply_of(outcome, tokens=True)), failed=unknown, unknown=unknown)
+
+
+@cache
+def described(tool: DomainTool) -> Tool:
+    """The tool with its JSON schema. It has no references, which some providers refuse."""
+    schema = msgspec.json.schema(tool.args)
+    parameters = _resolved(schema, schema.pop("$defs", {}))
+    parameters.pop("description", None)
+    if tool.writes:
+        parameters["properties"] = {**parameters["properties"], OP_ID: OP_ID_SCHEMA}
+    return Tool(
+        name=tool.name,
+        description=tool.description,
+        parameters={**parameters, "additionalProperties": False},
+        writes=tool.writes,
+        idempotent=tool.writes,
+        key_argument=OP_ID if tool.writes else "",
+        operation=tool.writes,
+    )
+
+
+def _resolved(schema: Any, definitions: Mapping[str, Any]) -> Any:
+    if isinstance(schema, list):
+        return [_resolved(each, definitions) for each in schema]
+    if not isinstance(schema, dict):
+        return schema
+    own = {name: _resolved(each, definitions) for name, each in schema.items() if name != "$ref"}
+    if "$ref" not in schema:
+        return own
+    target = _resolved(definitions[schema["$ref"].removeprefix(_DEFINITIONS)], definitions)
+    target.pop("title", None)
+    return {**target, **own}

@@ -1,0 +1,110 @@
+"""Runs the domains that the company uses, from the node's start and through its revisions."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from actors.ports import Clock
+from crewlet.broker.logs import HasStateLogs
+from crewlet.broker.port import CompanyBroker
+from crewlet.company import Company
+from crewlet.domains.parts import Access
+from crewlet.domains.register import REGISTER, used_by
+from crewlet.errors import ConfigError
+from crewlet.statelog.domain import Domain
+from crewlet.statelog.envelope import SYSTEM, Author
+from crewlet.statelog.refusals import HEARTBEAT_S, LogRefusal
+from crewlet.statelog.service import StateLogService
+
+if TYPE_CHECKING:
+    from crewlet.statelog.replica import Replica
+
+FOLDER: Final = "state"
+"""The copies' folder inside the data folder."""
+
+log = structlog.get_logger(__name__)
+
+
+def check_state_logs(company: Company, broker: CompanyBroker | None, stream_type: str) -> None:
+    """Raise ConfigError if the company uses a domain that this node's broker cannot keep.
+
+    `broker` is the embedding program's own, if it has one."""
+    for domain in used_by(company):
+        uses = f"the company uses the domain {domain.name} (`{domain.example.split()[0]}`)"
+        if broker is not None and not isinstance(broker, HasStateLogs):
+            raise ConfigError(
+                f"{uses}, and the broker given to Node has no state logs; give it `logs` "
+                "(crewlet.broker.logs.StateLogs), or remove that key"
+            )
+        if broker is None and stream_type == "memory":
+            raise ConfigError(
+                f"{uses}, and `stream.type: memory` would lose its log when the node stops; "
+                "use `embedded` or `nats`"
+            )
+
+
+class StateLogRunner:
+    """Owns the node's `StateLogService`. Without `data` the copies are kept in memory."""
+
+    def __init__(
+        self,
+        broker: CompanyBroker,
+        *,
+        node_id: str,
+        clock: Clock,
+        data: Path | None,
+    ) -> None:
+        folder = None if data is None else data / FOLDER
+        self.service = StateLogService(REGISTER, self._replica, clock=clock, folder=folder)
+        self._broker = broker
+        self._node_id = node_id
+        self._declaring: asyncio.Task[None] | None = None
+
+    async def follow(self, company: Company) -> None:
+        """Start and stop replicas to match the company."""
+        used = used_by(company)
+        await self.service.run([domain.parts().domain for domain in used])
+        await self._stop_declaring()
+        if any(domain.parts().declare for domain in used):
+            self._declaring = asyncio.create_task(self._declare(company), name="declare")
+
+    async def stop(self) -> None:
+        await self._stop_declaring()
+        await self.service.stop()
+
+    def _replica(self, domain: Domain) -> Replica:
+        from crewlet.statelog.replica import Replica  # most companies never need SQLite's driver
+
+        assert isinstance(self._broker, HasStateLogs)
+        folder, path = self.service.folder, None
+        if folder is not None:
+            folder.mkdir(mode=0o700, exist_ok=True)
+            path = folder / f"{domain.name}.db"
+        return Replica(
+            domain, self._broker.logs, node_id=self._node_id, clock=self.service.clock, path=path
+        )
+
+    async def _declare(self, company: Company) -> None:
+        by = Author(name=self._node_id, role=SYSTEM)
+        access = Access(service=self.service, company=company, by=by)
+        waiting = [one for domain in used_by(company) if (one := domain.parts().declare)]
+        while waiting:
+            declare = waiting.pop(0)
+            try:
+                await declare(access)
+            except LogRefusal as refused:
+                log.warning("declaration_refused", error=str(refused))
+                waiting.append(declare)
+                await asyncio.sleep(refused.retry_after_s or HEARTBEAT_S)
+            except Exception:
+                log.exception("declaration_failed")
+
+    async def _stop_declaring(self) -> None:
+        task, self._declaring = self._declaring, None
+        if task is not None:
+            task.cancel()
+            await asyncio.wait([task])

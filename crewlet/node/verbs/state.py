@@ -1,0 +1,115 @@
+"""`state.read` and `state.write`: run a verb of a domain, such as `work.show`.
+
+A revision can turn a domain on, so its verbs are looked up at each call."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from actors.admin import Caller, Refused
+from crewlet.company import Company
+from crewlet.domains.calls import decoded, operator, refusal_of, take_op_id
+from crewlet.domains.parts import Access, DomainParts, DomainVerb
+from crewlet.domains.register import Implemented, of_verb
+from crewlet.domains.replies import reply_of
+from crewlet.node.verbs.operation import SHOWN, AnyOperation, Operation, Rows
+from crewlet.statelog.answers import Freshness
+from crewlet.statelog.domain import Rejected
+from crewlet.statelog.refusals import BadParams, LogRefusal
+from crewlet.statelog.service import StateLogService
+from crewlet.statelog.surfaces import ReadParams
+
+READ: Final = "state.read"
+WRITE: Final = "state.write"
+
+
+class DomainCall(Struct, frozen=True, forbid_unknown_fields=True):
+    """`args` also holds a read's level and bounds, or a write's operation id."""
+
+    verb: str
+    args: dict[str, Any] = field(default_factory=dict)
+
+
+class StateVerbs:
+    def __init__(self, service: StateLogService, company: Callable[[], Company]) -> None:
+        self._service = service
+        self._company = company
+
+    def table(self) -> Mapping[str, AnyOperation]:
+        write = Operation(
+            DomainCall, self.write, target=lambda call: "", people_only=True, title=self._title
+        )
+        return {READ: Operation(DomainCall, self.read), WRITE: write}
+
+    async def read(self, call: DomainCall, caller: Caller) -> Rows:
+        yield await self._run(call, caller, writes=False)
+
+    async def write(self, call: DomainCall, caller: Caller) -> Rows:
+        yield await self._run(call, caller, writes=True)
+
+    async def _run(self, call: DomainCall, caller: Caller, *, writes: bool) -> object:
+        company, given = self._company(), dict(call.args)
+        verb = self._verb(call.verb, writes=writes)
+        try:
+            access = Access(
+                service=self._service,
+                company=company,
+                by=operator(company, caller.user),
+                surface="rest",
+                freshness=Freshness() if writes else _take_freshness(given, caller),
+                op_id=take_op_id(given) if writes else "",
+            )
+            return reply_of(await verb.run(access, decoded(given, verb.args)))
+        except (LogRefusal, Rejected, BadParams) as error:
+            raise refused(error) from None
+
+    def _verb(self, name: str, *, writes: bool) -> DomainVerb:
+        domain = of_verb(name)
+        for verb in () if domain is None else parts_in_use(domain, self._company()).verbs:
+            if (verb.name, verb.writes) == (name, writes):
+                return verb
+        kind = "write" if writes else "read"
+        raise Refused("unknown_verb", f"no domain has the {kind} {name[:SHOWN]!r}")
+
+    def _title(self, call: DomainCall) -> str:
+        """The name for the record, which takes no free text."""
+        try:
+            return self._verb(call.verb, writes=True).name
+        except Refused:
+            return WRITE
+
+
+def parts_in_use(domain: Implemented, company: Company) -> DomainParts:
+    """Raises Refused if the company does not use the domain."""
+    if not domain.areas(company):
+        raise Refused(
+            "domain_off",
+            f"this company does not use the domain {domain.name}; write `{domain.example}` in the "
+            "company file and run `crewlet apply`",
+        )
+    return domain.parts()
+
+
+def refused(error: LogRefusal | Rejected | BadParams) -> Refused:
+    """The exit code is 1 if a retry may help, 2 for invalid input, and otherwise 3."""
+    details = refusal_of(error)
+    code, _ = details.pop("refused"), details.pop("message")
+    if isinstance(error, LogRefusal):
+        exit = 1 if error.refusal.retry else 3
+    else:
+        exit = 2 if code == "invalid" or code.startswith(("bad_", "unknown_")) else 3
+    return Refused(code, str(error), exit, details)
+
+
+def _take_freshness(given: dict[str, Any], caller: Caller) -> Freshness:
+    """Remove a read's parameters. The command line reads at linearizable unless it says more."""
+    names = [name for name in ReadParams.__struct_fields__ if name in given]
+    asked = decoded({name: given.pop(name) for name in names}, ReadParams).freshness()
+    on_socket = caller.uid >= 0
+    if on_socket and not (asked.level or asked.max_lag_seconds or asked.max_lag_seq):
+        return replace(asked, level="linearizable")
+    return asked

@@ -1,0 +1,185 @@
+"""Runs a node's replica of each domain in use, and sends reads and writes to it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from actors.ports import Clock
+from actors.system import Address, AsyncioSystemBase
+from crewlet.broker.logs import LogRefused, LogUnreachable, NoQuorum
+from crewlet.errors import NodeRefused
+from crewlet.statelog.answers import Answer, Freshness, Surface, Written
+from crewlet.statelog.domain import Command, Domain, Question
+from crewlet.statelog.envelope import Author
+from crewlet.statelog.floors import Floors
+from crewlet.statelog.position import Position
+from crewlet.statelog.refusals import BadParams, LogRefusal, ReadRefused, WriteRefused
+from crewlet.statelog.register import DomainSpec, checked_register
+from crewlet.statelog.supervisor import RESTARTS, CompanionFactory, ReplicaSlot, ReplicaSupervisor
+from crewlet.statelog.surfaces import resolve
+
+if TYPE_CHECKING:
+    from crewlet.statelog.replica import Replica
+
+A = TypeVar("A", bound=Struct)
+R = TypeVar("R")
+
+START_S: Final = 2.0
+"""How long a read or a write waits for a replica that is starting."""
+
+STOP_S: Final = 10.0
+
+ANY_FRESHNESS: Final = Freshness()
+
+_READ_CODES: Final[dict[type[Exception], str]] = {
+    LogUnreachable: "broker_unreachable",
+    NoQuorum: "no_quorum",
+    LogRefused: "broker_refused",
+}
+
+
+class StateLogService:
+    """Costs nothing until `run` names a domain. Raises NodeRefused for an invalid register.
+
+    `make` builds a replica that has not started. `folder` is where the copies are, if on disk."""
+
+    def __init__(
+        self,
+        register: Iterable[DomainSpec],
+        make: Callable[[Domain], Replica],
+        *,
+        clock: Clock,
+        folder: Path | None = None,
+    ) -> None:
+        self.register = checked_register(register)
+        self.clock = clock
+        self.folder = folder
+        self.floors = Floors()
+        self.reads: Counter[tuple[str, str, str]] = Counter()
+        """By domain, level and outcome: `served` or the code of the refusal."""
+        self.writes: Counter[tuple[str, str]] = Counter()
+        """By domain and outcome or reason."""
+        self._make = make
+        self._companions: list[CompanionFactory] = []
+        self._slots: dict[str, ReplicaSlot] = {}
+        self._supervisors: dict[str, Address] = {}
+        self._system: AsyncioSystemBase | None = None
+
+    def add_companion(self, factory: CompanionFactory) -> None:
+        """Call `factory` with each replica that starts from now on, before its `start`."""
+        self._companions.append(factory)
+
+    async def run(self, domains: Sequence[Domain]) -> None:
+        """Run exactly these domains. A domain that stops keeps its log and its file."""
+        new = [self._spawn(domain) for domain in domains if domain.name not in self._slots]
+        for name in [name for name in self._slots if all(one.name != name for one in domains)]:
+            assert self._system is not None
+            del self._slots[name]
+            await self._system.stop(self._supervisors.pop(name), STOP_S)
+        for slot in new:
+            await slot.first_attempt(START_S)
+
+    def _spawn(self, domain: Domain) -> ReplicaSlot:
+        spec = self.register.get(domain.name)
+        if spec is None or spec.stream != domain.stream:
+            raise NodeRefused(f"the register has no domain {domain.name} on {domain.stream}")
+        if self._system is None:
+            self._system = AsyncioSystemBase(clock=self.clock, seed=0)
+        slot = self._slots[domain.name] = ReplicaSlot(domain, self._make, self._companions)
+        self._supervisors[domain.name] = self._system.spawn(
+            ReplicaSupervisor, slot, name=domain.name, supervision=RESTARTS
+        )
+        return slot
+
+    async def stop(self) -> None:
+        system, self._system = self._system, None
+        self._slots, self._supervisors = {}, {}
+        if system is not None:
+            await system.shutdown_async(STOP_S)
+
+    def domains(self) -> tuple[Domain, ...]:
+        """The domains in use, whether or not their replicas run."""
+        return tuple(slot.domain for slot in self._slots.values())
+
+    def replica(self, name: str) -> Replica | None:
+        """The domain's replica. Do not keep it: a restart replaces it."""
+        slot = self._slots.get(name)
+        return None if slot is None else slot.replica
+
+    def slots(self) -> tuple[ReplicaSlot, ...]:
+        return tuple(self._slots.values())
+
+    def raise_floor(self, position: Position) -> None:
+        """Have all later reads of seats and operators on that log include `position`."""
+        self.floors.raise_to(position)
+
+    async def read(
+        self,
+        question: Question[A, R],
+        args: A,
+        *,
+        surface: Surface,
+        freshness: Freshness = ANY_FRESHNESS,
+    ) -> Answer[R]:
+        """Read at the level that the surface gives. Raises ReadRefused, Rejected and BadParams."""
+        slot = self._slot(question.domain)
+        chosen = resolve(
+            surface,
+            freshness,
+            stream=slot.domain.stream,
+            floor=self.floors.of(slot.domain.stream),
+            ranked=question.ranked,
+            lag_known=surface != "replication" or _knows_lag(slot),
+        )
+        level = str(chosen.freshness.level)
+        if level == "linearizable" and (none := self.register[question.domain].no_barrier):
+            raise BadParams(f"{question.domain} cannot be read at linearizable: {none.reason}")
+        try:
+            await slot.first_attempt(START_S)
+            if slot.replica is None:
+                raise read_refusal_of(slot)
+            answer = await slot.replica.read(question, args, chosen.freshness)
+        except LogRefusal as refused:
+            self.reads[question.domain, level, refused.code] += 1
+            raise
+        self.reads[question.domain, level, "served"] += 1
+        return answer if chosen.overruled is None else replace(answer, overruled=chosen.overruled)
+
+    async def write(self, command: Command[A], args: A, *, by: Author, op_id: str = "") -> Written:
+        """Write, under a new id if none is given. Raises WriteRefused, Rejected and BadParams."""
+        slot = self._slot(command.domain)
+        try:
+            await slot.first_attempt(START_S)
+            if slot.replica is None:
+                named = isinstance(slot.error, LogRefused)
+                raise WriteRefused("broker_refused" if named else "behind", slot.reason)
+            written = await slot.replica.write(command, args, by=by, op_id=op_id or None)
+        except LogRefusal as refused:
+            self.writes[command.domain, refused.code] += 1
+            raise
+        self.writes[command.domain, written.outcome] += 1
+        if written.position is not None:
+            self.floors.raise_to(written.position)
+        return written
+
+    def _slot(self, name: str) -> ReplicaSlot:
+        slot = self._slots.get(name)
+        if slot is None:
+            raise NodeRefused(f"this node does not run the domain {name}")
+        return slot
+
+
+def read_refusal_of(slot: ReplicaSlot) -> ReadRefused:
+    """The refusal of every read while a slot has no replica."""
+    codes = (code for kind, code in _READ_CODES.items() if isinstance(slot.error, kind))
+    return ReadRefused(next(codes, "behind" if slot.error is None else "stalled"), slot.reason)
+
+
+def _knows_lag(slot: ReplicaSlot) -> bool:
+    return slot.replica is not None and slot.replica.health().lag is not None
