@@ -131,6 +131,9 @@ class Fold:
 
     def take(self, entry: LogEntry) -> bool:
         """Move the checkpoint to the next record. Return False if the applier must stop at it."""
+        if entry.seq <= self._mark[1]:  # a commit that reported an error had succeeded
+            self._batch.records += 1
+            return True
         if entry.at_us // apply.HOUR_US != self._at_us // apply.HOUR_US:
             self._forget(entry.at_us)
         mark = self._judge(entry, (self._mark[0], entry.seq), again=False)

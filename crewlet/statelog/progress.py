@@ -29,7 +29,7 @@ class Progress:
         self.following = False
         self.waiting: deque[LogEntry] = deque()
         self.waiting_bytes = 0
-        self.gap_from = 0
+        self.gaps: deque[int] = deque()
         self.log: LogState | None = None
         self.log_bytes = 0
         self._barrier = barrier_subject
@@ -47,16 +47,17 @@ class Progress:
     def reached(self) -> int:
         """Every record up to this sequence is applied or retained, or is a barrier."""
         ahead = self.waiting[0].seq - 1 if self.waiting else self._through
-        return min(ahead, self.gap_from - 1) if self.gap_from else ahead
+        return min(ahead, self.gaps[0] - 1) if self.gaps else ahead
 
     def restart(self, checkpoint: int) -> None:
         """Forget all that is not committed, because the log may have been replaced."""
         self.epoch += 1
         self.following = False
         self.waiting.clear()
+        self.gaps.clear()
         self._own_barriers.clear()
         self._through = checkpoint
-        self.waiting_bytes = self.gap_from = self._pending = self._empty_through = 0
+        self.waiting_bytes = self._pending = self._empty_through = 0
 
     def follow(self, state: LogState, now_s: float) -> None:
         """A follower starts at the checkpoint, on a log that was checked just now."""
@@ -73,7 +74,7 @@ class Progress:
     def hear(self, entries: Sequence[LogEntry], pending: int, now_s: float) -> bool:
         """Queue a delivery. Return False if a record sits where an own barrier was acknowledged.
 
-        `gap_from` is set at a missing sequence, until the caller has found that nothing is lost."""
+        `gaps` gets the start of each run of missing sequences, until `close_gaps`."""
         counted = 0 if self.log is None else self.log.last
         for entry in entries:
             if entry.seq > counted:
@@ -83,8 +84,8 @@ class Progress:
                 if is_barrier:
                     continue
                 return False
-            if entry.seq > self._through + 1 and not self.gap_from:
-                self.gap_from = self._through + 1
+            if entry.seq > self._through + 1:
+                self.gaps.append(self._through + 1)
             self._through = entry.seq
             if not is_barrier:
                 self.waiting.append(entry)
@@ -109,8 +110,15 @@ class Progress:
                 self._through += 1
             self._own_barriers = {seq for seq in self._own_barriers if seq > self._through}
 
+    def close_gaps(self, count: int) -> None:
+        """The first gaps were purged barriers: nothing is lost."""
+        for _ in range(count):
+            self.gaps.popleft()
+
     def batch(self, limit: int) -> list[LogEntry]:
-        return list(islice(self.waiting, limit))
+        """The next records to apply. They end before an open gap."""
+        entries = list(islice(self.waiting, limit))
+        return [one for one in entries if one.seq < self.gaps[0]] if self.gaps else entries
 
     def commit(self, records: int, took_s: float) -> None:
         """The first `records` of the queue are committed."""

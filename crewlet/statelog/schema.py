@@ -302,6 +302,15 @@ def wakes(tables: Tables, after: Mark, limit: int) -> WakePage:
     return WakePage(found, at.position, Position(at.stream, *retained[:2]), retained[2])
 
 
+def delete_wakes(db: apsw.Connection, floor: int) -> None:
+    """The trim floor never passes the cursor of the wakes, so those below it are published."""
+    db.execute(
+        "DELETE FROM log_wakes"
+        " WHERE (generation, seq) < ((SELECT generation FROM log_checkpoint), ?)",
+        (floor,),
+    )
+
+
 def digest(db: apsw.Connection) -> str:
     """A digest of all replicated rows, whatever order they were written in.
 
