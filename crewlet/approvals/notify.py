@@ -1,4 +1,4 @@
-"""Tells approvers that a question waits: by a post, and through the `notify` command."""
+"""Tells people of a question or a change for them: by a post, and by the `notify` command."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from crewlet.handlers.stderr import Lines
 from crewlet.outbound import Poster, Receipt
 from crewlet.runs.request import Request
 from crewlet.runs.state_machine import Run
+from crewlet.sources.native import Change, Delivery, is_native
 
 COMMAND_S: Final = 30.0
 
@@ -43,8 +44,32 @@ class Notifier:
             results.append(error and f"the notify command failed: {error}")
         return results
 
+    async def tell(self, person: str, change: Change, delivery: Delivery) -> list[str]:
+        """Tell a person of a change in the tracker or the pages. Return the errors of the ways."""
+        company, sender, errors = self._company(), delivery.sender, []
+        if self._poster.chat_with(sender, person):
+            key = f"{delivery.position} {change.conversation}"
+            receipt = await self._poster.direct(sender, person, change.text, key=key)
+            errors.append("" if receipt.posted else f"the post failed: {receipt.reason}")
+        if company.approvals.notify and (seat := company.seat(person)) is not None:
+            payload = {
+                "kind": "change",
+                "handle": sender,
+                "conversation": change.conversation,
+                "to": [_person(seat)],
+                "text": change.text,
+                "subject": change.subject,
+                "reason": change.to[person],
+                "position": delivery.position,
+            }
+            error = await self._run_command(company, payload)
+            errors.append(error and f"the notify command failed: {error}")
+        return errors
+
     async def _post(self, run: Run, request: Request) -> list[Receipt]:
-        """Post in the conversation. If that is impossible, write to each approver in a chat."""
+        """Post in the conversation. If that is impossible, write to each approver in a chat.
+
+        The tracker sends people no mail, so a post there does not replace the chat."""
         assert run.question is not None
         poster, conversation = self._poster, run.origin.conversation_identity
         key, receipts = f"{run.question.id} {request.notices}", []
@@ -60,7 +85,7 @@ class Notifier:
                     partition=run.origin.partition_key,
                 )
             ]
-            if receipts[0].posted:
+            if receipts[0].posted and not is_native(conversation.partition(":")[0]):
                 return receipts
         text = wording.notice(run, request, in_conversation=False)
         for person in run.of:
@@ -89,16 +114,17 @@ class Notifier:
         return f"exit code {child.exit_code} {child.stderr.last}".strip() if child.exit_code else ""
 
 
+def _person(seat: Seat) -> dict[str, Any]:
+    return {"handle": seat.handle, "name": seat.name, "email": seat.email, "contact": seat.contact}
+
+
 def _payload(run: Run, request: Request, people: list[Seat]) -> dict[str, Any]:
     return {
         "kind": request.kind,
         "handle": run.handle,
         "run_id": run.run_id,
         "conversation": run.origin.conversation_identity,
-        "to": [
-            {"handle": seat.handle, "name": seat.name, "email": seat.email, "contact": seat.contact}
-            for seat in people
-        ],
+        "to": [_person(seat) for seat in people],
         "text": wording.notice(run, request, in_conversation=False),
         "tool": request.tool,
         "arguments": request.arguments,

@@ -16,6 +16,7 @@ from crewlet.domains.tools import SeatTools
 from crewlet.outbound import Poster
 from crewlet.tools.toolbox import Toolbox
 from crewlet.turn import Turn
+from crewlet.wakes.comments import ItemComments
 from crewlet.workspaces.service import Workspaces
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack)
     """Build the services. Those that hold resources push their clean-up on `closers`."""
     budgets = Budgets(node.current.get, node.broker.store, node.queue, node.clock)
     closers.push_async_callback(budgets.close)
-    poster = Poster(node.current.get, node.clock)
+    poster = Poster(node.current.get, node.clock, ItemComments(node.state_logs, node.current.get))
     memory = SeatMemory(node.current.get, node.broker.store, node.clock)
     return AgentServices(
         company=node.current.get,

@@ -14,7 +14,9 @@ from actors.fleet.singleton import SingletonSpec
 from actors.fleet.spec import FleetSpec, Placeable
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.placement import WORKERS, Demand, Strategy
-from crewlet.company import Company
+from crewlet.company import Company, NodeSettings
+from crewlet.company.node_file import NODE_ROLES
+from crewlet.domains.register import used_by
 from crewlet.node.dead_letter_alarm import DeadLetterAlarm
 from crewlet.node.retire import Retirement
 from crewlet.node.seat_factory import SeatFactory
@@ -29,6 +31,9 @@ must not be done by two nodes."""
 
 ANY_WORKER: Final = Demand(role=WORKERS)
 
+DATA: Final = "data"
+ANY_DATA_NODE: Final = Demand(role=DATA)
+
 SETTLE_S: Final = 1.0
 """How long a node that joins a shared broker waits before it acquires seats. Without the wait, the
 first of several nodes that start together would acquire them all."""
@@ -37,30 +42,42 @@ log = structlog.get_logger(__name__)
 
 
 class Singletons:
-    """The singletons by name. They run on nodes with the role `workers`."""
+    """The singletons by name. They run on nodes with the role `workers`.
 
-    def __init__(self, runs: Mapping[str, Run]) -> None:
+    Those in `of_logs` read a copy of the state logs. They run on nodes with the role `data`, and
+    only while the company uses a domain."""
+
+    def __init__(self, runs: Mapping[str, Run], of_logs: Mapping[str, Run] | None = None) -> None:
         self._runs = {WORKER + name: run for name, run in runs.items()}
+        self._of_logs = {WORKER + name: run for name, run in (of_logs or {}).items()}
 
-    def openings(self) -> list[Placeable]:
-        return [Placeable(name, ANY_WORKER) for name in self._runs]
+    def openings(self, *, with_logs: bool = False) -> list[Placeable]:
+        of_logs = [Placeable(name, ANY_DATA_NODE) for name in self._of_logs if with_logs]
+        return [*(Placeable(name, ANY_WORKER) for name in self._runs), *of_logs]
 
     def spec(self, name: str) -> SingletonSpec | None:
         """Return the spec of the singleton `worker:NAME`; None for any other name."""
-        run = self._runs.get(name)
+        run = self._runs.get(name) or self._of_logs.get(name)
         return None if run is None else SingletonSpec(name, run)
 
 
 def singletons_of(
     node: Node, leases: LeaseStore, cache: LeaseCache, more: Mapping[str, Run]
 ) -> Singletons:
-    """Return the retirement, scheduler and dead-letter singletons, and those in `more`."""
+    """Return the retirement, scheduler, dead-letter and wakes singletons, and those in `more`."""
     store, clock = node.broker.store, node.clock
     scheduler = Scheduler(node.current.get, node.queue, store, clock, node.node_id)
     retirement = Retirement(node, leases, cache)
     alarm = DeadLetterAlarm(node.current.get, node.broker, node.queue, clock)
     own = {"retirement": retirement.run, "scheduler": scheduler.run, "dead-letters": alarm.run}
-    return Singletons({**more, **own})
+    return Singletons({**more, **own}, of_logs={"wakes": node.wakes.duty.run})
+
+
+def _roles_of(settings: NodeSettings) -> tuple[str, ...]:
+    """A node that lists no roles has all of them, except that a leaf keeps no data."""
+    if settings.node.roles or settings.stream.leaf is None:
+        return settings.node.roles
+    return tuple(role for role in NODE_ROLES if role != DATA)
 
 
 class FleetSpecBuilder:
@@ -97,7 +114,7 @@ class FleetSpecBuilder:
             owner=f"{settings.node.id}:{secrets.token_hex(6)}",
             seats=self._placeables,
             prepare=self._prepare,
-            roles=settings.node.roles,
+            roles=_roles_of(settings),
             labels=settings.node.labels,
             facts=self._node.current.facts(),
             timing=settings.lease,
@@ -113,7 +130,8 @@ class FleetSpecBuilder:
         company = self._node.company
         if self._cached is None or self._cached[0] is not company:
             seats = [Placeable(seat.handle, seat.demand) for seat in company.agents()]
-            self._cached = company, [*seats, *self._singletons.openings()]
+            singletons = self._singletons.openings(with_logs=bool(used_by(company)))
+            self._cached = company, [*seats, *singletons]
         return self._cached[1]
 
     async def _prepare(self, name: str) -> SeatSpec | SingletonSpec:

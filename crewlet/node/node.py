@@ -65,6 +65,7 @@ from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.node.state_logs import StateLogRunner, check_state_logs
 from crewlet.node.telemetry import Telemetry
 from crewlet.node.verbs import AdminServer
+from crewlet.node.wakes import NodeWakes
 from crewlet.queue import Published, Publisher
 from crewlet.queue.decode import read_together
 from crewlet.queue.publisher import UNKNOWN_AFTER_S
@@ -231,6 +232,10 @@ class Node:
         runner = StateLogRunner(self.broker, node_id=self.node_id, clock=self.clock, data=data)
         self.state_logs = runner.service
         self._closers.push_async_callback(runner.stop)
+        self.wakes = NodeWakes(
+            runner.service, self.current.get, self.queue, self.broker.store, self.current.folder
+        )
+        self._closers.push_async_callback(self.wakes.stop)
         self.reconcile.add_listener(runner.follow)
         await runner.follow(self.company)
 
@@ -436,6 +441,7 @@ class Node:
             data=data if self._admin else None,
             agents=self.agents,
             tracing=self.telemetry.tracing,
+            prepare=self.wakes.costs.prepare,
         )
         self._seat_factory = SeatFactory(
             self.current,
@@ -475,6 +481,7 @@ class Node:
             store=self.broker.store,
             clock=self.clock,
             lookups=self._lookups,
+            retained=self.wakes.duty.read_retained,
         )
         return ConsumerSpec(topics.inbound(), read_together, router.run, several)
 

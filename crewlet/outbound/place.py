@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from crewlet.company.answers import ACCOUNTS
 from crewlet.events import types
+from crewlet.sources.native import TRACKER
 from crewlet.turn import TurnEvent
 
 CHATS: Final = ("slack", "mattermost")
@@ -38,7 +39,7 @@ def notifications(events: Sequence[TurnEvent]) -> list[TurnEvent]:
 def place_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Place | None:
     """Return the place that answers these events; None if its vendor takes no posts."""
     vendor, _, item = conversation.partition(":")
-    if vendor not in ACCOUNTS or not item:
+    if (vendor not in ACCOUNTS and vendor != TRACKER) or not item:
         return None
     events = notifications(events)
     if vendor in CHATS:  # only the partition names the thread of a direct channel

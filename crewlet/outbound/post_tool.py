@@ -12,6 +12,7 @@ from crewlet.outbound.failure import PostFailed
 from crewlet.outbound.place import Place
 from crewlet.outbound.poster import Poster
 from crewlet.redaction import redacted
+from crewlet.sources.native import TRACKER
 from crewlet.tools.tool import Tool, ToolResult
 from crewlet.turn import Turn
 
@@ -64,6 +65,12 @@ class PostTool:
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         owed = self._owed
         try:
+            if owed.place.vendor == TRACKER and (items := self._poster.items) is not None:
+                key, turns = owed.place.item, (owed.turn_id, turn.turn_id)
+                posted = await items.answer(
+                    turn.seat.handle, key, arguments["text"], owed.marker, owed.since, turns
+                )
+                return ToolResult(POSTED if posted else ALREADY_WROTE)
             async with self._poster.connect(turn.seat.handle, owed.place) as connection:
                 if found := await self._search(connection):
                     return ToolResult(found)

@@ -16,8 +16,10 @@ from crewlet.company import Company, Seat
 from crewlet.company.answers import ACCOUNTS
 from crewlet.events.ids import derived_id
 from crewlet.outbound.failure import PostFailed
+from crewlet.outbound.items import Items
 from crewlet.outbound.place import CHATS, Place, place_of
 from crewlet.redaction import redacted
+from crewlet.sources.native import TRACKER
 
 if TYPE_CHECKING:
     from crewlet.outbound.connection import Connection
@@ -35,17 +37,23 @@ class Receipt(Struct, frozen=True, kw_only=True):
 
 
 class Poster:
-    """A node's access to the vendors. Tests may set `transport` to an httpx transport."""
+    """A node's access to the vendors and its tracker. Tests may set `transport` for httpx."""
 
-    def __init__(self, company: Callable[[], Company], clock: Clock) -> None:
+    def __init__(
+        self, company: Callable[[], Company], clock: Clock, items: Items | None = None
+    ) -> None:
+        self.items = items
         self._company = company
         self._clock = clock
         self._loaded = False
         self.transport: Any = None
 
     def can_post(self, handle: str, conversation: str) -> bool:
-        """Whether the seat has a token for the conversation's vendor."""
-        return self._company().posting.token(handle, conversation.partition(":")[0]) is not None
+        """Whether the seat has a token for the conversation's vendor. The tracker needs none."""
+        vendor = conversation.partition(":")[0]
+        if vendor == TRACKER:
+            return self.items is not None
+        return self._company().posting.token(handle, vendor) is not None
 
     def chat_with(self, handle: str, person: str) -> str:
         """The first chat for which the seat has a token and the person an account, or ''."""
@@ -71,6 +79,10 @@ class Poster:
         people = list(filter(None, map(self._company().seat, mention)))
         place = replace(place, internal=place.vendor == "jira")  # not for a desk's customers
         try:
+            if place.vendor == TRACKER and self.items is not None:
+                text = " ".join([*(f"@{seat.handle}" for seat in people), text])
+                await self.items.notice(handle, place.item, text, derived_id("notice", handle, key))
+                return Receipt(posted=True)
             async with self.connect(handle, place) as connection:
                 try:
                     return await self._once(connection, place, text, (handle, key), people)

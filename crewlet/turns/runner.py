@@ -54,7 +54,7 @@ class TurnRunner:
         turn_id = resumed_turn_id(work) or new_turn_id()
         trace = event_of(work.letters[0]).trace.child()
         try:
-            attempt = self._new_attempt(work, turn_id, trace)
+            attempt = await self._new_attempt(work, turn_id, trace)
             if (tracing := self._services.tracing) is None:
                 settlement = await self._attempt(attempt)
             else:
@@ -94,7 +94,7 @@ class TurnRunner:
             turns.ended(turn.turn_id, self._clock.now())
         return settlement
 
-    def _new_attempt(self, work: PendingTurn, turn_id: str, trace: Trace) -> Attempt:
+    async def _new_attempt(self, work: PendingTurn, turn_id: str, trace: Trace) -> Attempt:
         assert work.trigger is not None, "CoalesceMessages sets the trigger"
         started = self._clock.now()
         timeout_s = timeout_of(work.letters, work.timeout_s)
@@ -110,6 +110,8 @@ class TurnRunner:
         )
         services = self._services
         turn = with_role(turn, services.company(), work.seat)
+        if services.prepare is not None:
+            turn = await services.prepare(turn)
         context = NodeTurnContext(
             asker_of(turn, trace),
             services.ask_service,

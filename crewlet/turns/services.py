@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,6 +13,7 @@ from crewlet.company import Company
 from crewlet.inbound.followers import Followers
 from crewlet.queue import Publisher
 from crewlet.runs.runs import Runs
+from crewlet.turn import Turn
 from crewlet.turns.context import Asks
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.pending import HoldControl
@@ -29,7 +30,8 @@ class Services(Struct, frozen=True):
     """Dependencies shared by all turns of a node.
 
     `company` is called for each partition, because the revision may change. `ask_service` carries
-    questions to other seats, `outboxes` send results, `data` is the node's data folder, if any."""
+    questions to other seats, `outboxes` send results, `data` is the node's data folder, if any.
+    `prepare` readies the node's state logs for a turn, and returns the turn to run."""
 
     company: Callable[[], Company]
     node_id: str
@@ -46,3 +48,4 @@ class Services(Struct, frozen=True):
     data: Path | None = None
     agents: AgentServices | None = None
     tracing: Tracing | None = None
+    prepare: Callable[[Turn], Awaitable[Turn]] | None = None

@@ -1,0 +1,74 @@
+"""The singleton `worker:wakes`: a feed for each log, and the reviews of pages."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from actors.fleet.lease import SeatLease
+from crewlet.company import Company
+from crewlet.coordination.store import Store
+from crewlet.queue import Publisher
+from crewlet.sources.native import NAMES, Delivery
+from crewlet.statelog.position import Position
+from crewlet.statelog.service import StateLogService
+from crewlet.wakes.feed import WakeFeed
+from crewlet.wakes.reviews import watch_reviews
+
+if TYPE_CHECKING:
+    from crewlet.statelog.replica import Replica
+
+
+class WakeDuty:
+    """Create it before the service runs a domain. `published` is called with each delivery."""
+
+    def __init__(
+        self,
+        service: StateLogService,
+        company: Callable[[], Company],
+        queue: Publisher,
+        store: Store,
+        published: Callable[[Delivery], None],
+    ) -> None:
+        self._service = service
+        self._company = company
+        self._feeds = {
+            name: WakeFeed(name, company, queue, store, service.clock, published) for name in NAMES
+        }
+        service.add_companion(self._companion)
+
+    async def run(self, lease: SeatLease) -> None:
+        """The singleton's task."""
+        async with asyncio.TaskGroup() as group:
+            for feed in self._feeds.values():
+                group.create_task(feed.run(lease))
+            group.create_task(watch_reviews(self._service, self._company, lease))
+
+    async def read_retained(self, source: str, position: str) -> bytes:
+        """Return the body of the delivery for a record that was retained. Raises NotApplied."""
+        delivery = await self._feeds[source].late_delivery(Position.parse(position))
+        return msgspec.json.encode(delivery)
+
+    def _companion(self, replica: Replica) -> _Attachment | None:
+        feed = self._feeds.get(replica.domain.name)
+        return None if feed is None else _Attachment(feed, replica)
+
+
+class _Attachment:
+    """Gives a feed its replica while that runs."""
+
+    def __init__(self, feed: WakeFeed, replica: Replica) -> None:
+        self._feed = feed
+        self._replica = replica
+
+    async def start(self) -> None:
+        self._replica.add_listener(self._feed.changed.set)
+        self._feed.replica = self._replica
+        self._feed.changed.set()
+
+    async def stop(self) -> None:
+        self._feed.replica = None
+        self._feed.changed.set()
