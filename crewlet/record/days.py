@@ -13,16 +13,14 @@ from typing import Final
 
 import apsw
 
-from crewlet.record.read_pool import BUSY_MS, ReadPool
+from crewlet import sqlite
+from crewlet.record.read_pool import ReadPool
 from crewlet.record.rows import moment
 from crewlet.record.schema import DAY, TABLES, VERSION
 
 OPEN_DAYS: Final = 3
-CACHE_KIB: Final = 16 * 1024
-WAL_BYTES: Final = 32 * 2**20
-CHECKPOINT_PAGES: Final = 4000
 
-CORRUPT: Final = (apsw.CorruptError, apsw.NotADBError, zlib.error, UnicodeDecodeError)
+CORRUPT: Final = (*sqlite.CORRUPT, zlib.error, UnicodeDecodeError)
 FAILURES: Final = (apsw.Error, OSError, *CORRUPT)
 
 _NAME: Final = re.compile(r"(\d{4}-\d\d-\d\d)\.db(\.broken)?")
@@ -88,23 +86,9 @@ class DayFiles:
 
     def _connect(self, day: int) -> apsw.Connection:
         self.folder.mkdir(mode=0o700, exist_ok=True)
-        path = self.path(day)
-        # SQLite gives its other files the mode of this one. Only a new file is opened here,
-        # because closing a descriptor releases all locks that the process has on the file.
-        with contextlib.suppress(FileExistsError):
-            os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
-        db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)
+        db = sqlite.open_writer(self.path(day))
         try:
-            db.set_busy_timeout(BUSY_MS)
-            ready = _has_tables(db)
-            db.pragma("synchronous", "NORMAL" if ready else "OFF")  # a new file has nothing to lose
-            db.pragma("journal_mode", "WAL")
-            db.pragma("synchronous", "NORMAL")
-            db.pragma("cache_size", -CACHE_KIB)
-            db.pragma("temp_store", "MEMORY")  # for the journal of each multi-row statement
-            db.pragma("journal_size_limit", WAL_BYTES)
-            db.pragma("wal_autocheckpoint", CHECKPOINT_PAGES)
-            if not ready:
+            if not _has_tables(db):
                 with db:
                     db.execute(TABLES)
         except BaseException:

@@ -11,7 +11,8 @@ from typing import Final, NamedTuple
 
 import apsw
 
-BUSY_MS: Final = 250
+from crewlet import sqlite
+
 CACHE_KIB: Final = 256
 IDLE_S: Final = 60.0
 
@@ -42,7 +43,7 @@ class ReadPool:
                 if idle is not None and idle.inode != inode:  # the file was replaced
                     idle.db.close(True)
                     db = None
-                db = db or _connect(path)
+                db = db or sqlite.open_reader(path, cache_kib=CACHE_KIB, statements=16)
             except (FileNotFoundError, apsw.CantOpenError):
                 if path.exists():
                     raise
@@ -70,14 +71,3 @@ class ReadPool:
             days = [d for d, one in self._idle.items() if time.monotonic() - one.since_s > IDLE_S]
         for day in days:
             self.close(day)
-
-
-def _connect(path: Path) -> apsw.Connection:
-    db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY, statementcachesize=16)
-    try:
-        db.set_busy_timeout(BUSY_MS)
-        db.pragma("cache_size", -CACHE_KIB)
-    except BaseException:
-        db.close(True)
-        raise
-    return db
