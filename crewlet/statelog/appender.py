@@ -114,8 +114,8 @@ class Appender:
         if ack.duplicate:
             return Refuse("broker_refused", "it took the barrier for a duplicate")
         if ack.seq <= reached[1]:
-            applier.doubt()
-        if ack.seq <= applied:
-            return Refuse("wrong_stream", f"the log ends at {ack.seq}, this copy at {applied}")
+            applier.doubt()  # the log is shorter than this copy knew it
+            code = "wrong_stream" if ack.seq <= applied else "behind"
+            return Refuse(code, f"the log ends at {ack.seq}, and this copy was at {reached[1]}")
         applier.acknowledge_barrier(ack.seq, epoch)
         return (applier.checkpoint.generation, ack.seq)

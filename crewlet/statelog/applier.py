@@ -105,6 +105,7 @@ class Applier:
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
+        self._loaded = False
         self.doubt()
         self._problem = "the node is stopping"
         try:
@@ -133,7 +134,7 @@ class Applier:
             truncated=self.truncated,
             halted=self._halted,
             stalled=self._problem if since is not None and now - since >= STALLED_S else "",
-            closed=self._stopped or not self._loaded,
+            closed=not self._loaded,
             problem=self._problem,
             retained=at.retained,
             scope_unknown=at.scope_unknown,

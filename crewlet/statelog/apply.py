@@ -14,6 +14,7 @@ from msgspec import Struct, field
 
 from crewlet.statelog.envelope import Envelope
 from crewlet.statelog.operation_id import DAY_US, LEDGER_US, time_of
+from crewlet.statelog.own_records import VOID
 from crewlet.statelog.position import NEVER, Mark
 from crewlet.statelog.scope import operation_path, subject_path
 
@@ -108,6 +109,8 @@ def is_retained(record: Envelope, verdict: Verdict, facts: Facts) -> bool:
 
 def footprint(record: Envelope) -> tuple[str, ...]:
     """The paths on which a record's verdict depends, or whose state it changes."""
+    if record.kind == VOID:  # all voids share one subject
+        return (operation_path(record.op),)
     return (*record.scope, *record.bases, subject_path(record.subject), operation_path(record.op))
 
 

@@ -185,7 +185,8 @@ class Fold:
         if verdict in ("halt", "foreign"):
             if again:
                 return self._retain(entry, mark, None, "it is a gate that cannot be applied")
-            return self._stop(record, mark, verdict)
+            self._stop(record, mark, verdict)
+            return None
         ledger = facts.ledger if verdict == "copy" else None
         if apply.is_retained(record, verdict, facts):
             reason = "it follows a retained record" if facts.readable else f"version {record.v}"
