@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from crewlet.agents.session import AgentSession
     from crewlet.approvals.decision import Parked
     from crewlet.domains.client import AsyncReply, Reply
+    from crewlet.domains.page_client import PageClient
     from crewlet.domains.work_client import WorkClient
     from crewlet.tools.tool import Tool, ToolResult
 
@@ -375,6 +376,20 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         from crewlet.domains.work_client import WorkClient
 
         return WorkClient(self._call_domain_blocking)
+
+    @property
+    def pages(self) -> PageClient[AsyncReply]:
+        """The knowledge base: `await turn.pages.search("roll back")`."""
+        from crewlet.domains.page_client import PageClient  # most companies have no pages
+
+        return PageClient(self._call_domain)
+
+    @property
+    def pages_blocking(self) -> PageClient[Reply]:
+        """`pages`, for a handler that runs in a thread."""
+        from crewlet.domains.page_client import PageClient
+
+        return PageClient(self._call_domain_blocking)
 
     async def _call_domain(self, name: str, arguments: Mapping[str, Any]) -> Reply:
         from crewlet.domains.client import reply_of

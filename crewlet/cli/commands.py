@@ -20,6 +20,7 @@ from crewlet.cli.exits import OK, USAGE
 from crewlet.cli.fleet import drain, lease, node, status
 from crewlet.cli.groups import OrderedGroup, below, unknown
 from crewlet.cli.inspection import consumer, inbox, plain, trace
+from crewlet.cli.page import page
 from crewlet.cli.revision import revision
 from crewlet.cli.run import run
 from crewlet.cli.runner import run_in, say
@@ -39,6 +40,7 @@ OPERATING: Final = (
     seats,
     seat,
     run,
+    page,
     *plain,
     alarms,
     top,

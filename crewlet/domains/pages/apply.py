@@ -58,7 +58,7 @@ def _page(tables: Tables, record: PageRecord, stored: Stored) -> Applied:
             *(record.note, by.name, by.role, by.turn, stored.at_us, str(stored.position)),
         ),
     )
-    to = wakes.recipients(new, record, rows.followers(tables, new.id), by.seat)
+    to = wakes.recipients(record, rows.followers(tables, new.id), by.seat)
     wake = wakes.changed(old, new, changes[0], record.note, passage, to)
     return Applied(receipt(new), (wake,))
 
@@ -140,8 +140,8 @@ def _link(tables: Tables, page: Page, links: tuple[Link, ...]) -> None:
 
 
 def _follow(tables: Tables, record: PageRecord, author: str) -> None:
-    if author and record.text is not None:
-        tables.execute("INSERT OR IGNORE INTO follower VALUES (?, ?, 1)", (record.id, author))
+    for handle in filter(None, (record.owner, "" if record.text is None else author)):
+        tables.execute("INSERT OR IGNORE INTO follower VALUES (?, ?, 1)", (record.id, handle))
     for active, handles in ((1, record.follow), (0, record.unfollow)):
         for handle in handles:
             tables.execute("REPLACE INTO follower VALUES (?, ?, ?)", (record.id, handle, active))

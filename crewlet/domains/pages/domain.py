@@ -30,6 +30,7 @@ PAGES: Final = Domain(
         questions.LIST,
         questions.DUE,
         questions.SPACES,
+        questions.SPACE_KEYS,
         questions.REVISIONS,
         questions.DIFF,
         questions.SEARCH,

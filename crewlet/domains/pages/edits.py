@@ -65,6 +65,16 @@ def difference(before: str, after: str) -> tuple[int, int, str]:
     return start, len(before) - tail, after[start : len(after) - tail]
 
 
+def merged(base: str, mine: str, theirs: str) -> str | None:
+    """Combine two changes of `base`, or return None unless a whole line lies between them."""
+    if mine == theirs or base in (mine, theirs):
+        return theirs if mine == base else mine
+    (start, end, new), (later, last, more) = sorted(difference(base, one) for one in (mine, theirs))
+    if base.count("\n", end, later) < 2:
+        return None
+    return base[:start] + new + base[end:later] + more + base[last:]
+
+
 def _common(one: str, other: str) -> int:
     """Return the length of the common prefix. Bisecting compares 1 MiB without a Python loop."""
     lengths = range(1, min(len(one), len(other)) + 1)

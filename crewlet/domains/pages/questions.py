@@ -59,6 +59,10 @@ def _of_all(tables: Tables, args: Arguments) -> tuple[str, ...]:
     return ()
 
 
+def _of_spaces(tables: Tables, args: Arguments) -> tuple[str, ...]:
+    return (names.ALL_SPACES,)
+
+
 def _list(tables: Tables, args: ListPages) -> PageList:
     where: dict[str, tuple[Value, ...]] = {"trashed = ?": (int(args.trashed),)}
     if args.space:
@@ -112,6 +116,10 @@ def _spaces(tables: Tables, args: Arguments) -> PageSpaces:
         "FROM space ORDER BY key"
     )
     return PageSpaces([PageSpace(*row) for row in found])
+
+
+def _space_keys(tables: Tables, args: Arguments) -> list[str]:
+    return rows.spaces(tables)
 
 
 def _revisions(tables: Tables, args: ListRevisions) -> PageRevisions:
@@ -182,6 +190,9 @@ LIST: Final = Question(_DOMAIN, "list", ListPages, PageList, _of_list, _list)
 DUE: Final = Question(_DOMAIN, "due", DuePages, PageList, _of_all, _due)
 """The pages whose review date has come and whose owner has not been woken for it."""
 SPACES: Final = Question(_DOMAIN, "spaces", Arguments, PageSpaces, _of_all, _spaces)
+SPACE_KEYS: Final = Question(
+    _DOMAIN, "space_keys", Arguments, list[str], _of_spaces, _space_keys, light=True
+)
 REVISIONS: Final = Question(
     _DOMAIN, "revisions", ListRevisions, PageRevisions, _of_page, _revisions, point=True
 )

@@ -116,6 +116,14 @@ class PageSpaces(Struct, frozen=True):
     spaces: list[PageSpace]
 
 
+class KnownNames(Struct, frozen=True):
+    """What an import checks its files against. `spaces` includes former ones."""
+
+    spaces: list[str]
+    default_space: str
+    seats: list[str]
+
+
 class PageHit(Struct, frozen=True, kw_only=True):
     """`offset` is where the snippet starts in the body."""
 

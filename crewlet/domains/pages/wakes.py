@@ -13,13 +13,11 @@ MAX_PASSAGE_CHARS: Final = 1500
 _CONTEXT_CHARS: Final = 200
 
 
-def recipients(
-    page: Page, record: PageRecord, followers: Iterable[str], author: str
-) -> dict[str, str]:
+def recipients(record: PageRecord, followers: Iterable[str], author: str) -> dict[str, str]:
     """Map each concerned handle to its strongest reason."""
-    to = dict.fromkeys([*followers, page.owner], "followed")
+    to = dict.fromkeys(followers, "followed")
     to.update(dict.fromkeys(record.text.mentions if record.text else (), "mentioned"))
-    return {handle: to[handle] for handle in sorted(to) if handle not in ("", author)}
+    return {handle: to[handle] for handle in sorted(to) if handle != author}
 
 
 def changed(

@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-import os
+import hashlib
 import threading
 import unicodedata
 from pathlib import Path
@@ -12,6 +12,7 @@ from typing import Final
 
 import apsw
 
+from crewlet import sqlite
 from crewlet.statelog.domain import Row, Tables
 from crewlet.statelog.search.corpus import Corpus, Found
 from crewlet.statelog.search.text import attempts, indexed, terms
@@ -27,14 +28,14 @@ TITLE_WEIGHT: Final = 8.0
 
 _TABLES: Final = """
 CREATE TABLE format (name TEXT NOT NULL);
-CREATE TABLE document (no INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, stamp INTEGER NOT NULL,
-  grp TEXT);
+CREATE TABLE document (no INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, digest BLOB NOT NULL,
+  grp TEXT NOT NULL);
 CREATE VIRTUAL TABLE words USING fts5(title, body, content='', contentless_delete=1,
   tokenize="porter unicode61 remove_diacritics 0 categories 'L* N* M*'");
 """
 _SEARCH: Final = f"""
 SELECT id FROM words JOIN document ON no = words.rowid WHERE words MATCH ?1 AND ?2 IN ('', grp)
-ORDER BY bm25(words, {TITLE_WEIGHT}, 1.0), stamp DESC, id LIMIT ?3
+ORDER BY bm25(words, {TITLE_WEIGHT}, 1.0), id LIMIT ?3
 """
 _START: Final = (-1, "")
 
@@ -42,7 +43,7 @@ _START: Final = (-1, "")
 class SearchIndex:
     """Follows the rows in steps, and answers searches. Any thread may call it.
 
-    The first pass compares every object's stamp with the index, so that a file of any age or
+    The first pass compares every object's text with the index, so that a file of any age or
     origin becomes correct. Later steps read only the objects with newer stamps. A file that fails
     is deleted and built again."""
 
@@ -55,8 +56,12 @@ class SearchIndex:
         self._unseen: set[str] | None = None
         """During a full pass, the indexed ids that it has not met yet."""
         self._passed = False
-        self.fault = ""
-        """Why the file was last discarded."""
+        self._fault = ""
+
+    def take_fault(self) -> str:
+        """Return why the file was discarded since the last call, or ""."""
+        fault, self._fault = self._fault, ""
+        return fault
 
     def recheck(self) -> None:
         """Compare all objects again, because the rows were replaced."""
@@ -71,31 +76,34 @@ class SearchIndex:
         """Index some changed objects. Return whether another step is needed."""
         with self._lock:
             try:
-                db = self._open()
-                with db:
-                    return self._step(db, tables)
+                return self._try_step(tables)
             except apsw.Error as error:
                 self._discard(error)
-                raise
+                return self._try_step(tables)
 
     def search(self, tables: Tables, text: str, group: str = "", limit: int = 20) -> Found:
         """Rank the documents that have the words of `text`, within `group` if one is given."""
         with self._lock:
             indexing = not self._passed or bool(self._changed(tables, 1))
+            if self._db is None:
+                return Found(indexing=True)
             try:
-                db = self._open()
                 for matched, query in attempts(terms(text)):
-                    if ids := tuple(id for (id,) in db.execute(_SEARCH, (query, group, limit))):
+                    found = self._db.execute(_SEARCH, (query, group, limit))
+                    if ids := tuple(id for (id,) in found):
                         return Found(ids=ids, matched=matched, indexing=indexing)
             except apsw.Error as error:
                 self._discard(error)
                 return Found(indexing=True)
             return Found(indexing=indexing)
 
-    @property
-    def needs_pass(self) -> bool:
-        """Whether steps are due although no row has changed."""
-        return not self._passed
+    def _try_step(self, tables: Tables) -> bool:
+        try:
+            with self._open() as db:
+                return self._step(db, tables)
+        except BaseException:
+            self._restart()  # the cursor has moved past documents that were rolled back
+            raise
 
     def _changed(self, tables: Tables, limit: int) -> list[Row]:
         return tables.all(
@@ -109,7 +117,7 @@ class SearchIndex:
             self._unseen = {id for (id,) in db.execute("SELECT id FROM document")}
         rows, chars = self._changed(tables, STEP_ROWS), 0
         for id, stamp in rows:
-            chars += self._put(db, tables, id, stamp)
+            chars += self._put(db, tables, id)
             self._cursor = (stamp, id)
             if self._unseen is not None:
                 self._unseen.discard(id)
@@ -130,23 +138,19 @@ class SearchIndex:
                 self._restart()
         return not self._passed
 
-    def _put(self, db: apsw.Connection, tables: Tables, id: str, stamp: int) -> int:
-        """Index one object unless it is current. Return the number of characters indexed."""
-        known = db.execute("SELECT no, stamp FROM document WHERE id = ?", (id,)).fetchone()
-        if known is not None:
-            if known[1] == stamp:
-                return 0
-            self._delete(db, known[0])
-        document = tables.one(self._corpus.document, (id,))
-        group = None if document is None else document[0]
-        db.execute("INSERT INTO document (id, stamp, grp) VALUES (?, ?, ?)", (id, stamp, group))
-        if document is None:
-            return 0
-        _, title, body = document
-        db.execute(
-            "INSERT INTO words (rowid, title, body) VALUES (?, ?, ?)",
-            (db.last_insert_rowid(), indexed(title), indexed(body)),
-        )
+    def _put(self, db: apsw.Connection, tables: Tables, id: str) -> int:
+        """Index one object unless it is current. Return the number of characters read."""
+        group, title, body = tables.one(self._corpus.document, (id,)) or ("", "", "")
+        digest = hashlib.sha256(f"{group}\x00{title}\x00{body}".encode()).digest()[:16]
+        known = db.execute("SELECT no, digest FROM document WHERE id = ?", (id,)).fetchone()
+        if known is None or known[1] != digest:
+            if known is not None:
+                self._delete(db, known[0])
+            db.execute("INSERT INTO document VALUES (NULL, ?, ?, ?)", (id, digest, group))
+            db.execute(
+                "INSERT INTO words (rowid, title, body) VALUES (?, ?, ?)",
+                (db.last_insert_rowid(), indexed(title), indexed(body)),
+            )
         return len(title) + len(body)
 
     def _delete(self, db: apsw.Connection, no: int) -> None:
@@ -165,18 +169,15 @@ class SearchIndex:
         if self._db is None:
             try:
                 self._db = self._connect()
-            except (apsw.Error, ValueError) as error:
+            except ValueError as error:
                 self._discard(error)
                 self._db = self._connect()
         return self._db
 
     def _connect(self) -> apsw.Connection:
-        if self._path is not None:
-            os.close(os.open(self._path, os.O_CREAT | os.O_RDWR, 0o600))
-        db = apsw.Connection(":memory:" if self._path is None else str(self._path))
+        db = apsw.Connection(":memory:") if self._path is None else sqlite.open_writer(self._path)
         try:
-            for pragma in ("journal_mode = WAL", "synchronous = NORMAL", "secure_delete = ON"):
-                db.execute(f"PRAGMA {pragma}").fetchall()
+            db.pragma("secure_delete", True)
             if not db.table_exists("main", "format"):
                 with db:
                     db.execute(_TABLES)
@@ -198,7 +199,7 @@ class SearchIndex:
         self._restart()
 
     def _discard(self, error: Exception) -> None:
-        self.fault = str(error)
+        self._fault = str(error)
         self._close()
         if self._path is not None:
             for suffix in ("", "-wal", "-shm"):

@@ -17,6 +17,8 @@ from crewlet.statelog.domain import A, Command, Domain, Question, R, Wake
 from crewlet.statelog.envelope import OPERATOR, Author, Envelope
 from crewlet.statelog.operation_id import derived_op_id
 from crewlet.statelog.position import NEVER, Position
+from crewlet.statelog.search.index import SearchIndex
+from crewlet.statelog.search.indexer import with_index
 
 TESTER: Final = Author(name="tester", role=OPERATOR)
 
@@ -40,6 +42,7 @@ class DomainTester:
         self.db = apsw.Connection(":memory:")
         self.tables = schema.Reading(self.db)
         self._operations = 0
+        self._index = None if domain.corpus is None else SearchIndex(domain.corpus)
         schema.prepare(self.db, domain)
 
     @property
@@ -93,6 +96,11 @@ class DomainTester:
 
     def answer(self, question: Question[A, R], args: A) -> Answer[R]:
         """Like `read`, with position and coverage. Raises Rejected and ReadRefused."""
+        if self._index is not None and question.search is not None:
+            self._index.recheck()
+            while self._index.step(self.tables):
+                pass
+            question = with_index(question, self._index)
         value, position, missing = questions.ask(self.tables, self.domain.stream, question, args)
         # A node without data gets the result as JSON.
         value = msgspec.json.decode(msgspec.json.encode(value), type=question.result)

@@ -1,0 +1,156 @@
+"""`crewlet page import` and `export`."""
+
+from __future__ import annotations
+
+import codecs
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from crewlet.cli.exits import FAILED, OK, PARTIAL, REFUSED, Failed
+from crewlet.cli.options import node_option, output_option
+from crewlet.cli.output import Output, encode
+from crewlet.cli.page_options import examples
+from crewlet.cli.state import Json, StateCall
+from crewlet.cli.table import Column
+from crewlet.cli.terminal import visible
+from crewlet.wording import counted
+
+COLUMNS: Final = (
+    Column("action"),
+    Column("file"),
+    Column("id", spare=1),
+    Column("note", free=True),
+)
+
+space_option = click.option(
+    "--space", default="", metavar="SPACE", help="Default: the folder's last one, or the only one."
+)
+dry_run_option = click.option("-n", "--dry-run", is_flag=True, help="Only show what would be done.")
+
+
+class _Terminal:
+    """The node and the progress line of one import or export."""
+
+    def __init__(self, data: Path) -> None:
+        self._call = StateCall(data, writes=True, options={})
+        self._shown = time.monotonic()
+        self._open_line = False
+
+    def read(self, verb: str, args: Mapping[str, object]) -> Json:
+        return self._call.read(verb, args)
+
+    def write(self, verb: str, args: Mapping[str, object]) -> Json:
+        reply = self._call(verb, args)
+        if reply["outcome"] == "pending":
+            raise Failed("the node is behind its log", FAILED)
+        return reply
+
+    def progress(self, doing: str, done: int, total: int) -> None:
+        """Rewrite one line on a terminal; elsewhere print a line every two seconds."""
+        is_terminal = sys.stderr.isatty()
+        if time.monotonic() - self._shown >= (0.1 if is_terminal else 2.0):
+            self._shown, self._open_line = time.monotonic(), is_terminal
+            line = f"crewlet: {doing} {done} of {total}"
+            click.echo(f"\r\x1b[K{line}" if is_terminal else line, err=True, nl=not is_terminal)
+
+    def say(self, text: str) -> None:
+        click.echo("\r\x1b[K" * self._open_line + visible(text), err=True)
+        self._open_line = False
+
+
+@contextmanager
+def _refusals(terminal: _Terminal, what: str) -> Iterator[None]:
+    from crewlet.domains.pages.folder.state import FolderRefused
+
+    try:
+        yield
+    except FolderRefused as refused:
+        for problem in refused.problems:
+            terminal.say(problem)
+        problems = counted(len(refused.problems), "problem")
+        raise Failed(f"{problems}; nothing was {what}", REFUSED) from None
+    except OSError as error:
+        raise Failed(f"{error.filename}: {error.strerror}; nothing was {what}", FAILED) from None
+
+
+def _finish(
+    terminal: _Terminal, out: Output, rows: list[Json], run: Callable[[], None] | None
+) -> int:
+    """Run the plan unless this is a dry run, and print each row that is `done`."""
+    code = OK
+    try:
+        if run is not None:
+            run()
+    except (Failed, OSError) as error:
+        rows = [row for row in rows if row["done"]]
+        terminal.say(f"crewlet: stopped: {error}. Run the command again to do the rest")
+        changed = any(row["action"] not in ("unchanged", "skip") for row in rows)
+        code = PARTIAL if changed else FAILED
+    shown = [row for row in rows if out.format != "table" or row["action"] != "unchanged"]
+    counts = sorted(Counter(row["action"] for row in rows).items())
+    summary = ", ".join(f"{action} {count}" for action, count in counts) or "nothing to do"
+    terminal.say(f"crewlet: {summary}{' (dry run: nothing was changed)' * (run is None)}")
+    if shown or out.format != "table":
+        out.rows(map(encode, shown), COLUMNS)
+    return code
+
+
+def _encoding(context: click.Context, option: click.Parameter, name: str) -> str:
+    try:
+        "a".encode(name)
+        return codecs.lookup(name).name
+    except (LookupError, ValueError):
+        raise click.BadParameter(f"{name!r} is not an encoding; try cp1252") from None
+
+
+@click.command("import", epilog=examples("import docs --space eng --dry-run", "import docs"))
+@click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@space_option
+@dry_run_option
+@click.option("--force", is_flag=True, help="Overwrite pages that changed since the last export.")
+@click.option(
+    "--encoding",
+    default="utf-8",
+    metavar="NAME",
+    callback=_encoding,
+    help="The encoding of the files that are not UTF-8, such as cp1252.",
+)
+@node_option
+@output_option
+def import_folder(data: Path, out: Output, folder: Path, dry_run: bool, **options: Any) -> int:
+    """Create and update the pages of a space from a folder of Markdown.
+
+    Subfolders become parents. If any file is bad or conflicts with its page, nothing is imported.
+    An import never removes a page."""
+    from crewlet.domains.pages.folder.sync import Import
+
+    terminal = _Terminal(data)
+    with _refusals(terminal, "imported"):
+        job = Import(terminal, folder, **options)
+    return _finish(terminal, out, job.rows, None if dry_run else job.run)
+
+
+@click.command("export", epilog=examples("export wiki --space eng", "export wiki --dry-run"))
+@click.argument("folder", type=click.Path(file_okay=False, path_type=Path))
+@space_option
+@dry_run_option
+@click.option("--force", is_flag=True, help="Overwrite files that changed since the last export.")
+@node_option
+@output_option
+def export_folder(data: Path, out: Output, folder: Path, dry_run: bool, **options: Any) -> int:
+    """Write the pages of a space to a folder of Markdown.
+
+    A file that you have changed is kept. An unchanged file whose page is gone is removed."""
+    from crewlet.domains.pages.folder.sync import Export
+
+    terminal = _Terminal(data)
+    with _refusals(terminal, "exported"):
+        job = Export(terminal, folder, **options)
+    return _finish(terminal, out, job.rows, None if dry_run else job.run)

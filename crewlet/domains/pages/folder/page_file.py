@@ -1,0 +1,150 @@
+"""Reads and writes one Markdown file: YAML front matter, then the body."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import date
+from typing import Final
+
+import yaml
+from msgspec import Struct
+
+ID: Final = "crewlet_id"
+KEYS: Final = ("title", ID, "owner", "review_by")
+"""The keys of the front matter that crewlet reads. Any others stay in the page's text."""
+
+_BLOCK: Final = re.compile(
+    r"\A(\s*?^---[ \t]*\n)(.*?)(^(?:---|\.\.\.)[ \t]*(?:\n|\Z))", re.S | re.M
+)
+_OPENING: Final = re.compile(r"\A\s*?^---[ \t]*\n\s*[\w-]+:(?:\s|$)", re.M)
+_OWN_KEY: Final = re.compile(
+    r"""^[ \t{]*["']?(title|crewlet[ _-]id|owner|review[ _-]by)["']?[ \t]*:""", re.M | re.I
+)
+_MARKS: Final = (
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF8, "utf-8-sig"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+_DATE: Final = re.compile(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)(?:[T ]00:00(?::00(?:\.0+)?)?Z?)?")
+
+
+class BadFile(Exception):
+    def __init__(self, line: int, problem: str) -> None:
+        super().__init__(problem)
+        self.line = line
+
+
+class PageFile(Struct, frozen=True):
+    """`fields` has the keys that the file gives, "" for null; `lines` has their line numbers."""
+
+    fields: Mapping[str, str]
+    lines: Mapping[str, int]
+    body: str
+
+
+def decode(data: bytes, encoding: str = "utf-8") -> str:
+    """Return the text of a file; `encoding` is for one that is not UTF-8. Raises BadFile.
+
+    Windows and old Mac line ends become line feeds, unless the first line ends in a bare line feed,
+    as it does in each exported file."""
+    with suppress(UnicodeDecodeError):
+        encoding = encoding if "\x00" in data.decode() else "utf-8"
+    encoding = next((name for mark, name in _MARKS if data.startswith(mark)), encoding)
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError as error:
+        raise BadFile(
+            data.count(b"\n", 0, error.start) + 1,
+            f"this is not {encoding} text; save it as UTF-8, or name its encoding, "
+            "such as --encoding cp1252",
+        ) from None
+    if "\x00" in text:
+        line = text.count("\n", 0, text.index("\x00")) + 1
+        raise BadFile(line, "a NUL character: this is not text, or needs --encoding utf-16-le")
+    if "\r" in text.partition("\n")[0]:
+        return text.replace("\r\n", "\n").replace("\r", "\n")
+    return text
+
+
+def parse(text: str) -> PageFile:
+    """Split off the keys of the front matter that crewlet reads. Raises BadFile."""
+    block = _BLOCK.match(text)
+    if block is None and _OPENING.match(text):
+        raise BadFile(1, "the front matter that starts here has no closing line ---")
+    if block is None or not _OWN_KEY.search(block[2]):
+        return PageFile({}, {}, text)
+    first_line = block[1].count("\n") + 1
+    fields: dict[str, str] = {}
+    lines: dict[str, int] = {}
+    rest, at = "", 0
+    for key, value in _entries(block[2], first_line):
+        name = re.sub(r"[\s-]+", "_", str(key.value).strip().lower())
+        if name not in KEYS:
+            continue
+        line = first_line + block[2].count("\n", 0, key.start_mark.index)
+        if name in fields:
+            raise BadFile(line, f"{name} is given twice, here and in line {lines[name]}")
+        fields[name], lines[name] = _value(name, value, line), line
+        rest += block[2][at : block[2].rfind("\n", 0, key.start_mark.index) + 1]
+        at = block[2].index("\n", value.end_mark.index - 1) + 1
+    rest += block[2][at:]
+    kept = block[1] + rest + block[3] if rest.strip() or not fields else ""
+    return PageFile(fields, lines, kept + text[block.end() :])
+
+
+def _entries(block: str, first_line: int) -> list[tuple[yaml.Node, yaml.Node]]:
+    """Compose without constructing, so that `title: 2024` and `title: No` stay text."""
+    try:
+        root = yaml.compose(block, Loader=yaml.SafeLoader)
+    except (yaml.YAMLError, RecursionError) as error:
+        mark = error.problem_mark if isinstance(error, yaml.MarkedYAMLError) else None
+        problem = error.problem if isinstance(error, yaml.MarkedYAMLError) else "bad characters"
+        raise BadFile(
+            first_line + (block.count("\n", 0, mark.index) if mark else 0),
+            f"the front matter is not valid YAML ({problem}); indent with spaces, and put a "
+            "value that contains : or starts with a symbol in double quotes",
+        ) from None
+    if not isinstance(root, yaml.MappingNode) or root.flow_style:
+        raise BadFile(first_line, "the front matter must have one `key: value` on each line")
+    return list(root.value)
+
+
+def _value(name: str, node: yaml.Node, line: int) -> str:
+    if not isinstance(node, yaml.ScalarNode):
+        raise BadFile(line, f"{name} must be one value; put it in double quotes")
+    text = "" if node.tag.endswith(":null") else str(node.value).strip()
+    if name == "owner":
+        return text.removeprefix("@").lower()
+    if name != "review_by" or not text:
+        return text
+    if found := _DATE.fullmatch(text):
+        with suppress(ValueError):
+            return date(*map(int, found.groups())).isoformat()
+    raise BadFile(line, f"review_by is {text[:40]!r}; write a date as YYYY-MM-DD")
+
+
+def render(fields: Mapping[str, str], body: str) -> str:
+    """Return the text from which `parse` gets exactly these fields and this body."""
+    own = "".join(f"{name}: {_scalar(name, value)}\n" for name, value in fields.items())
+    if body.startswith("---\n"):
+        merged = f"---\n{own}{body[4:]}"
+        with suppress(BadFile):
+            again = parse(merged)
+            if (again.fields, again.body) == (fields, body):
+                return merged
+    return f"---\n{own}---\n{body}"
+
+
+def _scalar(name: str, value: str) -> str:
+    """Write a value without quotes if other programs also read that as the same text."""
+    with suppress(yaml.YAMLError, ValueError, RecursionError):
+        if name == "review_by" or yaml.safe_load(f"key: {value}") == {"key": value}:
+            return value
+    quoted = json.dumps(value, ensure_ascii=False)
+    return re.sub("[\ufeff\ufffe\uffff]", lambda char: f"\\u{ord(char[0]):04x}", quoted)

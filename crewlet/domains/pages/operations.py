@@ -1,0 +1,112 @@
+"""Reads and writes of pages that first check their spaces and seats against the company."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from crewlet.domains.pages import commands, names, questions
+from crewlet.domains.pages.arguments import (
+    Arguments,
+    ChangePage,
+    CreatePage,
+    ListPages,
+    SearchPages,
+    SetSpace,
+)
+from crewlet.domains.pages.results import KnownNames, PageHits, PageList
+from crewlet.domains.parts import Access
+from crewlet.statelog.answers import Answer, Freshness, Written
+from crewlet.statelog.domain import Rejected
+from crewlet.statelog.envelope import SYSTEM, Author
+
+LISTED_SEATS: Final = 30
+
+
+async def declare(access: Access) -> None:
+    """Record the spaces of the company file."""
+    for key in access.company.spaces:
+        await _declare(access, key)
+
+
+async def create(access: Access, args: CreatePage) -> Written:
+    _check_seats(access, args)
+    space = await _writable_space(access, args.space or _default_space(access))
+    return await access.write(commands.CREATE, replace(args, space=space))
+
+
+async def change(access: Access, args: ChangePage) -> Written:
+    _check_seats(access, args)
+    if args.space is not None:
+        await _writable_space(access, args.space)
+    return await access.write(commands.CHANGE, args)
+
+
+async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:
+    await _check_readable(access, args.space)
+    return await access.read(questions.LIST, args)
+
+
+async def search(access: Access, args: SearchPages) -> Answer[PageHits]:
+    await _check_readable(access, args.space)
+    return await access.read(questions.SEARCH, args)
+
+
+async def known_names(access: Access, args: Arguments) -> Answer[Any]:
+    answer: Answer[Any] = await access.read(questions.SPACE_KEYS, args)
+    spaces = sorted({*answer.value, *access.company.spaces})
+    seats = [seat.handle for seat in access.company.seats]
+    return replace(answer, value=KnownNames(spaces, _default_space(access), seats))
+
+
+async def _declare(access: Access, key: str) -> None:
+    area = access.company.spaces[key]
+    space = SetSpace(key=key, unit=area.unit or "", lead=area.lead or "")
+    await access.service.write(commands.SET_SPACE, space, by=Author(name="crewlet", role=SYSTEM))
+
+
+async def _recorded_spaces(access: Access) -> list[str]:
+    answer = await access.service.read(
+        questions.SPACE_KEYS, Arguments(), surface="rest", freshness=Freshness()
+    )
+    return answer.value
+
+
+async def _writable_space(access: Access, text: str) -> str:
+    key = names.space_key(text)
+    if key not in access.company.spaces:
+        raise _unknown_space(access, text)
+    # A write can arrive before `declare` has run for a new revision.
+    if key not in await _recorded_spaces(access):
+        await _declare(access, key)
+    return key
+
+
+async def _check_readable(access: Access, text: str) -> None:
+    """A space that has left the company file keeps its pages."""
+    key = names.space_key(text)
+    if key and key not in access.company.spaces and key not in await _recorded_spaces(access):
+        raise _unknown_space(access, text)
+
+
+def _unknown_space(access: Access, text: str) -> Rejected:
+    spaces = sorted(access.company.spaces)
+    problem = f"there is no space {text!r}" if text else "name a space"
+    return Rejected("unknown_space", f"{problem}; the spaces are {', '.join(spaces)}")
+
+
+def _default_space(access: Access) -> str:
+    spaces = list(access.company.spaces)
+    own = access.company.space_of(access.by.seat) if access.by.seat else ""
+    return own or (spaces[0] if len(spaces) == 1 else "")
+
+
+def _check_seats(access: Access, args: CreatePage | ChangePage) -> None:
+    handles = [args.owner] if isinstance(args.owner, str) and args.owner else []
+    if args.followers is not None:
+        handles += (*args.followers.add, *(args.followers.set or ()))
+    for handle in handles:
+        if access.company.seat(handle) is None:
+            known = ", ".join(seat.handle for seat in access.company.seats[:LISTED_SEATS])
+            raise Rejected("unknown_seat", f"there is no seat {handle!r}; the seats are {known}")

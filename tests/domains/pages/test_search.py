@@ -1,0 +1,125 @@
+"""Ranked search, and the index behind it."""
+
+import pytest
+
+from crewlet.domains.pages import commands, questions
+from crewlet.domains.pages.domain import PAGES
+from crewlet.statelog.search import index as index_module
+from crewlet.statelog.search.index import SearchIndex
+from tests.domains.pages.wiki import Wiki
+
+pytestmark = pytest.mark.certifies(277)
+
+
+def test_a_title_ranks_above_a_body_and_the_snippet_shows_the_words(wiki):
+    filler = "Übrigens: nothing to see here.\n" * 50
+    wiki.new("Notes", f"{filler}We deployed the Größe service on Friday.\n{filler}")
+    wiki.new("Deploying", "Steps.")
+    wiki.new("Deploy", space="ops")
+    assert wiki.found("deploy", space="ENG") == ["eng/Deploying", "eng/Notes"]
+    (hit,) = wiki.read(questions.SEARCH, query="grosse friday").hits
+    assert hit.snippet.startswith("We deployed the Größe service")
+    assert hit.offset == len(filler)
+
+
+def test_all_words_are_wanted_before_beginnings_and_single_words(wiki):
+    wiki.new("a", "rotate the pager keys")
+    wiki.new("b", "keys of kubernetes")
+    assert wiki.found("keys rotate") == ["eng/a"]
+    assert wiki.found("kube") == ["eng/b"]
+    assert wiki.found('"keys pager"') == []
+    loose = wiki.read(questions.SEARCH, query="how do I rotate keys?")
+    assert ([hit.page for hit in loose.hits], loose.matched) == (["eng/a", "eng/b"], "some")
+
+
+@pytest.mark.parametrize(
+    "text, query",
+    [
+        ("本番環境へのデプロイ手順を説明します", "デプロイ"),
+        ("数据库备份每天运行", "备份"),
+        ("数据库备份每天运行", "如何备份数据"),
+        ("用Redis缓存", "redis"),
+        ("배포를 시작합니다", "배포"),
+        ("การสำรองข้อมูลรายวัน", "ข้อมูล"),
+        ("Резервное копирование", "КОПИРОВАНИЕ"),
+        ("النَّسْخ الاحتياطي", "النسخ"),
+        ("डेटा का बैकअप", "बैकअप"),
+        ("Łódź déploiement", "lodz DEPLOIEMENT"),
+    ],
+)
+def test_text_in_other_languages_is_found(wiki, text, query):
+    wiki.new("a", "x\n" * 200 + text)
+    wiki.new("b", "天气 ロプ 포배 कब")
+    assert [hit.snippet for hit in wiki.read(questions.SEARCH, query=query).hits] == [text]
+
+
+def test_a_query_is_never_syntax(wiki):
+    wiki.new("a", "NOT a title: c++ and ENG-7 near body")
+    for query in ("NOT", 'title:"', "(c++", "ENG-7*", "NEAR(", "^body", "-a", "{a}\x00", "a AND"):
+        assert wiki.found(query) == ["eng/a"], query
+    for query in ('"', "*", " ", "\u0301", '""', "😀"):
+        assert wiki.found(query) == []
+    assert wiki.read(questions.SEARCH, query="a").indexing is False
+
+
+def test_search_follows_edits_the_trash_and_purges(wiki):
+    id = wiki.new("a", "old")
+    assert wiki.found("old") == ["eng/a"]
+    wiki.change(id, body="new", if_match=1)
+    assert (wiki.found("old"), wiki.found("new")) == ([], ["eng/a"])
+    wiki.change(id, trashed=True)
+    assert wiki.found("new") == []
+    wiki.change(id, trashed=False)
+    assert wiki.found("new") == ["eng/a"]
+
+
+def caught_up(index, wiki):
+    while index.step(wiki.tester.tables):
+        pass
+    return index
+
+
+def test_an_index_says_that_it_is_behind(wiki, monkeypatch):
+    monkeypatch.setattr(index_module, "STEP_ROWS", 2)
+    index, tables = SearchIndex(PAGES.corpus), wiki.tester.tables
+    for title in "abc":
+        wiki.new(title, "word")
+    index.step(tables)
+    assert (len(index.search(tables, "word").ids), index.search(tables, "word").indexing) == (
+        2,
+        True,
+    )
+    assert not caught_up(index, wiki).search(tables, "word").indexing
+    wiki.new("d", "word")
+    assert index.search(tables, "word").indexing
+
+
+def test_a_purge_removes_the_words_from_the_file(wiki, tmp_path):
+    id = wiki.new("a", "hunter2secret")
+    index = caught_up(SearchIndex(PAGES.corpus, tmp_path / "index"), wiki)
+    wiki.change(id, trashed=True)
+    wiki.write(commands.PURGE, page=id)
+    wiki.new("b")
+    assert caught_up(index, wiki).search(wiki.tester.tables, "hunter2secret").ids == ()
+    index.close()
+    assert b"hunter2secret" not in (tmp_path / "index").read_bytes()
+
+
+@pytest.mark.parametrize("damage", ["missing", "header", "middle", "other rows"])
+def test_a_damaged_or_foreign_index_is_rebuilt(wiki, tmp_path, damage):
+    path, id = tmp_path / "index", wiki.new("a", "word")
+    caught_up(SearchIndex(PAGES.corpus, path), wiki).close()
+    assert path.stat().st_mode & 0o777 == 0o600
+    data = path.read_bytes()
+    if damage == "missing":
+        path.unlink()
+    elif damage == "other rows":
+        wiki = Wiki()
+        wiki.new("b", "other", space="ops")
+        id = wiki.new("c", "word")
+    else:
+        kept = 0 if damage == "header" else 2 * 4096
+        path.write_bytes(data[:kept] + b"\xff" * (len(data) - kept))
+    index = caught_up(SearchIndex(PAGES.corpus, path), wiki)
+    assert index.search(wiki.tester.tables, "word").ids == (id,)
+    index.close()
