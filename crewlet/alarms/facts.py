@@ -9,6 +9,7 @@ from msgspec import Struct, field
 
 from crewlet.broker.health import Trouble
 from crewlet.record.rows import RecordHealth
+from crewlet.statelog.status import CopyStatus
 from crewlet.turns.outage import Outage
 from crewlet.turns.running import RunningTurn
 
@@ -66,6 +67,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     record: RecordHealth = field(default_factory=RecordHealth)
     reads: int = 0
     partial_reads: int = 0
+    copies: tuple[CopyStatus, ...] = ()
 
 
 class FleetFacts(Struct, frozen=True, kw_only=True):

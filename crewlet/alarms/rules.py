@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from crewlet.alarms.alarm import CODES, Alarm
 from crewlet.alarms.facts import Backlog, FleetFacts, NodeFacts, Refusal
+from crewlet.alarms.state_logs import log_alarms
 from crewlet.broker.health import STORAGE_FULL
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP
 from crewlet.wording import counted
@@ -54,7 +55,7 @@ _RECORD: Final = {
 
 def node_alarms(facts: NodeFacts) -> list[Alarm]:
     """Return the alarms of one node and its seats."""
-    rules = (_broker, _behind, _stuck, _held, _refused, _record, _history)
+    rules = (_broker, _behind, _stuck, _held, _refused, _record, _history, log_alarms)
     found = [alarm for rule in rules for alarm in rule(facts)]
     found += _stalled(facts.backlogs or (), facts.now)
     return ordered(replace(alarm, node=facts.node) for alarm in found)

@@ -32,6 +32,17 @@ class UnknownVerb(Failed):
     """The node runs a version that lacks the verb."""
 
 
+class NoReply(Failed):
+    """The request was sent, and it may have run."""
+
+
+_FAILURES: Final[Mapping[str, type[Failed]]] = {
+    "unknown_verb": UnknownVerb,
+    "no_answer": NoReply,
+    "stopping": NoReply,
+}
+
+
 def ask(
     data: Path, verb: str, args: Mapping[str, object] | None = None, *, follow: bool = False
 ) -> Iterator[bytes]:
@@ -55,10 +66,10 @@ def ask(
     except NotRunning:
         raise Failed(not_running(data), REFUSED) from None
     except CallFailed as error:
-        kind = UnknownVerb if error.failure.code == "unknown_verb" else Failed
+        kind = _FAILURES.get(error.failure.code, Failed)
         raise kind(error.failure.message, error.failure.exit) from None
     except NoAnswer as error:
-        raise Failed(f"the node on {data} did not reply completely: {error}", FAILED) from None
+        raise NoReply(f"the node on {data} did not reply completely: {error}", FAILED) from None
     except ValueError as error:
         raise Failed(str(error), FAILED) from None
 

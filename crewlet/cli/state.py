@@ -5,14 +5,16 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import wraps
 from pathlib import Path
+from random import SystemRandom
 from typing import Any, Final, TypeAlias
 
 import click
 
 from crewlet.cli.exits import FAILED, Failed
-from crewlet.cli.node_client import ask
+from crewlet.cli.node_client import NoReply, ask
 from crewlet.cli.options import node_option, output_option
 from crewlet.cli.terminal import visible
 from crewlet.wording import counted
@@ -58,13 +60,7 @@ class StateCall:
     def __call__(self, verb: str, args: Mapping[str, object] | None = None) -> Json:
         """Send the command's own verb. Raises Failed, also if a write's outcome is unknown."""
         args = {**(args or {}), **self.options}
-        reply = self._send("state.write" if self.writes else "state.read", verb, args)
-        if self.writes and reply["outcome"] == "unknown":
-            raise Failed(
-                "the broker did not confirm the write, so it may or may not have taken effect; "
-                f"to find out, run the same command with --op-id {reply['op_id']}",
-                FAILED,
-            )
+        reply = self._write(verb, args) if self.writes else self.read(verb, args)
         for note in _write_notes(reply) if self.writes else _read_notes(reply):
             click.echo(f"crewlet: {visible(note)}", err=True)
         return reply
@@ -72,6 +68,24 @@ class StateCall:
     def read(self, verb: str, args: Mapping[str, object] | None = None) -> Json:
         """Read at linearizable, for a command that needs the state before it writes."""
         return self._send("state.read", verb, args or {})
+
+    def _write(self, verb: str, args: Mapping[str, object]) -> Json:
+        """The id is made here, so that it is known also if the node never answers."""
+        from crewlet.statelog.operation_id import new_op_id
+
+        op_id = args.get("op_id") or new_op_id(datetime.now(UTC), SystemRandom())
+        try:
+            reply = self._send("state.write", verb, {**args, "op_id": op_id})
+            if reply["outcome"] != "unknown":
+                return reply
+            cause = "the broker did not confirm the write"
+        except NoReply as error:
+            cause = str(error)
+        raise Failed(
+            f"{cause}\nthe write may have taken effect; to find out, run the same command with "
+            f"--op-id {op_id}",
+            FAILED,
+        )
 
     def _send(self, kind: str, verb: str, args: Mapping[str, object]) -> Json:
         (row,) = ask(self.data, kind, {"verb": verb, "args": args})
@@ -112,9 +126,9 @@ def _write_notes(reply: Json) -> list[str]:
 
 def _read_notes(reply: Json) -> list[str]:
     notes, level, lag = [], reply["level"], reply["lag"]
-    if level != "linearizable" and lag is None:
+    if level == "stale" and lag is None:
         notes.append(f"read at {level}; {reply['node']} could not measure its lag")
-    elif level != "linearizable" and lag["records"]:
+    elif level != "linearizable" and lag and lag["records"]:
         behind = counted(lag["records"], "record")
         notes.append(f"read at {level}; {reply['node']} is {behind} behind")
     if not reply["complete"]:

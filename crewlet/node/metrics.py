@@ -17,6 +17,7 @@ import structlog
 
 from crewlet.alarms import CODES
 from crewlet.alarms.facts import Backlog, FleetFacts
+from crewlet.statelog.status import CopyStatus
 from crewlet.telemetry import instruments as names
 from crewlet.telemetry.metrics import Counts, Values
 from crewlet.version import __version__
@@ -110,6 +111,7 @@ class NodeMetrics:
             **self._totals(),
             **shared,
             **({} if mail is None else self._mail(backlogs)),
+            **_of_copies(own.copies),
             names.SEATS: {(state,): count for state, count in seats.items()},
             names.RUNNING: {(): len(own.turns)},
             names.RECORD_SIZE: {(): own.record.bytes},
@@ -141,7 +143,21 @@ class NodeMetrics:
             names.DROPPED: {(): record.dropped},
             names.READS: {(): node.history.reads},
             names.PARTIAL: {(): node.history.partial},
+            names.LOG_READS: {**node.state_logs.reads},
+            names.LOG_WRITES: {**node.state_logs.writes},
         }
+
+
+def _of_copies(copies: Sequence[CopyStatus]) -> Values:
+    """A figure that is unknown is left out, because 0 would look healthy."""
+    return {
+        names.LOG_SERVING: {(one.domain,): int(not one.refusal) for one in copies},
+        names.LOG_SEQUENCE: {(one.domain,): one.seq for one in copies},
+        names.LOG_LAG: {(one.domain,): one.lag for one in copies if one.lag is not None},
+        names.LOG_RETAINED: {(one.domain,): one.retained for one in copies},
+        names.LOG_SIZE: {(one.domain,): one.bytes for one in copies if one.ceiling},
+        names.LOG_CEILING: {(one.domain,): one.ceiling for one in copies if one.ceiling},
+    }
 
 
 async def reports_for_fleet(node: Node) -> bool:

@@ -62,7 +62,7 @@ from crewlet.node.record import open_record
 from crewlet.node.router_takeover import RouterTakeover
 from crewlet.node.seat_factory import Reflect, SeatFactory
 from crewlet.node.seat_handlers import SeatHandlers
-from crewlet.node.state_logs import StateLogRunner, check_state_logs
+from crewlet.node.state_logs import StateLogRunner, check_state_logs, log_trouble
 from crewlet.node.telemetry import Telemetry
 from crewlet.node.verbs import AdminServer
 from crewlet.node.wakes import NodeWakes
@@ -242,7 +242,7 @@ class Node:
     async def _start_interfaces(self) -> None:
         if self._web is not None and self._has_role("ingress"):
             api = self.settings.api
-            app = make_app(self.edge, trouble=self.trouble, tracer=self.telemetry.tracer)
+            app = make_app(self.edge, trouble=self._unready, tracer=self.telemetry.tracer)
             await self._web.start(app, api.host, api.port)
             self._closers.push_async_callback(self._web.stop)
         if self._has_role("ingress"):
@@ -273,6 +273,9 @@ class Node:
             lease_ttl_s=self._timing.ttl_s,
             seal=self._seal,
         )
+
+    def _unready(self) -> Trouble | None:
+        return self.trouble() or log_trouble(self.state_logs)
 
     def _on_failure(self, reason: str) -> None:
         """Ask for a stop because the actors or the broker failed. The messages stay queued."""

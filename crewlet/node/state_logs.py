@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from actors.ports import Clock
+from crewlet.broker.health import Trouble
 from crewlet.broker.logs import HasStateLogs
 from crewlet.broker.port import CompanyBroker
 from crewlet.company import Company
@@ -45,6 +46,14 @@ def check_state_logs(company: Company, broker: CompanyBroker | None, stream_type
                 f"{uses}, and `stream.type: memory` would lose its log when the node stops; "
                 "use `embedded` or `nats`"
             )
+
+
+def log_trouble(service: StateLogService) -> Trouble | None:
+    """Why a default read would be refused. `/ready` shows any client the code and the summary."""
+    for copy in service.statuses():
+        if copy.refusal:
+            return Trouble(copy.refusal, f"this node refuses reads of {copy.domain}", copy.detail)
+    return None
 
 
 class StateLogRunner:

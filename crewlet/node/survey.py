@@ -100,6 +100,7 @@ class Survey:
             record=node.record.health(),
             reads=reads,
             partial_reads=partial_reads,
+            copies=node.state_logs.statuses(),
         )
 
     async def of_fleet(self, mail: Mail, *, ages: bool = False) -> FleetFacts:

@@ -28,6 +28,7 @@ from crewlet.statelog.search.indexer import Indexer
 from crewlet.statelog.store import MemoryFile, Store
 from crewlet.statelog.trim import Floor
 from crewlet.statelog.writer import Writer
+from crewlet.statelog.writes import ceiling
 
 MAX_BYTES: Final = 2**30
 START_S: Final = 10.0
@@ -135,6 +136,13 @@ class Replica:
 
     def health(self) -> Health:
         return self._applier.health()
+
+    def usage(self) -> tuple[int, int]:
+        """The log's estimated size and its ceiling for ordinary appends, in bytes; 0 if unknown."""
+        progress = self._applier.progress
+        if progress.log is None:
+            return 0, 0
+        return progress.log_bytes, ceiling(progress.log.max_bytes, self.domain.max_record_bytes)
 
     def digest(self) -> str:
         """A digest of the replicated rows. It reads them all on the event loop."""

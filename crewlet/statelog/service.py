@@ -21,6 +21,7 @@ from crewlet.statelog.floors import Floors
 from crewlet.statelog.position import Position
 from crewlet.statelog.refusals import BadParams, LogRefusal, ReadRefused, WriteRefused
 from crewlet.statelog.register import DomainSpec, checked_register
+from crewlet.statelog.status import CopyStatus, status_of
 from crewlet.statelog.supervisor import RESTARTS, CompanionFactory, ReplicaSlot, ReplicaSupervisor
 from crewlet.statelog.surfaces import resolve
 
@@ -61,9 +62,9 @@ class StateLogService:
         self.clock = clock
         self.folder = folder
         self.floors = Floors()
-        self.reads: Counter[tuple[str, str, str]] = Counter()
+        self.reads: Counter[tuple[str, ...]] = Counter()
         """By domain, level and outcome: `served` or the code of the refusal."""
-        self.writes: Counter[tuple[str, str]] = Counter()
+        self.writes: Counter[tuple[str, ...]] = Counter()
         """By domain and outcome or reason."""
         self._make = make
         self._companions: list[CompanionFactory] = []
@@ -112,8 +113,9 @@ class StateLogService:
         slot = self._slots.get(name)
         return None if slot is None else slot.replica
 
-    def slots(self) -> tuple[ReplicaSlot, ...]:
-        return tuple(self._slots.values())
+    def statuses(self) -> tuple[CopyStatus, ...]:
+        """The state of each domain's copy. It makes no call to the broker."""
+        return tuple(map(_status, self._slots.values()))
 
     def raise_floor(self, position: Position) -> None:
         """Have all later reads of seats and operators on that log include `position`."""
@@ -179,6 +181,13 @@ def read_refusal_of(slot: ReplicaSlot) -> ReadRefused:
     """The refusal of every read while a slot has no replica."""
     codes = (code for kind, code in _READ_CODES.items() if isinstance(slot.error, kind))
     return ReadRefused(next(codes, "behind" if slot.error is None else "stalled"), slot.reason)
+
+
+def _status(slot: ReplicaSlot) -> CopyStatus:
+    if slot.replica is None:
+        refusal = read_refusal_of(slot)
+        return CopyStatus(domain=slot.domain.name, refusal=refusal.code, detail=refusal.detail)
+    return status_of(slot.domain.name, slot.replica.health(), slot.replica.usage())
 
 
 def _knows_lag(slot: ReplicaSlot) -> bool:

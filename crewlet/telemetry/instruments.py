@@ -129,6 +129,29 @@ READS: Final = Instrument("crewlet.history.reads", "counter", "{read}", "History
 PARTIAL: Final = Instrument(
     "crewlet.history.partial", "counter", "{read}", "History reads from which a node was missing."
 )
+_DOMAIN: Final = ("domain",)
+LOG_SERVING: Final = Instrument(
+    "crewlet.log.serving", "gauge", "{copy}", "1 if the copy answers a default read.", _DOMAIN
+)
+LOG_SEQUENCE: Final = Instrument(
+    "crewlet.log.sequence", "gauge", "{record}", "Sequence of the last applied record.", _DOMAIN
+)
+LOG_LAG: Final = Instrument(
+    "crewlet.log.lag", "gauge", "{record}", "Records not yet applied; absent if unknown.", _DOMAIN
+)
+LOG_RETAINED: Final = Instrument(
+    "crewlet.log.retained", "gauge", "{record}", "Records that this node cannot apply.", _DOMAIN
+)
+LOG_SIZE: Final = Instrument("crewlet.log.size", "gauge", "By", "Size of the state log.", _DOMAIN)
+LOG_CEILING: Final = Instrument(
+    "crewlet.log.ceiling", "gauge", "By", "Size at which the state log is full.", _DOMAIN
+)
+LOG_READS: Final = Instrument(
+    "crewlet.log.reads", "counter", "{read}", "State log reads.", (*_DOMAIN, "level", "outcome")
+)
+LOG_WRITES: Final = Instrument(
+    "crewlet.log.writes", "counter", "{write}", "State log writes.", (*_DOMAIN, "outcome")
+)
 ALARM: Final = Instrument(
     "crewlet.alarm", "gauge", "{alarm}", "Alarms that are raised now.", ("code",)
 )

@@ -68,7 +68,7 @@ def make_app(
     Webhooks go to `POST /webhooks/VENDOR`, to `/webhooks/VENDOR/EVENT` if the vendor names the
     event only in the URL, or to `/webhooks/generic/NAME`. `GET /health` is 200 while the process
     serves, also during a drain. `GET /ready` is 503 during startup, during a drain, and while
-    `trouble` reports that the broker takes no messages.
+    `trouble` reports that the broker takes no messages or that a state log cannot be read.
     """
     webhooks = Webhooks(edge, limits, tracer)
 

@@ -11,6 +11,7 @@ from crewlet.alarms.facts import Backlog, DeadLetters, FleetFacts, NodeFacts, Re
 from crewlet.alarms.rules import dated, fleet_alarms, node_alarms
 from crewlet.broker.health import SERVER_DOWN, STORAGE_FULL, Trouble
 from crewlet.record.rows import Gap, RecordHealth
+from crewlet.statelog.status import CopyStatus
 from crewlet.turns.outage import Outage
 from crewlet.turns.running import RunningTurn
 
@@ -34,6 +35,10 @@ def outage(hold, minutes=9, **more):
 def mail(seat="dev", **changed):
     known = {"waiting": 2, "in_flight": 0, "oldest": ago(9)}
     return {"backlogs": (Backlog(seat=seat, **{**known, **changed}),)}
+
+
+def copy(**status):
+    return {"copies": (CopyStatus(domain="tracker", **status),)}
 
 
 def refusal(minutes):
@@ -68,6 +73,12 @@ RAISED = [
     ("record_unwritable", NOW, {"record": RecordHealth(state="unwritable", detail="chown")}),
     ("record_dropping", ago(9), dropped(5, 1)),
     ("history_partial", NOW, {"reads": 3, "partial_reads": 1}),
+    ("log_wrong_stream", NOW, copy(refusal="wrong_stream")),
+    ("log_wrong_stream", NOW, copy(truncated="n2 has applied record 9")),
+    ("log_evicted", NOW, copy(refusal="evicted")),
+    ("log_stalled", NOW, copy(refusal="stalled", detail="disk I/O error")),
+    ("log_retained", NOW, copy(refusal="deferred_scope_unknown", retained=1)),
+    ("log_nearly_full", NOW, copy(bytes=80, ceiling=100)),
 ]
 
 QUIET = [
@@ -81,6 +92,7 @@ QUIET = [
     mail(in_flight=1),
     *(mail(state=state) for state in ("paused", "held", "run", "working", "slot", "provider")),
     refusal(16),
+    copy(refusal="behind", bytes=79, ceiling=100),
     dropped(5, 6),
     dropped(0, 1),
 ]

@@ -21,7 +21,7 @@ from crewlet.events.phases import AuxiliarySpend, Round, Spend
 from crewlet.telemetry import instruments
 from crewlet.telemetry.metrics import MAX_NAMES, Counts
 from tests.alarms.test_fleet import UNPLACEABLE
-from tests.node.operated import Operated, on_nodes
+from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
 
 ROOT = Path(__file__).parents[2]
@@ -134,6 +134,10 @@ def test_a_meter_gets_the_same_metrics_also_from_a_second_node_of_the_process(mo
         return {metric.name: metric.data.data_points for metric in metrics}
 
     async def test(one: Operated, two: Operated) -> None:
+        await one.one(
+            "state.write", verb="page.new", args={"space": "eng", "title": "a", "body": "b"}
+        )
+        await one.one("state.read", verb="page.ls")
         await use_everything(one)
         points = read()
         assert set(points) >= {each.name for each in instruments.ALL}
@@ -142,7 +146,7 @@ def test_a_meter_gets_the_same_metrics_also_from_a_second_node_of_the_process(mo
         (turns,) = points["messaging.process.duration"]
         assert turns.explicit_bounds == instruments.TURN_DURATION.bounds
 
-    on_nodes(test, "n1", "n2")
+    on_nodes(test, "n1", "n2", company=f"{COMPANY}space: eng\n")
     after = read()
     assert sum(point.value for point in after["crewlet.turns"]) == 1
     assert "crewlet.seats" not in after
