@@ -12,7 +12,6 @@ from actors.ports import Clock
 from crewlet.approvals import wording
 from crewlet.approvals.acts import Act, act_of
 from crewlet.company import Company
-from crewlet.company.approvals import approvers_of
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.queue.decode import conversation_identity, event_of
@@ -65,7 +64,7 @@ class TakeVerdicts:
         act = act_of(event, company)
         if act is None or not act.said:
             return False
-        if not act.operator and act.person not in approvers_of(company, waiting[0].handle):
+        if not act.operator and act.person not in company.approvers_of(waiting[0].handle):
             return False
         said = wording.read_answer(act.said)
         run = next((run for run in waiting if _may_answer(run, event, act, said)), None)

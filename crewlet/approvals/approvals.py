@@ -15,7 +15,6 @@ from actors.ports import Clock
 from crewlet.approvals import wording
 from crewlet.approvals.decision import Approved, Decision, Parked, Refused
 from crewlet.company import Company
-from crewlet.company.approvals import approvers_of
 from crewlet.events import types
 from crewlet.runs.events import ENDS
 from crewlet.runs.request import Request
@@ -124,7 +123,7 @@ class Approvals:
             origin,
             text,
             request,
-            of=approvers_of(company, handle),
+            of=company.approvers_of(handle),
             within=timedelta(seconds=company.approvals.expire_s),
         )
         return Parked(run_id)

@@ -21,7 +21,6 @@ from crewlet.approvals.answers import decide
 from crewlet.approvals.approvals import run_id_of
 from crewlet.approvals.wording import how_to_reply
 from crewlet.company import Company
-from crewlet.company.approvals import approvers_of
 from crewlet.coordination.store import FOLLOWERS, Entry, update_row
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, encode, types
@@ -185,7 +184,7 @@ class LoopGuard:
             "Yes resumes it; no drops the messages that wait."
         )
         run_id = run_id_of("loop", seat.handle, conversation)
-        of = approvers_of(company, seat.handle)
+        of = company.approvers_of(seat.handle)
         return await self._runs.ask_person(
             seat.handle, run_id, origin, text, Request(kind="loop"), of=of
         )

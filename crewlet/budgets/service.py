@@ -200,7 +200,9 @@ class Budgets:
         seat = company.seat(turn.seat.handle)
         if seat is None:  # removed by a revision during its turn
             return tuple(one for one in company.budgets if one.kind == "company")
-        return tuple(one for one in reversed(company.budgets) if one.covers(seat))
+        return tuple(
+            one for one in reversed(company.budgets) if one.covers(seat.handle, seat.unit_path)
+        )
 
     def _patience_s(self, turn: Turn) -> float:
         """Waiting must not run into the turn's timeout, which would cost an attempt."""

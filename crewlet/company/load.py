@@ -12,23 +12,23 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from crewlet.company.answers import read_posting
-from crewlet.company.approvals import read_approvals
-from crewlet.company.budget import read_budgets
 from crewlet.company.doubts import warn_of_accounts, warn_of_domains, warn_of_route
 from crewlet.company.handlers import check_agent_models, read_handler
 from crewlet.company.keys import COMPANY_SECTIONS
-from crewlet.company.memory import read_memory
 from crewlet.company.model import Company, Route
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, nearest
+from crewlet.company.read_answers import read_posting
+from crewlet.company.read_approvals import read_approvals
 from crewlet.company.read_areas import read_area_tools, read_areas
-from crewlet.company.read_integrations import read_integrations, url_fault
+from crewlet.company.read_budgets import read_budgets
+from crewlet.company.read_integrations import read_integrations
+from crewlet.company.read_memory import read_memory
 from crewlet.company.read_models import read_models
+from crewlet.company.read_workspaces import read_workspaces
 from crewlet.company.reader import SectionReader, SectionValues
 from crewlet.company.references import Reference, references
 from crewlet.company.schedules import read_schedules, read_timezone
 from crewlet.company.seats import Directory, build_units, managed, place_roles
-from crewlet.company.workspace import read_workspaces
 from crewlet.company.yaml import LIBYAML_ABOVE, MAX_BYTES, blame_odd_spaces, read_yaml
 
 SOURCES: Final = (
@@ -170,7 +170,7 @@ def _build(record: SectionValues, directory: Directory) -> Company:
         workspaces=read_workspaces(record, directory),
         models=read_models(record, report),
         approvals=read_approvals(record, directory),
-        posting=read_posting(record, directory, url_fault),
+        posting=read_posting(record, directory),
         remembering=read_memory(record, directory),
         projects=projects,
         spaces=spaces,

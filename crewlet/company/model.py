@@ -250,6 +250,13 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         """Return the handles of the seats that manage this one."""
         return tuple(self._managers.get(handle, ()))
 
+    def approvers_of(self, handle: str) -> tuple[str, ...]:
+        """The humans who may answer the seat's questions. Without any, only an operator can."""
+        if (named := self.approvals.approvers.get(handle)) is not None:
+            return named
+        humans = tuple(seat.handle for seat in self.seats if not seat.is_agent)
+        return tuple(one for one in self.managers_of(handle) if one in humans) or humans
+
     # Indexes, built on first use: every routed event looks seats up, and there may be 10,000.
 
     @cached_property

@@ -6,7 +6,6 @@ import pytest
 
 from crewlet.approvals.wording import Answer, canonical, read_answer
 from crewlet.company import check_text, parse_company
-from crewlet.company.approvals import approvers_of
 
 PEOPLE = "{name: Ada, kind: human, manages: [a]}, {name: Bob, kind: human}"
 
@@ -16,7 +15,7 @@ def test_the_innermost_approvers_win_over_managers_and_all_humans() -> None:
         f"{{name: O, roles: [{PEOPLE}, name: A, name: B], units: [{{name: U, approvers: [Bob], "
         "roles: [name: C, {name: D, approvers: [ada]}, {name: E, approvers: []}]}]}"
     )
-    found = [approvers_of(company, handle) for handle in "abcde"]
+    found = [company.approvers_of(handle) for handle in "abcde"]
     assert found == [("ada",), ("ada", "bob"), ("bob",), ("ada",), ()]
 
 

@@ -52,7 +52,7 @@ class BudgetVerbs:
         service = self._node.agents.budgets
         assert service is not None
         for budget in self._node.company.budgets:
-            if seat is None or budget.covers(seat):
+            if seat is None or budget.covers(seat.handle, seat.unit_path):
                 for usage in await service.usages([budget]):
                     yield _row(usage)
 
