@@ -130,7 +130,7 @@ class Update(Arguments, kw_only=True):
         self.labels = _list("labels", self.labels, fields.label)
         self.followers = _list("followers", self.followers, fields.handle)
         self.references = _list("references", self.references, fields.reference)
-        self.comment = fields.text("the comment", self.comment).strip("\r\n")
+        self.comment = fields.text("the comment", self.comment).strip("\r\n").rstrip()
         if self.take and self.assignee is not UNSET:
             raise ValueError("give either `take` or `assignee`")
 
@@ -151,10 +151,10 @@ class Comment(Arguments, kw_only=True):
     def __post_init__(self) -> None:
         self.key = fields.key(self.key)
         self.choice = _optional(self.choice, fields.option) or ""
-        self.text = fields.text("the text", self.text).strip("\r\n") or self.choice
+        self.text = fields.text("the text", self.text).strip("\r\n").rstrip() or self.choice
         self.ask = _optional(self.ask, fields.handle)
         self.options = fields.each("options", self.options, fields.option)
-        if not self.text.strip():
+        if not self.text:
             raise ValueError("the text of a comment must not be empty")
         if self.options and not self.ask:
             raise ValueError("`options` needs `ask`, the handle that should choose")

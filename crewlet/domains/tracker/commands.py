@@ -49,12 +49,9 @@ from crewlet.statelog.domain import Command, Deciding, Draft, Rejected, Tables, 
 
 
 class CreateItem(Create, kw_only=True):
-    """`mentions` has the seats that the texts mention, and `default_project` the caller's project.
-
-    Both come from the company, which a command cannot read."""
+    """`mentions` has the seats that the texts mention. Without `project`, it is the parent's."""
 
     mentions: tuple[str, ...] = ()
-    default_project: str = ""
 
 
 class UpdateItem(Update, kw_only=True):
@@ -67,7 +64,7 @@ class AddComment(Comment, kw_only=True):
 
 def _project_of(tables: Tables, args: CreateItem) -> str:
     parent = find(tables, args.parent) if args.parent else None
-    return args.project or (parent.project if parent else args.default_project)
+    return args.project or (parent.project if parent else "")
 
 
 def _create_scope(tables: Tables, args: CreateItem) -> tuple[str, ...]:

@@ -15,7 +15,6 @@ from crewlet.domains.tracker.links import (
 )
 from crewlet.domains.tracker.records import ItemRecord, SetEdit
 from crewlet.statelog.domain import Rejected, Tables
-from crewlet.statelog.envelope import SYSTEM
 from crewlet.statelog.search.corpus import stamp
 
 MAX_ENTRIES: Final = 50
@@ -57,7 +56,7 @@ def edit(tables: Tables, change: Change, record: ItemRecord) -> None:
 
 def follow(tables: Tables, change: Change) -> None:
     """Make the author's seat a follower of the item."""
-    if (seat := change.by.seat) and change.by.role != SYSTEM:
+    if seat := change.by.seat:
         tables.execute("REPLACE INTO tag VALUES (?, 'followers', ?)", (change.item.id, seat))
 
 

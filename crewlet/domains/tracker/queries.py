@@ -60,6 +60,13 @@ class ListItems(Filter, kw_only=True):
     mine: Annotated[bool, Meta(description="Items assigned to you.")] = False
     asked_of_me: Annotated[bool, Meta(description="Items with an open question to you.")] = False
 
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.mine and (self.assignee or self.unassigned):
+            raise ValueError("give only one of `mine`, `assignee` and `unassigned`")
+        if self.asked_of_me and self.asked_of:
+            raise ValueError("give either `asked_of_me` or `asked_of`")
+
 
 class OneItem(Arguments, kw_only=True):
     key: Key

@@ -139,5 +139,14 @@ class SeatLoad(Struct, kw_only=True):
     asked: int = 0
 
 
+class ProjectView(Struct, frozen=True):
+    key: str
+    unit: str | None
+    lead: str | None
+
+
 class Load(Struct, frozen=True):
+    """`projects` has those of the company file."""
+
     seats: list[SeatLoad]
+    projects: list[ProjectView] = []

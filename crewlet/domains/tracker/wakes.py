@@ -13,6 +13,8 @@ from crewlet.statelog.domain import Tables, Wake
 REASONS: Final = ("assigned", "asked", "answered", "mentioned", "unblocked", "followed")
 """Why a seat is woken, strongest first. The lead's reason, `unclaimed`, comes from `lead_of`."""
 
+MAX_SAID: Final = 2000
+
 _LISTS: Final = (*TAG_KINDS, "blocked_by")
 
 
@@ -30,7 +32,7 @@ def wakes_of(tables: Tables, change: Change) -> tuple[Wake, ...]:
         to=to,
         lead_of=item.project if not to and _is_unclaimed(change) else "",
         progress="state" in change.fields,
-        metadata=_metadata(tables, item),
+        metadata=_metadata(tables, item) | _said(change),
     )
     return (wake, *unblocked_wakes(tables, change, f"is {item.state}"))
 
@@ -61,6 +63,12 @@ def _metadata(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
         "priority": item.priority,
         "labels": tuple(sorted(tags_of(tables, item, "labels"))),
     }
+
+
+def _said(change: Change) -> dict[str, str]:
+    """A short comment by itself, with which a person can answer the loop guard."""
+    text = change.comment.text if change.comment else ""
+    return {"said": text} if 0 < len(text) <= MAX_SAID else {}
 
 
 def _concerned(change: Change, followers: Iterable[str]) -> dict[str, str]:

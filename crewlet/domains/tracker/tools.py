@@ -1,0 +1,117 @@
+"""The tools `work_*`, with the descriptions that models read."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+from msgspec import Meta, Struct
+from msgspec.structs import replace
+
+from crewlet.domains.parts import Access, DomainTool
+from crewlet.domains.tracker import operations
+from crewlet.domains.tracker.arguments import Comment, Create, Update
+from crewlet.domains.tracker.queries import ListItems, OneItem, Show
+from crewlet.statelog.answers import Answer
+from crewlet.statelog.domain import Rejected
+
+LATEST_COMMENTS: Final = 20
+LATEST_TURNS: Final = 5
+
+TEXT_BYTES: Final = 60 * 1024
+"""The most that one text may take as JSON, so that it fits into an answer with the other fields."""
+
+
+class Get(OneItem, kw_only=True):
+    comments_before: Annotated[
+        int, Meta(ge=0, le=10**9, description="Show the comments before the one with this number.")
+    ] = 0
+    whole: Annotated[
+        Literal["body"] | Annotated[int, Meta(ge=1, lt=10**9)] | None,
+        Meta(description="Return only one text that was cut: `body`, or a comment's number."),
+    ] = None
+    offset: Annotated[int, Meta(ge=0, description="With `whole`: the `next_offset`.")] = 0
+
+
+class WholeText(Struct, frozen=True):
+    key: str
+    text: str
+    next_offset: int | None
+
+
+async def get(access: Access, args: Get) -> Answer[Any]:
+    if args.whole is not None:
+        return await _whole(access, args)
+    show = Show(key=args.key, comments=LATEST_COMMENTS, comments_before=args.comments_before)
+    answer = await operations.show(access, show)
+    return replace(answer, value=replace(answer.value, turns=answer.value.turns[-LATEST_TURNS:]))
+
+
+async def _whole(access: Access, args: Get) -> Answer[Any]:
+    number = args.whole if isinstance(args.whole, int) else 0
+    show = Show(key=args.key, comments=1, comments_before=number + 1)
+    answer = await operations.show(access, show)
+    item = answer.value
+    if number > item.comment_count:
+        raise Rejected("not_found", f"{item.key} has no comment {number}")
+    rest = part = (item.comments[0].text if number else item.body)[args.offset :]
+    while len(msgspec.json.encode(part)) > TEXT_BYTES:
+        part = part[: len(part) // 2]
+    next_offset = args.offset + len(part) if len(part) < len(rest) else None
+    return replace(answer, value=WholeText(item.key, part, next_offset))
+
+
+TOOLS: Final = (
+    DomainTool(
+        name="work_list",
+        description="List items of the company's tracker: open ones, most urgent first, unless you "
+        "filter otherwise. `mine` is your work, `asked_of_me` has questions that wait for your "
+        "answer, and `unassigned` with `blocked: false` is work that you can take. `text` searches "
+        "titles and bodies: do that before you file something that may exist. `waits_for` names "
+        "the open items that block one. If `next` is not null, pass it as `after` for more.",
+        args=ListItems,
+        run=operations.list_items,
+    ),
+    DomainTool(
+        name="work_get",
+        description="Read one item of the tracker: its body, latest comments, open `questions`, "
+        "parent, children, blockers, latest changes and what its turns have cost. Read an item "
+        "before you work on it. If a text ends in a `[cut: ...]` mark, ask for it with `whole`.",
+        args=Get,
+        run=get,
+    ),
+    DomainTool(
+        name="work_create",
+        description="File an item in the tracker and return its key. The assignee is woken with "
+        "the title and body and knows nothing else, so make the body complete. Use `parent` for a "
+        "part of a larger item, and `blocked_by` for work that must wait: its assignee is woken "
+        "again when the last blocker ends. You follow what you file and are woken when it "
+        "changes, so do not poll.",
+        args=Create,
+        run=operations.create,
+        writes=True,
+    ),
+    DomainTool(
+        name="work_update",
+        description="Change an item. Give only what changes; null clears a field. To start on free "
+        'work send `take: true` with `state: "doing"`: if that is refused as `taken`, the '
+        "colleague in `by` has it, so leave it. To finish, set `state` to `review` or `done` and "
+        "say the result in `comment`. `assignee` hands it on. Lists take an object, never a bare "
+        'list: `labels: {"add": ["bug"]}`, `blocked_by: {"remove": ["ENG-3"]}`, '
+        '`followers: {"remove": ["me"]}`, or `{"set": [...]}`.',
+        args=Update,
+        run=operations.update,
+        writes=True,
+    ),
+    DomainTool(
+        name="work_comment",
+        description="Comment on an item. Each comment wakes its assignee and followers, so write "
+        "only what is news and never just thanks. `ask` puts a question to one colleague, with "
+        "`options` if it is a decision; it stays open until answered, and the answer wakes you, so "
+        "end your turn instead of waiting. To answer a question, give its comment number as "
+        "`answers`, and `choice` if it has options.",
+        args=Comment,
+        run=operations.comment,
+        writes=True,
+    ),
+)
