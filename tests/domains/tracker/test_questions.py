@@ -1,0 +1,106 @@
+"""Lists, pages, history and load."""
+
+import pytest
+from msgspec.structs import astuple, replace
+
+from crewlet.domains.tracker.queries import Filter
+from crewlet.domains.tracker.questions import LIST
+from crewlet.statelog.domain import Rejected
+from crewlet.statelog.refusals import ReadRefused
+
+
+@pytest.fixture
+def filled(board):
+    board.new("Sign-up is blank", assignee="dev", labels=["bug"], due="2027-01-10")
+    board.new("Release", priority="urgent", blocked_by=["ENG-1"], ask="qa")
+    board.new("Old", state="done", assignee="dev", references=["acme/app#1"], body="was blank")
+    board.new("Rotate keys", project="OPS", priority="low", state="doing", assignee="ops")
+    return board
+
+
+def test_filters(filled):
+    for args, keys in [
+        ({}, "ENG-2 ENG-1 OPS-1"),
+        ({"order": "newest", "state": "all"}, "OPS-1 ENG-3 ENG-2 ENG-1"),
+        ({"project": "ops"}, "OPS-1"),
+        ({"state": "closed"}, "ENG-3"),
+        ({"state": "doing"}, "OPS-1"),
+        ({"assignee": "dev"}, "ENG-1"),
+        ({"assignee": "dev", "state": "all"}, "ENG-1 ENG-3"),
+        ({"unassigned": True}, "ENG-2"),
+        ({"label": "Bug"}, "ENG-1"),
+        ({"reference": "acme/app#1"}, "ENG-3"),
+        ({"blocked": True}, "ENG-2"),
+        ({"blocked": False}, "ENG-1 OPS-1"),
+        ({"due_by": "2027-01-10"}, "ENG-1"),
+        ({"due_by": "2027-01-09"}, ""),
+        ({"text": "BLANK"}, "ENG-1 ENG-3"),
+    ]:
+        assert filled.keys(**args) == keys.split(), args
+
+
+@pytest.mark.parametrize("order", ["priority", "newest", "changed"])
+def test_pages_skip_nothing_when_listed_items_leave(board, order):
+    for n in range(7):
+        board.new(priority=("low", "high")[n % 2])
+    everything, seen, after = board.keys(order=order), [], ""
+    while after is not None:
+        page = board.ask("list", order=order, limit=2, after=after)
+        seen, after = [*seen, *(item.key for item in page.items)], page.next
+        board.set(seen[-1], state="done")
+    assert seen == everything
+
+
+@pytest.mark.parametrize("after", ["x", "newest/CREWLET_TRACKER_LOG@1:1", "low/OTHER@1:1", "low/"])
+def test_a_foreign_cursor_is_refused(board, after):
+    with pytest.raises(Rejected, match="`after` must be"):
+        board.keys(after=after)
+
+
+def test_history_has_each_field_with_its_author_and_turn(board):
+    key = board.new(body="x" * 300)
+    board.set(key, by="dev", take=True, state="doing", body="short", comment="On it")
+    first = board.ask("history", key=key, limit=1)
+    rest = board.ask("history", key=key, since=first.next)
+    assert ([one.field for one in first.changes], first.more, rest.more) == (
+        ["created"],
+        True,
+        False,
+    )
+    assert [(one.field, one.old, one.new) for one in rest.changes] == [
+        ("state", "todo", "doing"),
+        ("assignee", None, "dev"),
+        ("body", "x" * 200 + "…", "short"),
+        ("comment", None, "1"),
+    ]
+    assert {(one.by, one.turn) for one in rest.changes} == {("dev", "turn-of-dev")}
+    assert board.ask("history", key=key, whole=True).changes[3].old == "x" * 300
+    idle = board.ask("changes", since=rest.next)
+    assert (idle.changes, idle.next) == ([], rest.next)
+
+
+def test_load_counts_open_items_and_questions(filled):
+    assert [astuple(seat) for seat in filled.ask("load").seats] == [
+        ("dev", 1, 0, 0, 0, 0),
+        ("ops", 0, 1, 0, 0, 0),
+        ("qa", 0, 0, 0, 0, 1),
+        (None, 1, 0, 0, 1, 0),
+    ]
+    assert [seat.assignee for seat in filled.ask("load", project="OPS").seats] == ["ops"]
+
+
+def test_a_retained_create_holds_back_only_the_keys_of_its_project(filled):
+    filled.append(replace(filled.draft("create", title="new", project="ENG"), v=2))
+    with pytest.raises(ReadRefused, match="deferred"):
+        filled.show("ENG-4")
+    assert not filled.answer(LIST, Filter(project="eng")).complete
+    assert filled.answer(LIST, Filter(project="ops")).complete
+    assert filled.set("ENG-1", state="done").outcome == "applied"
+    assert filled.new(project="OPS") == "OPS-2"
+
+
+def test_a_retained_record_that_raced_a_move_makes_the_new_project_incomplete(filled):
+    late = filled.draft("update", key="ENG-1", labels={"add": ["x"]})
+    filled.set("ENG-1", project="OPS")
+    filled.append(replace(late, v=2))
+    assert not filled.answer(LIST, Filter(project="OPS")).complete
