@@ -85,7 +85,12 @@ def _turn(tables: Tables, stored: Stored, record: TurnRecord) -> Applied:
     item = by_id(tables, record.item)
     spent = (record.seat, record.outcome, record.tokens, record.seconds, record.cost_usd)
     values = (item.id, record.turn, *spent, stored.at_us)
-    tables.execute("REPLACE INTO cost VALUES (?, ?, ?, ?, ?, ?, ?, ?)", values)
+    tables.execute(
+        "INSERT INTO cost VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET"
+        " outcome = excluded.outcome, tokens = tokens + excluded.tokens, at_us = excluded.at_us,"
+        " seconds = seconds + excluded.seconds, cost_usd = cost_usd + excluded.cost_usd",
+        values,
+    )
     return Applied({"key": item.key})
 
 

@@ -171,7 +171,7 @@ class Purge(Arguments, kw_only=True):
 
 
 class TurnCost(Arguments, kw_only=True):
-    """What the turn `turn` of `seat` cost. A second record of the same turn replaces the first."""
+    """What the turn `turn` of `seat` cost. The parts of a resumed turn are added up."""
 
     key: str
     turn: str

@@ -104,10 +104,12 @@ def _conditions(tables: Tables, args: Filter) -> list[tuple[str, list[Value]]]:
     )
     conditions: list[tuple[str, list[Value]]] = [(sql, [value]) for sql, value in given if value]
     state = args.state or ("all" if args.text or args.reference or args.asked_of else "open")
-    if state == "all":
-        conditions.append(("open IN (0, 1)" if args.assignee else "1", []))  # for its index
-    else:
-        conditions.append(("open = ?", [int(state in ("open", *OPEN_STATES))]))
+    if state != "all":
+        # The `+` keeps SQLite off the index by assignee, with which it would sort all open items.
+        column = "open" if args.assignee or args.unassigned else "+open"
+        conditions.append((f"{column} = ?", [int(state in ("open", *OPEN_STATES))]))
+    elif args.assignee:
+        conditions.append(("open IN (0, 1)", []))  # that index starts with `open`
     if state not in ("all", "open", "closed"):
         conditions.append(("state = ?", [state]))
     if args.unassigned:

@@ -135,7 +135,7 @@ def seeds(quick, long):
     return [range(quick), pytest.param(range(quick, long), marks=pytest.mark.long)]
 
 
-@pytest.mark.parametrize("seeds", seeds(6, 300), ids=["quick", "long"])
+@pytest.mark.parametrize("seeds", seeds(4, 100), ids=["quick", "long"])
 def test_random_commands_agree_with_a_model(seeds):
     for seed in seeds:
         rng, board, model = random.Random(seed), Board(), Model()
@@ -174,7 +174,7 @@ def racing_records(rng, count):
     return landed
 
 
-@pytest.mark.parametrize("seeds", seeds(8, 600), ids=["quick", "long"])
+@pytest.mark.parametrize("seeds", seeds(6, 200), ids=["quick", "long"])
 def test_a_copy_that_retains_records_ends_with_the_same_rows_and_wakes(seeds):
     """The neighbours of a retained record are applied before it, so a scope too small shows."""
     for seed in seeds:

@@ -39,6 +39,23 @@ def test_filters(filled):
         assert filled.keys(**args) == keys.split(), args
 
 
+@pytest.mark.certifies(277)
+def test_a_search_ranks_filters_and_follows_edits_and_purges(filled):
+    def found(**args):
+        return [item.key for item in filled.ask("search", text="blank", **args).items]
+
+    assert (found(), found(state="done"), found(project="OPS")) == (
+        ["ENG-1", "ENG-3"],
+        ["ENG-3"],
+        [],
+    )
+    assert found(after=filled.ask("search", text="blank", limit=1).next) == ["ENG-3"]
+    filled.set("ENG-1", project="OPS")
+    filled.set("ENG-2", body="A blank page")
+    filled.do("purge", key="ENG-3")
+    assert (found(project="OPS"), found(project="ENG")) == (["OPS-2"], ["ENG-2"])
+
+
 @pytest.mark.parametrize("order", ["priority", "newest", "changed"])
 def test_pages_skip_nothing_when_listed_items_leave(board, order):
     for n in range(7):

@@ -120,6 +120,13 @@ def test_two_changes_at_once_close_no_circle(board, field):
     assert [board.append(one).entry.verdict for one in (first, second)] == ["applied", "rejected"]
 
 
+def test_a_retained_change_of_parent_holds_back_the_others(board):
+    a, b, c, d = (board.new() for _ in range(4))
+    first, second = board.draft("update", key=a, parent=b), board.draft("update", key=c, parent=d)
+    board.append(msgspec.structs.replace(first, v=2))
+    assert board.append(second).entry is None
+
+
 def test_a_move_gives_a_new_key_and_keeps_the_old_one(board):
     key, waiting = board.new(), board.new(blocked_by=["ENG-1"])
     late = board.draft("comment", key=key, text="late")
@@ -146,12 +153,12 @@ def test_a_question_stays_open_until_its_first_answer(board):
     assert board.refusal("comment", key=key, answers=1, text="x").details["by"] == "qa"
 
 
-def test_costs_add_up_once_per_turn(board):
+def test_costs_add_up_by_turn(board):
     key = board.new()
     for turn, tokens in (("a", 1), ("b", 20), ("a", 300)):
         board.do("turn", key=key, turn=turn, seat="dev", tokens=tokens, seconds=1.5, cost_usd=0.1)
     item = board.show(key)
-    assert msgspec.structs.astuple(item.cost) == (2, 320, 3.0, 0.2)
+    assert msgspec.structs.astuple(item.cost) == (2, 321, 4.5, 0.3)
     assert ([turn.turn for turn in item.turns], item.version, board.woken) == (["b", "a"], 1, [])
 
 
