@@ -121,7 +121,7 @@ def _conditions(tables: Tables, args: Filter) -> list[tuple[str, list[Value]]]:
 
 def _where(conditions: list[tuple[str, list[Value]]]) -> tuple[str, list[Value]]:
     values = [value for _, given in conditions for value in given]
-    return " AND ".join(sql for sql, _ in conditions), values
+    return " AND ".join(sql for sql, _ in conditions) or "1", values
 
 
 def _cursor(args: Filter, last: Item) -> str:
