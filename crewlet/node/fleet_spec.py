@@ -73,6 +73,11 @@ def singletons_of(
     return Singletons({**more, **own}, of_logs={"wakes": node.wakes.duty.run})
 
 
+def has_data(settings: NodeSettings) -> bool:
+    """Whether the node keeps copies of the state logs."""
+    return DATA in (_roles_of(settings) or NODE_ROLES)
+
+
 def _roles_of(settings: NodeSettings) -> tuple[str, ...]:
     """A node that lists no roles has all of them, except that a leaf keeps no data."""
     if settings.node.roles or settings.stream.leaf is None:

@@ -49,7 +49,7 @@ from crewlet.node.api import NodeApi
 from crewlet.node.current_company import CurrentCompany
 from crewlet.node.data_folder import DataFolder
 from crewlet.node.fleet import FleetService
-from crewlet.node.fleet_spec import FleetSpecBuilder, singletons_of
+from crewlet.node.fleet_spec import FleetSpecBuilder, has_data, singletons_of
 from crewlet.node.history import start_history
 from crewlet.node.ingress import WebhookEdge, check_storage
 from crewlet.node.joint_stop import wait_for_stopping_peers
@@ -229,7 +229,13 @@ class Node:
         log.info("node_started", node=self.node_id, company=self.company.name, seats=len(seats))
 
     async def _start_state_logs(self, data: Path | None) -> None:
-        runner = StateLogRunner(self.broker, node_id=self.node_id, clock=self.clock, data=data)
+        runner = StateLogRunner(
+            self.broker,
+            node_id=self.node_id,
+            clock=self.clock,
+            data=data,
+            has_data=has_data(self.settings),
+        )
         self.state_logs = runner.service
         self._closers.push_async_callback(runner.stop)
         self.wakes = NodeWakes(

@@ -22,6 +22,7 @@ from crewlet.statelog.refusals import HEARTBEAT_S, LogRefusal
 from crewlet.statelog.service import StateLogService
 
 if TYPE_CHECKING:
+    from crewlet.node.holders import HolderLink
     from crewlet.statelog.replica import Replica
 
 FOLDER: Final = "state"
@@ -57,7 +58,9 @@ def log_trouble(service: StateLogService) -> Trouble | None:
 
 
 class StateLogRunner:
-    """Owns the node's `StateLogService`. Without `data` the copies are kept in memory."""
+    """Owns the node's `StateLogService`. Without `data` the copies are kept in memory.
+
+    `has_data` is False on a node that lacks the role `data`: it keeps no copies."""
 
     def __init__(
         self,
@@ -66,16 +69,24 @@ class StateLogRunner:
         node_id: str,
         clock: Clock,
         data: Path | None,
+        has_data: bool = True,
     ) -> None:
         folder = None if data is None else data / FOLDER
-        self.service = StateLogService(REGISTER, self._replica, clock=clock, folder=folder)
+        self.service = StateLogService(
+            REGISTER, self._replica, clock=clock, folder=folder, has_data=has_data
+        )
         self._broker = broker
         self._node_id = node_id
+        self._holders: HolderLink | None = None
         self._declaring: asyncio.Task[None] | None = None
 
     async def follow(self, company: Company) -> None:
         """Start and stop replicas to match the company."""
         used = used_by(company)
+        if used and self._holders is None:
+            from crewlet.node.holders import HolderLink
+
+            self._holders = HolderLink(self.service, self._broker, self._node_id)
         await self.service.run([domain.parts().domain for domain in used])
         await self._stop_declaring()
         if any(domain.parts().declare for domain in used):
@@ -83,6 +94,8 @@ class StateLogRunner:
 
     async def stop(self) -> None:
         await self._stop_declaring()
+        if self._holders is not None:
+            await self._holders.stop()
         await self.service.stop()
 
     def _replica(self, domain: Domain) -> Replica:

@@ -4,8 +4,10 @@ A node without data does so for every request, and a data node when its own copy
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import hashlib
+import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
@@ -45,10 +47,13 @@ BUDGET_S: Final = 20.0
 EXPIRES_S: Final = 120.0
 """A holder that was frozen drops a write that is older. The margin is for wrong clocks."""
 
+LIST_S: Final = 2.0
+"""How long a request waits for the list of holders, and how old it may be after all failed."""
+
 DEMOTED_S: Final = 60.0
 """How long a holder that did not serve a request is asked after the others."""
 
-OF_ONE_COPY: Final = frozenset(
+_OF_ONE_COPY: Final = frozenset(
     {
         "behind",
         "too_stale",
@@ -64,7 +69,7 @@ OF_ONE_COPY: Final = frozenset(
 )
 """The refusals that another node's copy may not share."""
 
-_OF_ONE_HOLDER: Final = OF_ONE_COPY | {
+_OF_ONE_HOLDER: Final = _OF_ONE_COPY | {
     "maintenance",
     "broker_refused",
     "broker_unreachable",
@@ -105,6 +110,11 @@ class Holders:
         self._random = randomness or random.SystemRandom()
         self._known: dict[str, tuple[float, Sequence[NodePosition]]] = {}
         self._failed_at: dict[tuple[str, str], float] = {}
+
+    @staticmethod
+    def may_help(refusal: LogRefusal) -> bool:
+        """Whether another node's copy may serve what this node's own copy refused."""
+        return refusal.code in _OF_ONE_COPY
 
     async def read(
         self,
@@ -181,7 +191,7 @@ class Holders:
         """Ask one holder after the other. A holder is demoted if the caller wants the next."""
         began = self._clock.monotonic()
         asked = {self._node_id}
-        for max_age_s in (HEARTBEAT_S, 0.0):  # a node may have joined since the list was read
+        for max_age_s in (HEARTBEAT_S, LIST_S):  # a node may have joined since the list was read
             for node in await self._by_lag(domain, max_age_s, began):
                 if node not in asked and self._clock.monotonic() - began < BUDGET_S:
                     asked.add(node)
@@ -207,10 +217,11 @@ class Holders:
 
     async def _by_lag(self, domain: str, max_age_s: float, began: float) -> list[str]:
         """The holders in the order to ask. Without the store, the last known list serves."""
-        read_at, rows = self._known.get(domain, (None, ()))
-        if self._broker.connected and (read_at is None or read_at < began - max_age_s):
-            with contextlib.suppress(StoreUnavailable):
-                rows = await self._positions(domain)
+        read_at, rows = self._known.get(domain, (-math.inf, ()))
+        if self._broker.connected and (read_at < began - (max_age_s if rows else 0.0)):
+            with contextlib.suppress(StoreUnavailable, TimeoutError):
+                async with asyncio.timeout(LIST_S):
+                    rows = await self._positions(domain)
             self._known[domain] = self._clock.monotonic(), rows
         return [row.node for row in sorted(rows, key=lambda row: self._rank(domain, row))]
 

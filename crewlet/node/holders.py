@@ -1,0 +1,50 @@
+"""Connects a node's state logs to those of the other nodes. Imported once a domain is in use."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import structlog
+
+from actors.ports import BrokerError
+from crewlet.broker.port import CompanyBroker, Subscription
+from crewlet.statelog.holder_server import HolderServer
+from crewlet.statelog.holder_wire import subject_of
+from crewlet.statelog.holders import Holders
+from crewlet.statelog.retention.rows import RetentionRows
+from crewlet.statelog.service import StateLogService
+
+AGAIN_S: Final = 1.0
+
+log = structlog.get_logger(__name__)
+
+
+class HolderLink:
+    """Lets the service ask other nodes and, on a node with data, answers theirs."""
+
+    def __init__(self, service: StateLogService, broker: CompanyBroker, node_id: str) -> None:
+        positions = RetentionRows(broker.store).positions
+        service.holders = Holders(broker, positions, node_id=node_id, clock=service.clock)
+        self._broker = broker
+        self._subject = subject_of(node_id)
+        self._server = HolderServer(service.slot, service.clock)
+        self._served: Subscription | None = None
+        self._task = asyncio.create_task(self._serve(), name="holder") if service.has_data else None
+
+    async def stop(self) -> None:
+        """Take no more requests, and finish those under way while the replicas still run."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+        if self._served is not None:
+            await self._served.close()
+
+    async def _serve(self) -> None:
+        """A revision may turn a domain on just before the broker becomes unavailable."""
+        while self._served is None:
+            try:
+                self._served = await self._broker.serve(self._subject, self._server.answer)
+            except BrokerError as error:
+                log.warning("holder_not_serving", error=str(error))
+                await asyncio.sleep(AGAIN_S)
