@@ -123,7 +123,7 @@ def _heading(page: Json) -> Iterator[str]:
         yield f"followers: {', '.join(page['followers'])}"
     for key in ("above", "children", "links", "backlinks"):
         if pages := [one["page"] or f"{one['text']} (no such page)" for one in page[key]]:
-            yield f"{key}: {', '.join(pages)}{', ...' * (key in page['cut'])}"
+            yield f"{key}: {', '.join(pages)}{', ...' * (key in page['shortened'])}"
 
 
 @click.command("search", epilog=examples("search roll back release", "search '\"on call\"' -n 3"))

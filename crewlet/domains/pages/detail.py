@@ -48,7 +48,7 @@ def detail(tables: Tables, args: GetPage) -> PageDetail:
         links=links[:MAX_NEIGHBOURS],
         backlinks=linking[:MAX_NEIGHBOURS],
         paragraphs=_authors(tables, page, body, args.offset, end) if args.authors else None,
-        cut=[name for name, count in counts.items() if count > MAX_NEIGHBOURS],
+        shortened=[name for name, count in counts.items() if count > MAX_NEIGHBOURS],
         offset=args.offset,
         next_offset=end if end < len(body) else None,
         body=body[args.offset : end],

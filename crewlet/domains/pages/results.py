@@ -83,7 +83,7 @@ class Paragraph(Struct, frozen=True, kw_only=True):
 class PageDetail(PageSummary, frozen=True, kw_only=True):
     """A page at `version`. `body` starts at `offset`, and goes on at `next_offset` if that is set.
 
-    `cut` names the lists that have more entries than they show."""
+    `shortened` names the lists that have more entries than they show."""
 
     latest_version: int
     followers: list[str]
@@ -92,7 +92,7 @@ class PageDetail(PageSummary, frozen=True, kw_only=True):
     links: list[PageLink]
     backlinks: list[PageName]
     paragraphs: list[Paragraph] | None
-    cut: list[str]
+    shortened: list[str]
     offset: int
     next_offset: int | None
     body: str
