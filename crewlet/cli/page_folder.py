@@ -88,7 +88,7 @@ def _finish(
     try:
         if run is not None:
             run()
-    except (Failed, OSError) as error:
+    except (Failed, OSError, UnicodeEncodeError) as error:
         rows = [row for row in rows if row["done"]]
         terminal.say(f"crewlet: stopped: {error}. Run the command again to do the rest")
         changed = any(row["action"] not in ("unchanged", "skip") for row in rows)

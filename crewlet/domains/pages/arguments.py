@@ -102,6 +102,7 @@ class ListPages(Arguments, frozen=True, kw_only=True):
     """`due` selects the pages to review by that day. `after` is the `next` of the last answer."""
 
     space: Name = ""
+    title: Annotated[str, Meta(max_length=1000)] = ""
     parent: Reference = ""
     links_to: Reference = ""
     owner: Name = ""

@@ -67,6 +67,8 @@ def _list(tables: Tables, args: ListPages) -> PageList:
     where: dict[str, tuple[Value, ...]] = {"trashed = ?": (int(args.trashed),)}
     if args.space:
         where["space = ?"] = (names.space_key(args.space),)
+    if args.title:
+        where["canonical = ?"] = (names.canonical(args.title),)
     if args.parent:
         where["parent = ? AND parent != ''"] = (rows.require(tables, args.parent).id,)
     if args.links_to:

@@ -23,7 +23,7 @@ def recipients(record: PageRecord, followers: Iterable[str], author: str) -> dic
 def changed(
     old: Page, new: Page, change: str, note: str, passage: str, to: Mapping[str, str]
 ) -> Wake:
-    lines = [f"page {new.id} {change.replace('_', ' ')}, now at version {new.version}"]
+    lines = [f"{new.address}: {change.replace('_', ' ')} (page {new.id}, version {new.version})"]
     fields = {
         "title": (old.address, new.address),
         "parent": (old.parent, new.parent),
@@ -40,7 +40,7 @@ def changed(
 
 def review_due(page: Page) -> Wake:
     text = (
-        f"page {page.id} is due for review (review_by: {page.review_by}), and you own it. "
+        f"{page.address} (page {page.id}) is due for review by {page.review_by}, and you own it. "
         "Check that it is still correct and fix what is not. Then move review_by or clear it."
     )
     return _wake(page, "page.review_due", text, {page.owner: "review_due"})

@@ -111,6 +111,8 @@ class ImportPlan:
                 note = f"the page is newer (version {page.version}); export to get it"
                 return Step("skip", local, content, page, note)
             raise _Problem(_conflict(local, page, synced))
+        if page.content.body and not (content.body.strip() or local.fields or self._force):
+            raise _Problem(f"{local.path}: the file is empty; to empty its page too, use --force")
         return self._checked(Step("update", local, content, page))
 
     def _content(self, local: Local, page: Remote | None) -> Content:

@@ -18,7 +18,7 @@ KEYS: Final = ("title", ID, "owner", "review_by")
 """The keys of the front matter that crewlet reads. Any others stay in the page's text."""
 
 _BLOCK: Final = re.compile(
-    r"\A(\s*?^---[ \t]*\n)(.*?)(^(?:---|\.\.\.)[ \t]*(?:\n|\Z))", re.S | re.M
+    r"\A(\s*?^---[ \t]*\n)(.*?)(^(?:---|\.\.\.)[ \t\r]*(?:\n|\Z))", re.S | re.M
 )
 _OPENING: Final = re.compile(r"\A\s*?^---[ \t]*\n\s*[\w-]+:(?:\s|$)", re.M)
 _OWN_KEY: Final = re.compile(
