@@ -97,7 +97,7 @@ def ls(call: StateCall, out: Output, **filters: Any) -> None:
 @click.option("--authors", is_flag=True, help="List who wrote each paragraph, in which turn.")
 @read_options
 def show(call: StateCall, out: Output, **args: Any) -> None:
-    """Print a page.
+    """Print a page, or an earlier version of it.
 
     The text goes to standard output; its version, links and backlinks go to standard error."""
     page = call("page.show", given(args))
@@ -166,7 +166,7 @@ def diff(call: StateCall, out: Output, **args: Any) -> None:
 @click.command("spaces", epilog=examples("spaces"))
 @read_options
 def spaces(call: StateCall, out: Output) -> None:
-    """List the spaces."""
+    """List the spaces with their numbers of pages."""
     _print_rows(out, call("page.spaces")["spaces"], SPACES)
 
 

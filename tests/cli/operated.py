@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 import threading
-from collections.abc import Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -23,16 +23,19 @@ FILE = Path(__file__).parent / "octo.yaml"
 
 
 class Running:
-    """A node on an event loop in a thread. Its turns wait until `go` is set."""
+    """A node on an event loop in a thread. Its turns wait until `go` is set, then do `work`.
 
-    def __init__(self, data: Path) -> None:
+    `more` is added to the company file."""
+
+    def __init__(self, data: Path, more: str = "") -> None:
         self.loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self.loop.run_forever, daemon=True)
         self._thread.start()
         self.go = asyncio.Event()
         self.go.set()
+        self.work: Callable[[Turn], Awaitable[None]] | None = None
         self.node = Node(
-            parse_company(FILE.read_text()),
+            parse_company(FILE.read_text() + more),
             turn=self._turn,
             settings=NodeSettings(node=NodeIdentity(id="n1")),
             broker=MemoryBroker().client("n1"),
@@ -42,8 +45,10 @@ class Running:
         self.run(self.node.start())
         self.run(self._owned())
 
-    async def _turn(self, _: Turn) -> str:
+    async def _turn(self, turn: Turn) -> str:
         await self.go.wait()
+        if self.work is not None:
+            await self.work(turn)
         return "done"
 
     async def _owned(self) -> None:
@@ -62,11 +67,11 @@ class Running:
 
 
 @contextlib.contextmanager
-def operated(data: Path) -> Iterator[Running]:
+def operated(data: Path, more: str = "") -> Iterator[Running]:
     # Silence the node's log, which would mix with the output that tests capture in this process.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     try:
-        with contextlib.closing(Running(data)) as running:
+        with contextlib.closing(Running(data, more)) as running:
             yield running
     finally:
         structlog.reset_defaults()

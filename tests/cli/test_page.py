@@ -46,9 +46,9 @@ def test_a_page_from_its_creation_to_its_purge(page):
     assert "port 443" in page("show eng/Life --authors").out
     page("restore 'eng/life cycle' --version 1")
     page("trash 'eng/life cycle'")
-    assert [row["changes"][0] for row in json.loads(page("history 'eng/life cycle' -o json").out)] == [
-        *("trashed", "edited", "review_changed", "renamed", "edited", "created")
-    ]
+    assert [
+        row["changes"][0] for row in json.loads(page("history 'eng/life cycle' -o json").out)
+    ] == [*("trashed", "edited", "review_changed", "renamed", "edited", "created")]
     assert "--yes" in page("purge 'eng/life cycle'", 3).err
     page("purge 'eng/life cycle' --yes")
     assert json.loads(page("ls --trashed -o json").out) == []

@@ -290,7 +290,11 @@ REFUSED = {
 }
 
 
-@pytest.mark.parametrize("verb", [verb for verb in verbs() if verb not in ENDLESS])
+OF_DOMAINS = {verb for verb in verbs() if verb.startswith("page ")}
+"""They need a company with a space or a project, and have test files of their own."""
+
+
+@pytest.mark.parametrize("verb", [verb for verb in verbs() if verb not in {*ENDLESS, *OF_DOMAINS}])
 def test_the_json_of_every_verb_decodes(
     verb: str, here: Running, capsysbinary: pytest.CaptureFixture[bytes]
 ):

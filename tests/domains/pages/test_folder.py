@@ -101,7 +101,9 @@ def test_a_round_trip_is_exact_and_stays_inside_the_folder(wiki, folder, tmp_pat
 
 
 def test_subfolders_become_parents_and_other_front_matter_is_kept(wiki, folder):
-    folder.put("a.md", "---\ntags:\n  - x\nTitle: Alpha\nreview-by: 2027/3/1\nowner: '@QA'\n---\n@dev")
+    folder.put(
+        "a.md", "---\ntags:\n  - x\nTitle: Alpha\nreview-by: 2027/3/1\nowner: '@QA'\n---\n@dev"
+    )
     folder.put("a/b/README.md", "about b")
     folder.put("a/b/c/Cafe\u0301.MARKDOWN", "---\n\nA rule above.\n")
     folder.put("images/x.png", "")

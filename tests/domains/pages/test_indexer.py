@@ -1,15 +1,16 @@
 """A replica keeps its search index up with its rows."""
 
 import asyncio
+import dataclasses
 from contextlib import asynccontextmanager
 
 import pytest
 
 from actors.system import run_virtual
-from actors.system.clock import SystemClock
+from actors.system.clock import LoopClock, SystemClock
 from crewlet.broker.memory import MemoryBroker
 from crewlet.domains.pages import commands, questions
-from crewlet.domains.pages.arguments import CreatePage, SearchPages, SetSpace
+from crewlet.domains.pages.arguments import ChangePage, CreatePage, SearchPages, SetSpace
 from crewlet.domains.pages.domain import PAGES
 from crewlet.statelog.answers import Freshness
 from crewlet.statelog.replica import Replica
@@ -19,10 +20,11 @@ pytestmark = pytest.mark.certifies(277)
 
 
 @asynccontextmanager
-async def running(broker, path, name="n1"):
+async def running(broker, path, name="n1", domain=PAGES):
     client = broker.client(name)
     await client.start()
-    replica = Replica(PAGES, client.logs, node_id=name, clock=SystemClock(), path=path)
+    clock = LoopClock(asyncio.get_running_loop()) if path is None else SystemClock()
+    replica = Replica(domain, client.logs, node_id=name, clock=clock, path=path)
     await replica.start()
     try:
         yield replica
@@ -36,11 +38,11 @@ async def create(replica, title):
     await replica.write(commands.CREATE, CreatePage(space="eng", title=title, body="word"), by=DEV)
 
 
-async def found(replica):
+async def found(replica, query="word"):
     async with asyncio.timeout(20):
         while True:
             answer = await replica.read(
-                questions.SEARCH, SearchPages(query="word"), Freshness(level="stale")
+                questions.SEARCH, SearchPages(query=query), Freshness(level="stale")
             )
             if not answer.value.indexing:
                 return sorted(hit.page for hit in answer.value.hits)
@@ -60,18 +62,22 @@ def test_a_lost_or_corrupt_index_file_is_rebuilt_at_the_start(tmp_path):
     asyncio.run(scenario())
 
 
-def test_the_index_follows_an_adoption(tmp_path):
+def test_the_index_follows_an_adoption_that_brings_an_older_change(tmp_path):
+    def apply_but_no_renames(tables, stored):
+        if b"renamed" in bytes(stored.record.body):
+            raise ValueError("this build retains the record")
+        return PAGES.apply(tables, stored)
+
     async def scenario():
-        async with running(MemoryBroker(), None) as one, running(MemoryBroker(), None) as other:
+        broker, faulty = MemoryBroker(), dataclasses.replace(PAGES, apply=apply_but_no_renames)
+        async with running(broker, None) as one, running(broker, None, "n2", faulty) as other:
             await create(one, "a")
-            await create(other, "b")
-            assert await found(other) == ["eng/b"]
+            await one.write(commands.CHANGE, ChangePage(page="eng/a", title="renamed"), by=DEV)
+            await create(one, "b")
+            await asyncio.sleep(5)
+            assert await found(other) == ["eng/a", "eng/b"]
             await one.snapshot(tmp_path / "copy")
             await other.adopt(tmp_path / "copy")
-            # The logs differ, so only the index is asked: the copy itself refuses reads.
-            await asyncio.sleep(5)
-            tables = other._store.read_now(lambda tables: tables)
-            hit = other._indexer._index.search(tables, "a")
-            assert (len(hit.ids), hit.indexing) == (1, False)
+            assert await found(other, "renamed") == ["eng/renamed"]
 
-    run_virtual(scenario())
+    run_virtual(scenario)
