@@ -1,5 +1,5 @@
 # The company that `crewlet up` runs without a file: the seats of company.yaml, working on an issue
-# board. `up` sets the variables.
+# board and in crewlet's tracker and pages. `up` sets the variables.
 
 name: Octo Works
 mission: Ship small things that people like, and answer everybody within a day.
@@ -10,6 +10,9 @@ handler:
   timeout_s: 60
 
 budget: {day: 50 USD}
+
+project: ENG
+space: eng
 
 tools:
   board:

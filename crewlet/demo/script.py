@@ -14,15 +14,12 @@ from typing import Any, Final
 from msgspec import Struct
 
 from crewlet.demo.board import Json
+from crewlet.demo.step import Step, reply
+from crewlet.demo.work_script import DOCS_ITEM, work_step
 from crewlet.events import types
 
 CSS: Final = "signup.css"
 TEST: Final = "tests/signup.test.js"
-
-
-class Step(Struct, frozen=True):
-    tool: str
-    arguments: Json
 
 
 class Seen(Struct, frozen=True):
@@ -38,14 +35,23 @@ def next_step(messages: Sequence[Json]) -> Step:
     """Return the answer to a chat request."""
     handle = _found(r"\(handle ([^)]+)\)", messages[0]["content"])
     mail = next(one["content"] for one in reversed(messages) if one["role"] == "user")
-    if (result := _board_in(messages[-1])) is None:
+    result, tool = _result_in(messages[-1]), _latest_tool(messages)
+    if key := _found(r"^Conversation tracker:(\S+)$", mail):
+        facts = dict(re.findall(r"^(reason|assignee|state): (\S+)$", mail, re.MULTILINE))
+        addressed = "All of them are" in mail or "Addressed to you is" in mail
+        if facts.get("reason") == "followed" and facts.get("assignee") != handle and not addressed:
+            return reply(f"I follow {key}: its state is now {facts.get('state')}.")
+        return work_step(handle, key, tool, result)
+    if result is None:
         return _board("get_items")
+    if tool == "work_create":
+        return reply(f"It is a bug: dev has it, and writer has {result.get('key', 'no item')}.")
     issue, pull = (
         next((item for item in result["items"] if item["kind"] == kind), None)
         for kind in ("issue", "pull")
     )
     if issue is None or handle not in _ROLES or not _is_for_script(handle, mail, result["items"]):
-        return _reply(_off_script(mail, result["items"]))
+        return reply(_off_script(mail, result["items"]))
     return _ROLES[handle](Seen(mail, issue, pull, result.get("content", "")))
 
 
@@ -55,7 +61,7 @@ def _triage(seen: Seen) -> Step:
     if issue["state"] == "closed":
         if len(said) < 2:
             return _board("add_comment", number=number, text="@visitor this is fixed. Thank you!")
-        return _reply(f"#{number} is closed, and its author knows.")
+        return reply(f"#{number} is closed, and its author knows.")
     if not issue["labels"]:
         if not _has(seen.mail, types.A2A_MESSAGE):
             brief = "Do our docs promise that the site works on phones?"
@@ -65,43 +71,59 @@ def _triage(seen: Seen) -> Step:
         return _board("add_comment", number=number, text="Thanks! Phones are supported: a bug.")
     if not issue["assignee"]:
         return _board("assign", number=number, login="octo-dev")
-    return _reply(f"#{number} is a bug, and dev has it.")
+    if _has(seen.mail, types.A2A_MESSAGE):
+        body = f"Issue #{number} shows that our promise about phones is hard to find."
+        return Step("work_create", {"title": DOCS_ITEM, "body": body, "assignee": "writer"})
+    return reply(f"#{number} is a bug, and dev has it.")
 
 
 def _writer(seen: Seen) -> Step:
     if not seen.content:
         return _board("get_file", path="docs/devices.md")
-    return _reply(f'Yes. docs/devices.md says "{seen.content}"')
+    return reply(f'Yes. docs/devices.md says "{seen.content}"')
 
 
 def _dev(seen: Seen) -> Step:
     pull = seen.pull
     if not seen.issue["assignee"]:
-        return _reply(f"#{seen.issue['number']} is not assigned to me.")
+        return reply(f"#{seen.issue['number']} is not assigned to me.")
     if pull is None:
         if not seen.content:
             return _board("get_file", path=CSS)
         files = {CSS: seen.content.replace("display: none", "width: 100%")}
         title = "Show the form on small screens"
         return _board("open_pull_request", title=title, closes=seen.issue["number"], files=files)
+    if pull["state"] == "merged":
+        return reply(_after_merge(seen.mail, seen.issue, pull))
     if pull["review"] == "changes_requested":
         test = 'test("phone", () => expect(formAt(320)).toBeVisible())'
         return _board("push", number=pull["number"], files={TEST: test})
-    return _reply(f"{_state(pull)}.")
+    return reply(f"{_state(pull)}.")
+
+
+def _after_merge(mail: str, issue: Json, pull: Json) -> str:
+    """The merge, the closed issue and the last comment each wake dev."""
+    if _found(r"^Conversation \S+#(\d+)$", mail) == str(pull["number"]):
+        return "My fix is in."
+    if _found(r"^event_type: (issue_comment)", mail):
+        return "Triage has told the visitor, so nothing is left for me."
+    return f"My work on #{issue['number']} has ended."
 
 
 def _qa(seen: Seen) -> Step:
     if (pull := seen.pull) is None:
-        return _reply("There is nothing to review.")
+        return reply("There is nothing to review.")
     number = pull["number"]
+    if pull["state"] == "merged" and not _has(seen.mail, types.RUN_COMPLETED):
+        return reply("Nothing is left to review.")
     if pull["state"] == "merged" or pull["review"] == "changes_requested":
-        return _reply(f"{_state(pull)}.")
+        return reply(f"{_state(pull)}.")
     if not pull["review"]:
         tested = TEST in pull["files"]
         text = "Fixed and tested." if tested else "The CSS is right. Please add a test."
         return _board("review", number=number, approve=tested, text=text)
     if _has(seen.mail, types.RUN_COMPLETED) or _has(seen.mail, types.RUN_FAILED):
-        return _reply(f"#{number} stays open. `crewlet send qa merge` makes me ask again.")
+        return reply(f"#{number} stays open. `crewlet send qa merge` makes me ask again.")
     return _board("merge", number=number)
 
 
@@ -139,8 +161,13 @@ def _state(item: Json) -> str:
     return f"#{item['number']} {state}"
 
 
-def _board_in(message: Json) -> Json | None:
-    """Return the board's result, if the message is one. The loop may have appended a hint."""
+def _latest_tool(messages: Sequence[Json]) -> str:
+    calls = next((one["tool_calls"] for one in reversed(messages) if one.get("tool_calls")), None)
+    return str(calls[-1]["function"]["name"]) if calls else ""
+
+
+def _result_in(message: Json) -> Json | None:
+    """Return a tool's result, if the message is one. The loop may have appended a hint."""
     if message["role"] != "tool" or not message["content"].startswith("{"):
         return None
     try:
@@ -166,7 +193,3 @@ def _found(pattern: str, text: str) -> str:
 
 def _board(tool: str, **arguments: Any) -> Step:
     return Step(f"board__{tool}", arguments)
-
-
-def _reply(text: str) -> Step:
-    return Step("reply", {"text": text})

@@ -12,6 +12,7 @@ import secrets
 import signal
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -24,6 +25,7 @@ from crewlet import logs
 from crewlet.company import Company, DashboardSettings, NodeSettings, load_company
 from crewlet.company.load import CompanyFile
 from crewlet.demo import relay
+from crewlet.demo.changes import show_changes
 from crewlet.errors import CrewletError, NodeRefused
 from crewlet.node.child_processes import end_children, reap_orphans
 from crewlet.node.console import USUAL as USUAL
@@ -173,6 +175,7 @@ async def _serve(node: Node, file: CompanyFile | None, data: Path, quiet: bool, 
     key = node.edge.secret("github") if file is None and not node.reconcile.notice else None
     if key:
         beside.append(asyncio.ensure_future(_demo_relay(node, data, key, console, quiet).run()))
+        beside += _demo_changes(node, console)
     for line in dashboard:
         console.line(line)
     if key:
@@ -193,9 +196,23 @@ def _demo_relay(node: Node, data: Path, key: bytes, console: Console, quiet: boo
     demo = relay.Relay(data, node.url, key, show)
     console.line("demo         the model is scripted and its price is made up; the rest is real")
     console.line(f"board        {demo.board.path}")
+    console.line('tracker      crewlet work ls | crewlet work new "TITLE" --assignee dev')
     if not quiet and not demo.open_issue():
         console.line("again        this run continues the last; to start anew: --data NEW_FOLDER")
     return demo
+
+
+def _demo_changes(node: Node, console: Console) -> list[asyncio.Task[None]]:
+    """Print each change in the demo's tracker and pages."""
+
+    def show(kind: str, who: str, sentence: str) -> None:
+        console.step(node.clock.now(), who, kind, sentence)
+
+    return [
+        asyncio.create_task(show_changes(replica, partial(show, kind)))
+        for name, kind in (("tracker", "work"), ("pages", "page"))
+        if (replica := node.state_logs.replica(name)) is not None
+    ]
 
 
 async def _stop(node: Node, console: Console) -> int:

@@ -79,6 +79,16 @@ def test_the_story_waits_for_a_person_and_goes_on_after_a_no(tmp_path, monkeypat
         run_id = (await printed(r"crewlet run answer qa (\S+) yes"))[1]
         await ask("run.answer", handle="qa", run_id=run_id, text="yes")
         await printed(THE_END)
+        await printed("writer +ack +I finished ENG-1")
+        args = {"title": "Add a dark mode", "assignee": "dev"}
+        await ask("state.write", verb="work.new", args=args)
+        await printed("dev +ack +I finished ENG-2")
+        (item,) = await ask("state.read", verb="work.show", args={"key": "ENG-2"})
+        assert [one["new"] for one in item["history"]][-2:] == ["doing", "done"]
+        assert [one["by"] for one in item["comments"]] == ["dev"]
+        (page,) = await ask("state.read", verb="page.show", args={"page": "eng/Supported screens"})
+        assert "320 px" in page["body"]
+        assert len([line for line in lines if "#13 is merged" in line]) == 1
 
     async def main():
         settings, broker = NodeSettings(api=ApiSettings(port=0)), MemoryBroker().client("one")
