@@ -90,6 +90,7 @@ class Applier:
         self._checked_first = self._wakes_floor = 0
         self._wrong_stream = self._halted = self._foreign = self._problem = self._corrupt = ""
         self._failing_since: float | None = None
+        self._busy_since: float | None = None
         self._silent_since: float | None = None
         self._follows: deque[float] = deque(maxlen=QUICK_FOLLOWS)
 
@@ -121,7 +122,8 @@ class Applier:
 
     def health(self) -> Health:
         now, at = self._clock.monotonic(), self.checkpoint
-        since = self._failing_since
+        since = self._busy_since if self._failing_since is None else self._failing_since
+        stalled = since is not None and now - since >= STALLED_S
         return Health(
             position=self._position,
             reached=self.reached[1],
@@ -133,7 +135,7 @@ class Applier:
             wrong_stream=self._wrong_stream or self._foreign,
             truncated=self.truncated,
             halted=self._halted,
-            stalled=self._problem if since is not None and now - since >= STALLED_S else "",
+            stalled=(self._problem or "a commit does not end") if stalled else "",
             closed=not self._loaded,
             problem=self._problem,
             retained=at.retained,
@@ -185,7 +187,7 @@ class Applier:
     def read_failed(self, error: BaseException) -> None:
         if isinstance(error, CORRUPT) and self._loaded:
             self._corrupt = str(error)
-            self.changed()
+            self.doubt()
 
     def set_log_state(self, state: LogState) -> None:
         now = self._clock.monotonic()
@@ -410,12 +412,15 @@ class Applier:
             if not entries:
                 return
             monotonic = self._clock.monotonic
-            began = monotonic()
-            batch = await self._store.write(
-                lambda db: fold.apply_batch(
-                    db, self._domain, entries, lambda: monotonic() - began > BATCH_S
+            began = self._busy_since = monotonic()
+            try:
+                batch = await self._store.write(
+                    lambda db: fold.apply_batch(
+                        db, self._domain, entries, lambda: monotonic() - began > BATCH_S
+                    )
                 )
-            )
+            finally:
+                self._busy_since = None
             self._problem, self._failing_since = "", None
             if epoch == self.progress.epoch and not batch.halted and not batch.foreign:
                 self.progress.commit(batch.records, monotonic() - began)

@@ -55,6 +55,7 @@ class Facts(Struct, kw_only=True):
     - `admitted`: where the record's writer was last readmitted.
     - `readable`: this build knows the record's version.
     - `gate`: the record must not be retained for its version. `own_gate`: nor for its scope.
+    - `scope_unknown`: an earlier record is unreadable. It may be a gate, so no fact is certain.
     - `touched`: the marks of the paths among its bases.
     """
 
@@ -68,15 +69,18 @@ class Facts(Struct, kw_only=True):
     gate: bool = False
     own_gate: bool = False
     meets_retained: bool = False
+    scope_unknown: bool = False
     ledger: LedgerEntry | None = None
     touched: Mapping[str, Mark] = field(default_factory=dict)
 
 
 def judge(record: Envelope, facts: Facts) -> Verdict:
     """The first question that a record fails gives its verdict."""
-    if record.gen != facts.generation:
-        if record.gen > facts.generation:
-            return "foreign"
+    if record.gen > facts.generation:
+        return "foreign"
+    if facts.scope_unknown:
+        return "halt" if facts.own_gate else "retain"
+    if record.gen < facts.generation:
         return "abandoned" if facts.abandoned else "overtaken"
     if facts.evicted:
         return "evicted"

@@ -223,6 +223,7 @@ class Fold:
         )
         if self._retained:
             facts.meets_retained = schema.meets_retained(tables, apply.footprint(record))
+            facts.scope_unknown = schema.retained_at(tables, scope.EVERYTHING) is not None
         for at, node, evicted in self._evictions:
             if node == record.node and at < mark:
                 readmitted = facts.evicted and not evicted

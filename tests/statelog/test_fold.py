@@ -198,9 +198,11 @@ def test_an_unreadable_envelope_blocks_the_whole_domain(copy, data):
 
 
 def test_a_build_that_can_read_the_envelope_applies_all_that_waited(copy, monkeypatch):
-    for key in "aba":
-        copy.write(ADD, Amount(key))
-    decode, first = envelope.decode, copy.log[0].body
+    evict(copy, "tester")
+    evict(copy, "tester", False)
+    for command, key in ((BUMP, "a"), (ADD, "b")):
+        copy.write(command, Amount(key))
+    decode, first = envelope.decode, copy.log[1].body
     with monkeypatch.context() as patch:
         patch.setattr(envelope, "decode", lambda data: None if data == first else decode(data))
         old = copy.replayed()

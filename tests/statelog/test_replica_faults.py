@@ -56,6 +56,15 @@ async def test_a_failing_disk_stalls_the_copy_after_a_minute_and_it_recovers(fle
 
 
 @with_fleet
+async def test_a_commit_that_does_not_end_stalls_the_copy(fleet, monkeypatch):
+    a = await fleet.node("a")
+    monkeypatch.setattr(store.Store, "write", lambda *_: asyncio.Event().wait())
+    assert (await a.write(ADD, "k")).outcome == "pending"
+    await asyncio.sleep(56)
+    await refused("stalled", a.get("k", "stale"))
+
+
+@with_fleet
 async def test_a_barrier_needs_no_disk(fleet):
     a = await fleet.node("a")
     await a.write(SET, "k", 5)

@@ -1,0 +1,71 @@
+"""Records and a file of the first state log format. Never change the files in `state_log_1`.
+
+records.txt holds sequence, broker time, subject and bytes of each record. file.sql is the copy of
+a build that had to retain records 15 and 16.
+"""
+
+from pathlib import Path
+
+import apsw
+import pytest
+
+from crewlet.broker.logs import LogEntry
+from crewlet.statelog import envelope, fold, store
+from crewlet.statelog.domain import Rejected
+from crewlet.statelog.refusals import WriteRefused
+from crewlet.testing.statelog import DomainTester
+from crewlet.testing.statelog.registers import BUMP, LIMIT, LIST, REGISTERS, SET, Amount, Under
+
+FROZEN = Path(__file__).parent / "state_log_1"
+
+VERDICTS = [
+    *("apply", "apply", "raced", "copy", "apply", "apply", "deleted", "apply", "evicted"),
+    *("apply", "raced", "apply", "overtaken", "apply", "apply", "apply", "apply"),
+]
+ROWS = {"a": 6, "b": 4, "shelf/ü": 7}
+
+
+def records():
+    lines = (line.split(b" ", 3) for line in (FROZEN / "records.txt").read_bytes().splitlines())
+    return [LogEntry(int(seq), name.decode(), data, int(at)) for seq, at, name, data in lines]
+
+
+def from_records():
+    copy = DomainTester(REGISTERS)
+    return copy, fold.apply_batch(copy.db, REGISTERS, records())
+
+
+def test_stored_records_get_the_same_verdicts_and_rows():
+    copy, batch = from_records()
+    assert [outcome.verdict for outcome in batch.outcomes] == VERDICTS
+    assert copy.read(LIST, Under()) == ROWS
+    assert (str(copy.position), batch.checkpoint.evicted) == (f"{REGISTERS.stream}@2:17", {"n2"})
+
+
+def test_this_build_writes_the_same_bytes():
+    for entry in records():
+        assert envelope.encode(envelope.decode(entry.body)) == entry.body
+
+
+def test_a_field_of_a_later_build_does_not_hide_the_envelope():
+    data = records()[0].body
+    assert envelope.decode(data[:-1] + b',"later":{"x":1}}') == envelope.decode(data)
+
+
+def test_a_stored_file_opens_whole_and_applies_what_it_retained(tmp_path):
+    copy = DomainTester(REGISTERS)
+    copy.db = copy.tables.db = apsw.Connection(str(tmp_path / "registers.db"))
+    copy.db.execute((FROZEN / "file.sql").read_text(encoding="utf-8")).fetchall()
+    assert store.inspect(tmp_path / "registers.db", REGISTERS).retained == 2
+    copy.upgrade(REGISTERS)
+    assert copy.read(LIST, Under()) == ROWS
+    assert copy.digest() == from_records()[0].digest()
+    assert [wake.text for wake in copy.wakes()] == ["a is 5", "shelf/ü is 6"]
+
+    op_ids = [envelope.decode(entry.body).op for entry in records()]
+    assert copy.write(SET, Amount("a", 5, "dev"), op_id=op_ids[0]).result == {"value": 5}
+    with pytest.raises(Rejected, match="would be"):
+        copy.write(BUMP, Amount("b", LIMIT + 1), op_id=op_ids[4])
+    with pytest.raises(WriteRefused, match="deleted"):
+        copy.write(SET, Amount("gone"))
+    copy.db.close()
