@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 import structlog
@@ -16,13 +16,11 @@ from crewlet.statelog.domain import Command, Question, Rejected
 from crewlet.statelog.envelope import Author
 from crewlet.statelog.position import Position
 from crewlet.statelog.refusals import BadParams, LogRefusal, ReadRefused, WriteRefused
+from crewlet.statelog.service import START_S
 from crewlet.statelog.supervisor import ReplicaSlot
 
 T = TypeVar("T")
 Named = TypeVar("Named", Command[Any], Question[Any, Any])
-
-START_S: Final = 2.0
-"""How long a request waits for a replica that is starting."""
 
 log = structlog.get_logger(__name__)
 

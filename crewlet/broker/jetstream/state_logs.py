@@ -58,8 +58,8 @@ CREATE_S: Final = 10.0
 PURGE_S: Final = 30.0
 
 TRY_S: Final = 1.5
-"""How long one try of a read waits. A cluster drops requests during an election, and may place a
-consumer on a server that has just died."""
+"""How long one try to get a stream's info or a consumer waits. A cluster drops requests during an
+election, and may place a consumer on a server that has just died."""
 
 _NO_ROOM: Final = ("insufficient storage", "insufficient memory", "exceeds account limit")
 
