@@ -33,6 +33,7 @@ from crewlet.cli.tools import tools
 from crewlet.cli.top import top
 from crewlet.cli.turn import turn
 from crewlet.cli.webhook import webhook
+from crewlet.cli.work import work
 from crewlet.cli.workspace import workspace
 
 OPERATING: Final = (
@@ -40,6 +41,7 @@ OPERATING: Final = (
     seats,
     seat,
     run,
+    work,
     page,
     *plain,
     alarms,

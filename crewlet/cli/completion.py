@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 import shlex
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import click
 from prompt_toolkit.completion import CompleteEvent, Completer, Completion
@@ -18,12 +18,25 @@ from crewlet.cli.commands import HELP, LEAVE, console, find
 FRESH_S: Final = 5.0
 """Seconds that names are cached. Seats and nodes change rarely."""
 
-KINDS: Final = {"handle": "seat", "node": "node", "consumer": "consumer"}
+KINDS: Final = {
+    "handle": "seat",
+    "node": "node",
+    "consumer": "consumer",
+    "project": "project",
+    **dict.fromkeys(("key", "blocked_by", "add_blocked_by", "remove_blocked_by"), "item"),
+    **dict.fromkeys(("assignee", "ask", "asked_of", "add_followers"), "colleague"),
+    **dict.fromkeys(("followers", "remove_followers"), "colleague"),
+}
 """The kind of name that completes an argument, by argument name."""
+
+_RECENT_ITEMS: Final = {
+    "verb": "work.ls",
+    "args": {"order": "changed", "limit": 200, "read_level": "stale"},
+}
 
 
 class Names:
-    """A cache of the seat, node and consumer names, fetched from the node on demand."""
+    """A cache of the names that complete arguments, fetched from the node on demand."""
 
     def __init__(self, data: Path) -> None:
         self._data = data
@@ -31,22 +44,29 @@ class Names:
         self._fetched_at: float | None = None
 
     def of(self, kind: str) -> list[str]:
-        """Return the names of one kind (seat, node, consumer); empty if the node is down."""
+        """Return the names of one of the KINDS; empty if the node is down."""
         now = time.monotonic()
         if self._fetched_at is None or now - self._fetched_at > FRESH_S:
             self._fetched_at = now
             self._known = self._fetch()
+        if kind == "item" and kind not in self._known:
+            replies = self._call("state.read", _RECENT_ITEMS)
+            self._known[kind] = [item["key"] for reply in replies for item in reply["items"]]
         return self._known.get(kind, [])
 
     def _fetch(self) -> dict[str, list[str]]:
+        known: dict[str, list[str]] = {}
+        for row in self._call("names", {}):
+            known.setdefault(str(row["kind"]), []).append(str(row["name"]))
+        return known
+
+    def _call(self, verb: str, args: Mapping[str, object]) -> list[dict[str, Any]]:
         from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
 
-        known: dict[str, list[str]] = {}
         with contextlib.suppress(NotRunning, CallFailed, NoAnswer, OSError):
-            for row in AdminClient(self._data).call("names"):
-                if isinstance(row, dict):
-                    known.setdefault(str(row["kind"]), []).append(str(row["name"]))
-        return known
+            rows = AdminClient(self._data).call(verb, args)
+            return [row for row in rows if isinstance(row, dict)]
+        return []
 
 
 class Verbs(Completer):
@@ -109,6 +129,8 @@ def kind_of(parameter: click.Parameter) -> str:
         return "node"
     if {"--yes", "--seat"} & set(parameter.opts):
         return "seat"
+    if parameter.name == "parent" and parameter.metavar == "KEY":
+        return "item"
     return KINDS.get(parameter.name or "", "")
 
 

@@ -19,7 +19,7 @@ HINTS: Final = {
 }
 """What to use for words that other tools have as commands."""
 
-FREE_TEXT: Final = frozenset({"text", "brief", "reason"})
+FREE_TEXT: Final = frozenset({"text", "brief", "reason", "title"})
 """The names of the arguments that take any text."""
 
 _OPTION: Final = re.compile(r"--?[A-Za-z][\w-]*(=.*)?", re.DOTALL)

@@ -290,7 +290,7 @@ REFUSED = {
 }
 
 
-OF_DOMAINS = {verb for verb in verbs() if verb.startswith("page ")}
+OF_DOMAINS = {verb for verb in verbs() if verb.startswith(("page ", "work "))}
 """They need a company with a space or a project, and have test files of their own."""
 
 

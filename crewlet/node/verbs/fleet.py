@@ -85,6 +85,11 @@ class FleetVerbs:
             yield {"kind": "seat", "name": seat.handle}
             yield {"kind": "consumer", "name": seat.handle}
         yield {"kind": "consumer", "name": ROUTER}
+        if projects := self._node.company.projects:
+            for key in projects:
+                yield {"kind": "project", "name": key}
+            for seat in self._node.company.seats:
+                yield {"kind": "colleague", "name": seat.handle}
         for row in await self._node.fleet.nodes():
             yield {"kind": "node", "name": row.id}
 

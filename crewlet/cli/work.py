@@ -1,0 +1,164 @@
+"""`crewlet work`: the group, and its commands that read the tracker."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+import click
+
+from crewlet.cli import stdout as sink
+from crewlet.cli import work_write
+from crewlet.cli.groups import OrderedGroup
+from crewlet.cli.output import Output, encode
+from crewlet.cli.state import Json, StateCall, read_options
+from crewlet.cli.table import Column
+from crewlet.cli.work_text import change_text, item_text
+from crewlet.cli.work_write import STATES, examples, given
+
+BATCH: Final = 500
+
+ITEMS: Final = (
+    Column("key"),
+    Column("state"),
+    Column("priority", spare=1),
+    Column("assignee"),
+    Column("due", spare=3),
+    Column("waits_for", "waits", spare=2),
+    Column("labels", spare=4),
+    Column("title", free=True),
+)
+CHANGES: Final = (
+    Column("at", spare=1),
+    Column("key"),
+    Column("by"),
+    Column("turn", spare=3),
+    Column("position", spare=2),
+    Column("change", free=True),
+)
+LOAD: Final = tuple(map(Column, ("assignee", "todo", "doing", "review", "blocked", "asked")))
+
+
+def _note(text: str) -> None:
+    click.echo(f"crewlet: {text}", err=True)
+
+
+@click.command(
+    "ls",
+    epilog=examples("ls", "ls --assignee dev --state all", 'ls "blank page"', "ls -n 0 -o jsonl"),
+)
+@click.argument("text", required=False)
+@click.option("-p", "--project", metavar="KEY", help="Only this project.")
+@click.option(
+    "-s",
+    "--state",
+    type=click.Choice(("open", "closed", "all", *STATES)),
+    metavar="STATE",
+    help=f"open (the default), closed, all, {', '.join(STATES)}.",
+)
+@click.option("-a", "--assignee", metavar="HANDLE", help="Only the items of this seat, or `me`.")
+@click.option("--unassigned", is_flag=True, help="Only items without an assignee.")
+@click.option("--asked-of", metavar="HANDLE", help="Only items with an open question to this seat.")
+@click.option("-l", "--label", help="Only items with this label.")
+@click.option("--parent", metavar="KEY", help="Only the parts of this item.")
+@click.option("--reference", help="Only items with this reference.")
+@click.option("--blocked/--unblocked", default=None, help="Only items that wait, or that do not.")
+@click.option("--due-by", metavar="DATE", help="Only items due by DATE (YYYY-MM-DD).")
+@click.option(
+    "--order", type=click.Choice(("priority", "newest", "changed")), help="Default: priority."
+)
+@click.option(
+    "-n", "--limit", type=click.IntRange(0), default=100, help="The most items (100); 0 lists all."
+)
+@read_options
+def ls(call: StateCall, out: Output, limit: int, **filters: Any) -> None:
+    """List open items, the most urgent first, or search for TEXT.
+
+    A search covers the titles and bodies of open and closed items. WAITS names the open items that
+    block one, and the seats that owe it an answer."""
+    items = _items(call, given(filters), limit)
+    if out.format == "table":
+        items = map(_with_questions, items)
+    out.rows(map(encode, items), ITEMS)
+
+
+def _items(call: StateCall, args: Json, limit: int) -> Iterator[Json]:
+    count, after = 0, ""
+    while after is not None and (not limit or count < limit):
+        size = min(BATCH, limit - count) if limit else BATCH
+        reply = call("work.ls", {**args, "after": after, "limit": size})
+        count, after = count + len(reply["items"]), reply["next"]
+        yield from reply["items"]
+    if reply.get("indexing"):
+        _note("the search index is behind, so recent items may be missing")
+    if reply.get("partial_match"):
+        _note("no item has all the words; these have some")
+    if after is not None:
+        _note(f"there are more than {limit}; `-n 0` lists all")
+
+
+def _with_questions(item: Json) -> Json:
+    asked = dict.fromkeys(f"@{question['ask']}" for question in item["questions"])
+    return {**item, "waits_for": [*item["waits_for"], *asked]}
+
+
+@click.command("show", epilog=examples("show ENG-7", "show ENG-7 -o json | jq -r .body"))
+@click.argument("key")
+@read_options
+def show(call: StateCall, out: Output, key: str) -> None:
+    """Show an item with its links, cost and all comments."""
+    item = call("work.show", {"key": key, "comments": BATCH})
+    while item["comments"] and (first := item["comments"][0]["number"]) > 1:
+        earlier = call("work.show", {"key": key, "comments": BATCH, "comments_before": first})
+        item["comments"][:0] = earlier["comments"]
+    if out.format == "table":
+        sink.write_text(item_text(item))
+    else:
+        out.one(encode(item))
+
+
+@click.command(
+    "history",
+    epilog=examples("history ENG-7", "history -p ENG --since CREWLET_TRACKER_LOG@1:4711 -o jsonl"),
+)
+@click.argument("key", required=False)
+@click.option("-p", "--project", metavar="KEY", help="Without an item: only this project.")
+@click.option("--since", metavar="POSITION", help="Only the changes after this position.")
+@read_options
+def history(call: StateCall, out: Output, **args: Any) -> None:
+    """List who changed what, oldest first: of one item, or of all."""
+    if args["key"] is not None and args["project"] is not None:
+        raise click.UsageError("give either KEY or --project")
+    if args["key"] is not None and out.format != "table":
+        args["whole"] = True
+    changes = _changes(call, "work.changes" if args["key"] is None else "work.history", given(args))
+    if out.format == "table":
+        changes = ({**change, "change": change_text(change)} for change in changes)
+    out.rows(map(encode, changes), CHANGES)
+
+
+def _changes(call: StateCall, verb: str, args: Json) -> Iterator[Json]:
+    while True:
+        reply = call(verb, args)
+        yield from reply["changes"]
+        if not reply["more"]:
+            return
+        args = {**args, "since": reply["next"]}
+
+
+@click.command("load", epilog=examples("load", "load -p ENG"))
+@click.option("-p", "--project", metavar="KEY", help="Only this project.")
+@read_options
+def load(call: StateCall, out: Output, **args: Any) -> None:
+    """Count the open items of each seat, and the questions that it owes an answer."""
+    seats = call("work.load", given(args))["seats"]
+    if out.format == "table":
+        seats = [{**seat, "assignee": seat["assignee"] or "(none)"} for seat in seats]
+    out.rows(map(encode, seats), LOAD)
+
+
+_ABOUT: Final = "The tracker: work items and their comments."
+
+work = OrderedGroup("work", help=_ABOUT, short_help=_ABOUT)
+for _command in (ls, show, *work_write.EDITING, history, load, work_write.purge):
+    work.add_command(_command)
