@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping
-from typing import Any, BinaryIO, Final
+from typing import Any, Final
 
 import click
 
@@ -60,7 +60,9 @@ def _options(*options: Callable[[Callback], Callback]) -> Callable[[Callback], C
 
 def _file_option(what: str) -> Callable[[Callback], Callback]:
     about = f"Read the {what} from FILE; `-` is standard input."
-    return click.option("-F", "--file", type=click.File("rb"), metavar="FILE", help=about)
+    return click.option(
+        "-F", "--file", type=click.Path(allow_dash=True), metavar="FILE", help=about
+    )
 
 
 _fields: Final = _options(
@@ -94,17 +96,20 @@ _if_match: Final = click.option(
 )
 
 
-def _text(text: str | None, file: BinaryIO | None) -> str | None:
+def _text(text: str | None, file: str | None) -> str | None:
     """Return the text from the command line, a file or standard input."""
     if text is not None and file is not None:
         raise click.UsageError("give the text either directly or with --file")
-    file = sys.stdin.buffer if text == "-" else file
-    if file is None:
+    if (file := "-" if text == "-" else file) is None:
         return text
-    if len(data := file.read(MAX_FILE_BYTES + 1)) > MAX_FILE_BYTES:
-        raise click.UsageError("the text is too long: shorten it, or put it on a page")
     try:
+        with click.open_file(file, "rb") as stream:
+            data: bytes = stream.read(MAX_FILE_BYTES + 1)
+        if len(data) > MAX_FILE_BYTES:
+            raise click.UsageError("the text is too long: shorten it, or put it on a page")
         return data.decode("utf-8-sig")
+    except OSError as error:
+        raise click.UsageError(f"cannot read {file}: {error.strerror}") from None
     except UnicodeDecodeError as error:
         raise click.UsageError(f"the text is not UTF-8 (byte {error.start})") from None
 
@@ -134,7 +139,7 @@ def _print(out: Output, reply: Json, columns: tuple[Column, ...]) -> None:
 @_question
 @click.option("--question", metavar="TEXT", help="With --ask; default: the title.")
 @write_options
-def new(call: StateCall, out: Output, body: str | None, file: BinaryIO | None, **args: Any) -> None:
+def new(call: StateCall, out: Output, body: str | None, file: str | None, **args: Any) -> None:
     """File an item.
 
     It wakes its assignee; without one, the lead of its project."""
@@ -200,9 +205,7 @@ def set_(call: StateCall, out: Output, key: str, clear: tuple[str, ...], **args:
 @click.option("--answers", type=int, metavar="N", help="Answer the question in comment N.")
 @click.option("--choice", metavar="OPTION", help="With --answers: the option that you choose.")
 @write_options
-def comment(
-    call: StateCall, out: Output, text: str | None, file: BinaryIO | None, **args: Any
-) -> None:
+def comment(call: StateCall, out: Output, text: str | None, file: str | None, **args: Any) -> None:
     """Comment on an item, ask a question or answer one.
 
     A TEXT of `-` is read from standard input."""
