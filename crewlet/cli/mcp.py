@@ -21,7 +21,8 @@ def mcp(data: Path) -> None:
     """Serve the node's tools to an MCP client over stdio.
 
     In a turn it serves the tools of the turn's seat. Elsewhere it serves an operator's assistant
-    with tools that only read: status, seats, why and events.
+    with tools that only read: status, seats, why and events; and with the tools of the tracker and
+    the pages, which also write.
     """
     if path := os.environ.get(VARIABLE):
         raise click.exceptions.Exit(pipe(path))

@@ -10,7 +10,7 @@ import msgspec
 
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.statelog.domain import Rejected
-from crewlet.statelog.refusals import READ_REFUSALS, WRITE_REFUSALS, ReadRefused, WriteRefused
+from crewlet.statelog.refusals import refusal_from
 
 Reply: TypeAlias = dict[str, Any]
 AsyncReply: TypeAlias = Coroutine[Any, Any, Reply]
@@ -46,10 +46,8 @@ def reply_of(text: str, *, failed: bool, unknown: bool) -> Reply:
         raise NodeRefused(text) from None
     if not failed:
         return reply
+    if (refusal := refusal_from(reply)) is not None:
+        raise refusal
     reason, message = str(reply.pop("refused", "failed")), str(reply.pop("message", text))
-    if reason in READ_REFUSALS:
-        raise ReadRefused(reason, message)
-    if reason in WRITE_REFUSALS:
-        raise WriteRefused(reason, message)
     reply.pop("reason", None)
     raise Rejected(reason, message, **reply)

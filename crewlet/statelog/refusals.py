@@ -253,6 +253,8 @@ class LogRefusal(CrewletError):
         shown: dict[str, Any] = {
             "refused": self.code,
             "message": self.message,
+            "act": self.act,
+            "detail": self.detail,
             "hint": self.refusal.hint,
             "retry": self.refusal.retry,
         }
@@ -276,6 +278,14 @@ class WriteRefused(LogRefusal):
 
     def __init__(self, reason: str, detail: str = "", retry_after_s: float | None = None) -> None:
         super().__init__(reason, detail, retry_after_s)
+
+
+def refusal_from(shown: Mapping[str, Any]) -> LogRefusal | None:
+    """The inverse of `as_json`. None if `shown` is another kind of refusal."""
+    for kind in (ReadRefused, WriteRefused):
+        if shown.get("act") == kind.act and shown.get("refused") in kind.table:
+            return kind(shown["refused"], shown.get("detail", ""), shown.get("retry_after_s"))
+    return None
 
 
 class BadParams(CrewletError, ValueError):
