@@ -23,7 +23,8 @@ class NodePosition(Struct, frozen=True, kw_only=True):
     """What a data node last reported about its copy of one log. The row never expires.
 
     `seq` is its checkpoint, and `applied_through` ends before its first retained record. `version`
-    is the highest record version that it reads. `finding` is the result of its identity check."""
+    is the highest record version that it reads. `finding` is the result of its identity check, and
+    `evicted` lists the nodes that are evicted as of `seq`."""
 
     node: str
     identity: str
@@ -37,6 +38,7 @@ class NodePosition(Struct, frozen=True, kw_only=True):
     finding: str = ""
     error: str = ""
     mode: str = "normal"
+    evicted: tuple[str, ...] = ()
 
 
 class Floor(Struct, frozen=True, kw_only=True):
@@ -69,6 +71,12 @@ def mark_term(name: str, mark: Mark, generation: int) -> Term:
 
     The record at the mark stays because the identity check compares its time."""
     return Term(name, mark[1] if mark[0] == generation else 0)
+
+
+def furthest(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:
+    """The sound copy that has applied most of this log. It knows best which nodes are evicted."""
+    sound = (row for row in positions if row.identity == identity and not row.finding)
+    return max(sound, key=lambda row: (row.generation, row.seq), default=None)
 
 
 def node_terms(

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import Final, TypeVar
 
 import msgspec
 from msgspec import Struct
 
+from actors.ports import Clock
 from crewlet.coordination.store import Bucket, Entry, Store
 from crewlet.errors import StoreUnavailable
 from crewlet.statelog.trim import Floor, NodePosition
@@ -79,6 +81,15 @@ class RetentionRows:
 
     async def _put(self, key: str, row: Struct) -> None:
         await self._store.put(RETENTION, key, msgspec.json.encode(row))
+
+
+def now_us(clock: Clock) -> int:
+    """The wall clock in microseconds since 1970, as the rows and the broker count time."""
+    return int(clock.now().timestamp() * 1e6)
+
+
+def time_of(at_us: int) -> datetime:
+    return datetime.fromtimestamp(at_us / 1e6, UTC)
 
 
 def _decoded(entry: Entry, kind: type[T]) -> T:
