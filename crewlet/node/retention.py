@@ -1,0 +1,72 @@
+"""Gives each of a node's replicas its keeper, and runs the duty `worker:trim`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from actors.fleet.lease import SeatLease
+from crewlet.broker.logs import HasStateLogs, StateLogs
+from crewlet.broker.port import CompanyBroker
+from crewlet.company.node_file import RetentionSettings
+from crewlet.sources import native
+from crewlet.statelog.position import Mark
+from crewlet.statelog.reads import Mode
+from crewlet.statelog.retention.rows import RetentionRows
+from crewlet.statelog.retention.trimmer import Trimmer
+from crewlet.statelog.service import StateLogService
+from crewlet.wakes.cursor import read_cursor
+
+if TYPE_CHECKING:
+    from crewlet.statelog.replica import Replica
+    from crewlet.statelog.retention.keeper import LogKeeper
+
+
+class NodeRetention:
+    """Build it before the service starts a replica."""
+
+    def __init__(
+        self, service: StateLogService, broker: CompanyBroker, settings: RetentionSettings
+    ) -> None:
+        self.service = service
+        self.rows = RetentionRows(broker.store)
+        self._broker, self._settings = broker, settings
+        self._keepers: dict[str, LogKeeper] = {}
+        service.add_companion(self._keep)
+
+    @property
+    def logs(self) -> StateLogs:
+        """Only while the company uses a domain."""
+        assert isinstance(self._broker, HasStateLogs)
+        return self._broker.logs
+
+    def keeper(self, domain: str) -> LogKeeper | None:
+        """None while the node has no running copy of the domain."""
+        keeper = self._keepers.get(domain)
+        return keeper if keeper and keeper.replica is self.service.replica(domain) else None
+
+    async def trim(self, lease: SeatLease) -> None:
+        """The singleton. It needs no fence: the floor is a conditional write and never falls."""
+        trimmer = Trimmer(
+            self.logs,
+            self.rows,
+            self.service.clock,
+            min_age_days=self._settings.min_age_days,
+            wait_for_backup=self._settings.wait_for_backup,
+            cursor=self._cursor,
+        )
+        await trimmer.run(lambda: {one.name: one.stream for one in self.service.domains()})
+
+    async def _cursor(self, domain: str) -> Mark | None:
+        return await read_cursor(self._broker.store, domain) if domain in native.NAMES else None
+
+    def _keep(self, replica: Replica) -> LogKeeper:
+        from crewlet.statelog.retention.keeper import LogKeeper  # it imports SQLite's driver
+
+        keeper = self._keepers[replica.domain.name] = LogKeeper(
+            replica,
+            self._broker,
+            clock=self.service.clock,
+            folder=self.service.folder,
+            mode=cast("Mode", self._settings.mode),
+        )
+        return keeper

@@ -1,0 +1,252 @@
+"""`retention ...`: the state of the logs, their capacity, evictions, re-anchor and snapshots."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import datetime
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+from msgspec import Meta, Struct
+from msgspec.structs import replace
+
+from actors.admin import Caller, Refused
+from crewlet.node.retention import NodeRetention
+from crewlet.node.verbs.operation import SHOWN, AnyOperation, Done, Nothing, Operation, Rows
+from crewlet.statelog import writes
+from crewlet.statelog.domain import Domain
+from crewlet.statelog.envelope import OPERATOR, Author
+from crewlet.statelog.position import Position
+from crewlet.statelog.retention.rows import LastBackup, now_us, time_of
+from crewlet.statelog.retention.status import LogStatus, log_status
+
+if TYPE_CHECKING:
+    from crewlet.statelog.retention.keeper import LogKeeper
+
+MIN_CAPACITY: Final = 16 * 2**20
+USAGE: Final = 2
+PARTIAL: Final = 4
+
+
+class OfLog(Struct, frozen=True, forbid_unknown_fields=True):
+    log: str
+
+
+class Capacity(OfLog, frozen=True):
+    size: Annotated[int, Meta(lt=2**62)]
+
+
+class ReAnchor(OfLog, frozen=True):
+    """`keeps` and `records` are those of the plan that the operator agreed to."""
+
+    keeps: Position
+    records: int
+
+
+class BackedUp(OfLog, frozen=True):
+    identity: str
+    position: Position
+
+
+class OfNode(Struct, frozen=True, forbid_unknown_fields=True):
+    node: str
+    force: bool = False
+
+
+class GateRow(Struct, frozen=True, kw_only=True):
+    """The eviction or readmission of a node on one log."""
+
+    log: str
+    node: str
+    outcome: str
+    position: Position | None
+
+
+class SnapshotRow(Struct, frozen=True, kw_only=True):
+    """A file in the node's data folder, which the caller deletes. `fault`: why it is not sound."""
+
+    log: str
+    node: str
+    path: str
+    position: Position
+    identity: str
+    until: datetime | None
+    fault: str
+
+
+def _the_log(args: Any) -> str:
+    return str(args.log)
+
+
+class RetentionVerbs:
+    """`alive` lists the nodes that hold a session."""
+
+    def __init__(
+        self,
+        retention: NodeRetention,
+        node_id: str,
+        alive: Callable[[], Awaitable[Sequence[str]]],
+    ) -> None:
+        self._retention, self._service = retention, retention.service
+        self._node_id, self._alive = node_id, alive
+
+    def table(self) -> Mapping[str, AnyOperation]:
+        return {
+            "retention.status": Operation(Nothing, self.status),
+            "retention.set-capacity": Operation(Capacity, self.resize, _the_log, people_only=True),
+            "retention.evict": Operation(OfNode, self.evict, lambda a: a.node, people_only=True),
+            "retention.readmit": Operation(OfNode, self.admit, lambda a: a.node, people_only=True),
+            "retention.plan": Operation(OfLog, self.plan),
+            "retention.re-anchor": Operation(ReAnchor, self.re_anchor, _the_log, people_only=True),
+            "retention.snapshot": Operation(OfLog, self.snapshot, _the_log, people_only=True),
+            "retention.backed-up": Operation(BackedUp, self.backed_up, people_only=True),
+        }
+
+    async def status(self, _: Nothing, caller: Caller) -> Rows:
+        for status in await asyncio.gather(*map(self._status, self._service.domains())):
+            yield status
+
+    async def _status(self, domain: Domain) -> LogStatus:
+        retention, keeper = self._retention, self._retention.keeper(domain.name)
+        status = await log_status(
+            retention.logs,
+            retention.rows,
+            self._service.clock,
+            domain=domain.name,
+            stream=domain.stream,
+            own=keeper.position() if keeper else None,
+        )
+        failed = (s.reason for s in self._service.slots() if s.domain is domain and s.error)
+        return replace(status, error=status.error or next(failed, ""))
+
+    async def resize(self, args: Capacity, caller: Caller) -> Rows:
+        domain, logs = self._domain(args.log), self._retention.logs
+        if args.size < MIN_CAPACITY:
+            raise Refused("too_small", f"a log needs at least {MIN_CAPACITY >> 20} MiB", USAGE)
+        state = await logs.state(domain.stream)
+        room = writes.ceiling(args.size, domain.max_record_bytes) - state.bytes
+        # JetStream drops the oldest records of a stream that is made smaller than its content.
+        if args.size < state.max_bytes and room < 0:
+            raise Refused(
+                "too_small",
+                f"the log holds {state.bytes:,} bytes, and needs a reserve above them; choose a "
+                "larger size, or wait for the trim",
+            )
+        await logs.set_capacity(domain.stream, args.size)
+        if (replica := self._service.replica(domain.name)) is not None:
+            replica.set_log_state(await logs.state(domain.stream))
+        note = f"from {state.max_bytes:,} to {args.size:,} bytes"
+        changed = args.size != state.max_bytes
+        yield Done(target=domain.name, node=self._node_id, changed=changed, note=note)
+
+    async def evict(self, args: OfNode, caller: Caller) -> Rows:
+        if args.node == self._node_id:
+            raise Refused("self", f"{args.node} cannot evict itself; use another node")
+        keepers = await self._followed_by(args.node)
+        if not args.force and args.node in await self._alive():
+            raise Refused(
+                "alive",
+                f"{args.node} is alive, or its session has not expired yet; stop it and wait, "
+                "or add --force",
+            )
+        async for row in self._gate(keepers, args.node, caller, evicted=True):
+            yield row
+
+    async def admit(self, args: OfNode, caller: Caller) -> Rows:
+        async for row in self._gate(
+            await self._followed_by(args.node), args.node, caller, evicted=False
+        ):
+            yield row
+
+    async def _gate(
+        self, keepers: Sequence[LogKeeper], node: str, caller: Caller, *, evicted: bool
+    ) -> Rows:
+        unsure = False
+        for keeper in keepers:
+            replica = keeper.replica
+            write = replica.evict if evicted else replica.readmit
+            written = await write(node, by=Author(name=caller.user, role=OPERATOR))
+            await keeper.beat()  # the trim learns of evictions from the positions
+            unsure |= written.outcome == "unknown"
+            name = replica.domain.name
+            yield GateRow(log=name, node=node, outcome=written.outcome, position=written.position)
+        if unsure:
+            raise Refused("partial", "the broker did not confirm a record; run it again", PARTIAL)
+
+    async def _followed_by(self, node: str) -> list[LogKeeper]:
+        """All keepers, if the node has followed any of their logs."""
+        keepers = [self._keeper(domain.name) for domain in self._domains()]
+        known: set[str] = set()
+        for keeper in keepers:
+            known |= {row.node for row in await keeper.rows.positions(keeper.replica.domain.name)}
+            known |= keeper.replica.checkpoint.evicted
+        if node not in known:
+            raise Refused(
+                "no_node",
+                f"no node {node[:SHOWN]!r} has followed a log; there are: {', '.join(sorted(known))}",
+            )
+        return keepers
+
+    async def plan(self, args: OfLog, caller: Caller) -> Rows:
+        keeper = self._keeper(args.log)
+        from crewlet.statelog.retention import re_anchor  # it imports SQLite's driver
+
+        yield await re_anchor.plan(keeper)
+
+    async def re_anchor(self, args: ReAnchor, caller: Caller) -> Rows:
+        keeper = self._keeper(args.log)
+        from crewlet.statelog.retention import re_anchor
+
+        plan = await re_anchor.plan(keeper)
+        if (plan.keeps, plan.records) != (args.keeps, args.records):
+            raise Refused("changed", "the log has changed since the list; run the command again")
+        by = Author(name=caller.user, role=OPERATOR)
+        # A client that leaves must not stop it between the record and the file.
+        position = await asyncio.shield(re_anchor.re_anchor(keeper, plan, by))
+        yield Done(target=args.log, node=self._node_id, changed=True, note=f"now at {position}")
+
+    async def snapshot(self, args: OfLog, caller: Caller) -> Rows:
+        keeper = self._keeper(args.log)
+        own, health = keeper.position(), keeper.replica.health()
+        if health.closed or (own.finding and not own.seq):
+            raise Refused("no_copy", f"this node has no copy of {args.log} to back up: {own.error}")
+        path = keeper.scratch.path(f"backup-{secrets.token_hex(6)}")
+        at = await keeper.replica.snapshot(path)
+        yield SnapshotRow(
+            log=args.log,
+            node=self._node_id,
+            path=str(path),
+            position=at.position,
+            identity=at.identity,
+            until=time_of(at.at_us) if at.seq else None,
+            fault=own.error if own.finding else "",
+        )
+
+    async def backed_up(self, args: BackedUp, caller: Caller) -> Rows:
+        backup = LastBackup(
+            identity=args.identity,
+            generation=args.position.generation,
+            seq=args.position.seq,
+            at_us=now_us(self._service.clock),
+        )
+        await self._retention.rows.note_backup(self._domain(args.log).name, backup)
+        yield Done(target=args.log, node=self._node_id, changed=True)
+
+    def _domains(self) -> Sequence[Domain]:
+        if not (domains := self._service.domains()):
+            raise Refused("no_logs", "the company has no state log: it has no `project` or `space`")
+        return domains
+
+    def _domain(self, name: str) -> Domain:
+        for domain in self._domains():
+            if domain.name == name:
+                return domain
+        names = ", ".join(domain.name for domain in self._domains())
+        raise Refused("unknown_log", f"there is no log {name[:SHOWN]!r}; there are: {names}", USAGE)
+
+    def _keeper(self, name: str) -> LogKeeper:
+        keeper = self._retention.keeper(self._domain(name).name)
+        if keeper is None:
+            raise Refused("no_copy", f"{self._node_id} runs no copy of {name}; use a data node")
+        return keeper
