@@ -19,6 +19,7 @@ from crewlet.node.verbs.operation import Done
 from crewlet.node.verbs.run import RunRow
 from crewlet.node.verbs.schedule import ScheduleRow
 from crewlet.node.verbs.why_rules import Reason
+from crewlet.statelog.retention.status import LogStatus
 
 T = TypeVar("T")
 
@@ -98,6 +99,7 @@ ENDPOINTS: Final = (
     Endpoint("/dead-letters/{id}", "dlq.show", "A dead letter"),
     Endpoint("/budgets", "budget.ls", "Budgets", BudgetRow),
     Endpoint("/alarms", "alarms", "The alarms of the fleet", Alarm),
+    Endpoint("/retention", "retention.status", "The state logs and their copies", LogStatus),
     _act("send", "Send a task to a seat"),
     _act("seat.pause", "Pause a seat", Done),
     _act("seat.resume", "Resume a paused seat", Done),

@@ -12,6 +12,7 @@ from typing import Final
 
 import click
 
+from crewlet.cli.backup import backup, restore
 from crewlet.cli.check import check
 from crewlet.cli.commands import OPERATING, SETTINGS
 from crewlet.cli.completion_scripts import VARIABLE, complete_names, completion
@@ -58,7 +59,7 @@ def help_(words: tuple[str, ...]) -> None:
 
 for _command in (up, init, check, schema, shell, *OPERATING):
     app.add_command(_command)
-for _command in (mcp, simulate, version, completion, help_):
+for _command in (backup, restore, mcp, simulate, version, completion, help_):
     app.add_command(_command)
 
 

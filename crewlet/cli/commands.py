@@ -21,6 +21,7 @@ from crewlet.cli.fleet import drain, lease, node, status
 from crewlet.cli.groups import OrderedGroup, below, unknown
 from crewlet.cli.inspection import consumer, inbox, plain, trace
 from crewlet.cli.page import page
+from crewlet.cli.retention import retention
 from crewlet.cli.revision import revision
 from crewlet.cli.run import run
 from crewlet.cli.runner import run_in, say
@@ -65,6 +66,7 @@ OPERATING: Final = (
     schedule,
     budget,
     workspace,
+    retention,
     dashboard,
     token,
     status,

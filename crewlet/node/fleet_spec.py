@@ -64,13 +64,14 @@ class Singletons:
 def singletons_of(
     node: Node, leases: LeaseStore, cache: LeaseCache, more: Mapping[str, Run]
 ) -> Singletons:
-    """Return the retirement, scheduler, dead-letter and wakes singletons, and those in `more`."""
+    """Return the singletons that every node has, and those in `more`."""
     store, clock = node.broker.store, node.clock
     scheduler = Scheduler(node.current.get, node.queue, store, clock, node.node_id)
     retirement = Retirement(node, leases, cache)
     alarm = DeadLetterAlarm(node.current.get, node.broker, node.queue, clock)
     own = {"retirement": retirement.run, "scheduler": scheduler.run, "dead-letters": alarm.run}
-    return Singletons({**more, **own}, of_logs={"wakes": node.wakes.duty.run})
+    of_logs = {"wakes": node.wakes.duty.run, "trim": node.retention.trim}
+    return Singletons({**more, **own}, of_logs=of_logs)
 
 
 def has_data(settings: NodeSettings) -> bool:

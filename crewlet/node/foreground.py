@@ -113,7 +113,7 @@ def _arm_failpoints() -> None:
         raise NodeRefused(f"{failpoints.VARIABLE}: {error}") from None
 
 
-def _settings(path: Path | None, port: int | None, mode: str | None) -> NodeSettings:
+def _settings(path: Path | None, port: int | None, mode: str | None = None) -> NodeSettings:
     settings = node_settings(path)
     retention = msgspec.structs.replace(settings.retention, mode=mode or settings.retention.mode)
     api = settings.api if port is None else msgspec.structs.replace(settings.api, port=port)

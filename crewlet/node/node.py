@@ -59,6 +59,7 @@ from crewlet.node.metrics import NodeMetrics
 from crewlet.node.pauses import Pauses, PauseWatch, SeatHolds
 from crewlet.node.reconcile import RevisionReconciler
 from crewlet.node.record import open_record
+from crewlet.node.retention import NodeRetention
 from crewlet.node.router_takeover import RouterTakeover
 from crewlet.node.seat_factory import Reflect, SeatFactory
 from crewlet.node.seat_handlers import SeatHandlers
@@ -238,6 +239,7 @@ class Node:
         )
         self.state_logs = runner.service
         self._closers.push_async_callback(runner.stop)
+        self.retention = NodeRetention(runner.service, self.broker, self.settings.retention)
         self.wakes = NodeWakes(
             runner.service, self.current.get, self.queue, self.broker.store, self.current.folder
         )

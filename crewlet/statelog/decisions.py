@@ -183,5 +183,8 @@ def _propose(
             f"it has {len(data)} bytes, and the largest record of {domain.stream} has "
             f"{domain.max_record_bytes}",
         )
-    expect = schema.on_log(tables, record.subject)[1] if record.bases else None
-    return Proposal(record, data, expect)
+    if not record.bases:
+        return Proposal(record, data, None)
+    # A sequence of an earlier generation may be from another stream, or beyond this one's end.
+    generation, last = schema.on_log(tables, record.subject)
+    return Proposal(record, data, last if generation == record.gen else 0)

@@ -59,7 +59,7 @@ class Replica:
         self.check: Callable[[], Awaitable[bool]] = self._is_own_log
         self._clock = clock
         self._random = random or SystemRandom()
-        spec = LogSpec(
+        self.spec = spec = LogSpec(
             stream=domain.stream,
             subjects=topics.state_subjects(domain.name),
             max_bytes=max_bytes,
@@ -193,6 +193,10 @@ class Replica:
     async def set_wrong_stream(self, detail: str) -> None:
         """Stop following and refuse everything, also after a restart. An empty text ends that."""
         await self._applier.set_wrong_stream(detail)
+
+    async def flush(self) -> None:
+        """Make the present checkpoint survive a power cut."""
+        await self._store.flush()
 
     async def snapshot(self, path: Path) -> Checkpoint:
         """Copy the database into a file. Return the checkpoint inside that file."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -106,6 +107,19 @@ class Store:
             return self.read_now(job)
         self._check_open()
         return await _run(self._readers, lambda: self._read(job, within_s))
+
+    async def flush(self) -> None:
+        """Write the WAL to the disk; commits do not. SQLite holds no lock on that file."""
+
+        def sync() -> None:
+            with (
+                contextlib.suppress(FileNotFoundError),
+                Path(f"{self._place}-wal").open("rb") as wal,
+            ):
+                os.fsync(wal.fileno())
+
+        if isinstance(self._place, Path):
+            await _run(self._writer, sync)
 
     async def snapshot(self, path: Path) -> Checkpoint:
         """Copy the database into one private file. Return the checkpoint inside that file."""

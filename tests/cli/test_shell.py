@@ -254,6 +254,10 @@ LINES = {
     "apply": f"apply {FILE}",
     "revision diff": "revision diff 1 1",
     "why": "why dev",
+    "retention set-capacity": "retention set-capacity tracker 1GiB",
+    "retention evict": "retention evict n2",
+    "retention readmit": "retention readmit n2",
+    "retention re-anchor": "retention re-anchor tracker --yes",
     "work show": "work show ENG-1",
     "work new": "work new title",
     "work set": "work set ENG-1 --take",
@@ -292,6 +296,7 @@ REFUSED = {
     "channel show",
     "ask",
     *OF_A_RUN,
+    *(f"retention {verb}" for verb in ("set-capacity", "evict", "readmit", "re-anchor")),
 }
 
 

@@ -12,6 +12,8 @@ from crewlet.node.verbs import operations_of
 from crewlet.turn import Turn
 from tests.node.operated import Operated, Row, on_nodes
 
+POSITION = {"stream": "LOG", "generation": 1, "seq": 1}
+
 GOOD: dict[str, dict[str, object]] = {
     "status": {},
     "drain": {},
@@ -59,6 +61,12 @@ GOOD: dict[str, dict[str, object]] = {
     "tools.call": {"handle": "dev", "tool": "a secret thing"},
     "budget.ls": {},
     "workspace.ls": {},
+    "retention.status": {},
+    **{f"retention.{name}": {"node": "n1"} for name in ("evict", "readmit")},
+    **{f"retention.{name}": {"log": "n1"} for name in ("plan", "snapshot")},
+    "retention.set-capacity": {"log": "n1", "size": 2**30},
+    "retention.re-anchor": {"log": "n1", "keeps": POSITION, "records": 0},
+    "retention.backed-up": {"log": "n1", "identity": "a secret thing", "position": POSITION},
     "node.ls": {},
     "node.drain": {},
     "node.undrain": {},

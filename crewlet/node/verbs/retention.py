@@ -182,10 +182,8 @@ class RetentionVerbs:
             known |= {row.node for row in await keeper.rows.positions(keeper.replica.domain.name)}
             known |= keeper.replica.checkpoint.evicted
         if node not in known:
-            raise Refused(
-                "no_node",
-                f"no node {node[:SHOWN]!r} has followed a log; there are: {', '.join(sorted(known))}",
-            )
+            names = ", ".join(sorted(known))
+            raise Refused("no_node", f"no node {node[:SHOWN]!r} has a copy; there are: {names}")
         return keepers
 
     async def plan(self, args: OfLog, caller: Caller) -> Rows:

@@ -25,6 +25,7 @@ from crewlet.node.verbs.inspection import InspectionVerbs
 from crewlet.node.verbs.memory import MemoryVerbs
 from crewlet.node.verbs.notes import NoteVerbs
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Rows
+from crewlet.node.verbs.retention import RetentionVerbs
 from crewlet.node.verbs.revisions import RevisionVerbs
 from crewlet.node.verbs.run import RunVerbs
 from crewlet.node.verbs.schedule import ScheduleVerbs
@@ -44,6 +45,10 @@ if TYPE_CHECKING:
 
 def operations_of(node: Node) -> Mapping[str, AnyOperation]:
     """Return all operations of a node by verb name."""
+
+    async def alive() -> list[str]:
+        return [row.id for row in await node.fleet.nodes() if row.state != "gone"]
+
     return {
         **CompanyVerbs(node).table(),
         **AnswerVerbs(node).table(),
@@ -68,6 +73,7 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **TopVerbs(node).table(),
         **HistoryVerbs(node).table(),
         **TokenVerbs(node).table(),
+        **RetentionVerbs(node.retention, node.node_id, alive).table(),
         **StateVerbs(node.state_logs, node.current.get).table(),
     }
 

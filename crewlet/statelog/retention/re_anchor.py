@@ -114,7 +114,9 @@ async def re_anchor(keeper: LogKeeper, agreed: Plan, by: Author) -> Position:
         try:
             kept = await replica.snapshot(path)
             if kept.position != agreed.keeps:
-                raise NodeRefused(f"the copy has moved on to {kept.position}; run the command again")
+                raise NodeRefused(
+                    f"the copy has moved on to {kept.position}; run the command again"
+                )
             state = await replica.logs.ensure(replica.spec)
             body = Generation(
                 agreed.generation, NEVER, tuple(range(kept.generation + 1, agreed.generation))
@@ -147,7 +149,7 @@ async def _append(keeper: LogKeeper, kept: Position, body: Generation, by: Autho
         by=by,
         body=Raw(msgspec.json.encode(body)),
     )
-    data = msgspec.json.encode(record)
+    data = envelope.encode(record)
     stored = await replica.logs.append(kept.stream, subject, data, message_id=record.op)
     entry = await replica.logs.at(kept.stream, stored.seq)
     if entry is None or entry.body != data:

@@ -131,7 +131,8 @@ class SnapshotServer:
     async def _make(self, path: Path) -> Reply:
         try:
             await self._snapshot(path)
-            return Reply(size=path.stat().st_size, sha256=await self._scratch.run(files.sha256, path))
+            size = (await self._scratch.run(path.stat)).st_size
+            return Reply(size=size, sha256=await self._scratch.run(files.sha256, path))
         except FAULTS as error:
             return Reply(error=f"it could not copy its file: {error}")
 
