@@ -117,8 +117,10 @@ class RetentionVerbs:
             stream=domain.stream,
             own=keeper.position() if keeper else None,
         )
-        failed = (s.reason for s in self._service.slots() if s.domain is domain and s.error)
-        return replace(status, error=status.error or next(failed, ""))
+        if keeper is not None or status.error:
+            return status
+        reasons = (copy.detail for copy in self._service.statuses() if copy.domain == domain.name)
+        return replace(status, error=next(reasons, ""))
 
     async def resize(self, args: Capacity, caller: Caller) -> Rows:
         domain, logs = self._domain(args.log), self._retention.logs

@@ -23,7 +23,7 @@ SILENT_US: Final = int(3 * trim.HEARTBEAT_S * 10**6)
 READ_S: Final = 6.0
 
 
-class CopyStatus(Struct, frozen=True, kw_only=True):
+class NodeCopy(Struct, frozen=True, kw_only=True):
     """One node's copy as of `reported_at`. `lag` is in records, and None if it is unknown.
 
     `state` is `ok`, `silent`, `evicted`, `wrong_stream`, `below_floor`, `error`, or the mode."""
@@ -56,7 +56,7 @@ class LogStatus(Struct, frozen=True, kw_only=True):
     blocked: bool = False
     last_backup_at: datetime | None = None
     error: str = ""
-    nodes: tuple[CopyStatus, ...] = ()
+    nodes: tuple[NodeCopy, ...] = ()
 
 
 async def log_status(
@@ -115,10 +115,10 @@ def _copies(
     now: int,
     *,
     readable: bool,
-) -> tuple[CopyStatus, ...]:
+) -> tuple[NodeCopy, ...]:
     newest = trim.furthest(positions, state.identity) if state else None
     return tuple(
-        CopyStatus(
+        NodeCopy(
             node=row.node,
             state=_state(row, newest.evicted if newest else row.evicted, now),
             position=Position(stream, row.generation, row.seq),
