@@ -96,13 +96,13 @@ class Router:
         return await self._route(event, raw, reading.parsed)
 
     async def _route_retained(self, event: Event, raw: RawWebhook) -> Outcome:
-        """Route a record's wakes if this node can read it by now. Else it ends as a dead letter."""
+        """Route a record's wakes if this node can read it by now. Else it is a dead letter."""
         if self._retained is None:
-            return Nak(f"this node has no copy of {raw.vendor}")
+            return Nak(f"this node has no copy of {raw.vendor}", retry=False)
         try:
             body = await self._retained(raw.vendor, raw.delivery)
         except CrewletError as error:
-            return Nak(str(error))
+            return Nak(str(error), retry=False)
         return await self._route(event, raw, sources.parse(raw.vendor, raw.headers, body))
 
     async def _route(

@@ -133,7 +133,7 @@ class WakeFeed:
         if (left_s := (appended + RETAINED_FOR - self._clock.now()).total_seconds()) > 0:
             self._report_held(retained, left_s)
             return sent, max(left_s, AGAIN_S)
-        # The router retries this delivery, which has no changes, and then makes it a dead letter.
+        # The router makes this delivery, which has no changes, a dead letter that can be replayed.
         await self._publish(Delivery(position=str(retained)), appended)
         self._through = retained.mark
         return True, 0.0

@@ -13,10 +13,10 @@ from tests.approvals.office import Office
 
 COMPANY = """
 name: Company T
-space: eng
 units:
   - name: Workshop
     project: ENG
+    space: eng
     lead: lead
     roles:
       - {name: Ada, kind: human, manages: [dev, ops]}

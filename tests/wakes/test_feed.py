@@ -34,6 +34,7 @@ def test_an_earlier_holder_cannot_move_the_cursor() -> None:
     run_virtual(main)
 
 
+@pytest.mark.certifies(121)
 def test_a_successor_that_publishes_again_starts_no_second_turn() -> None:
     async def test(scene) -> None:
         await scene.new(assignee="dev", wait_s=310)  # the broker and the router forget the id
@@ -82,7 +83,6 @@ def test_a_retained_record_holds_the_cursor_and_then_becomes_a_dead_letter(monke
             assert await read_cursor(store, "tracker") == first.position.mark
             await asyncio.sleep(15)
             assert scene.woken() == [("ops", "assigned")]
-            await asyncio.sleep(700)
         (letter,) = await scene.first.ask("dlq.list")
         assert "upgrade the node" in letter["reason"]
         await scene.replace_node("n2")

@@ -22,8 +22,8 @@ from crewlet.web import make_app
 from tests.wakes.scene import ADA, in_scene, seat
 
 
-@pytest.mark.certifies(121)
-def test_a_turn_starts_without_a_poll_and_has_its_trigger_as_the_floor() -> None:
+@pytest.mark.certifies(121, 245)
+def test_a_turn_starts_at_once_with_its_trigger_as_the_floor() -> None:
     floors = []
 
     async def handler(scene, turn):

@@ -33,6 +33,7 @@ ATTEMPTS: Final = f"KV_crewlet_{ATTEMPTS_BUCKET.name}"
 ANNOUNCER_PREFIX: Final = "announce_"
 SOURCE_PREFIX: Final = "copy_"
 PROBE_PREFIX: Final = "probe_"
+FOLLOWER_PREFIX: Final = "follow_"
 """Consumers of the seats' stream that are not mailboxes."""
 
 SUBJECTS: Final = {

@@ -162,10 +162,8 @@ class Mailboxes:
 
 def _state(info: Mapping[str, Any]) -> MailboxState | None:
     """The state of a mailbox's durable; None for a consumer that is not one."""
-    if (
-        info["name"].startswith((names.ANNOUNCER_PREFIX, names.SOURCE_PREFIX, names.PROBE_PREFIX))
-        and "__" not in info["name"]
-    ):
+    own = (names.ANNOUNCER_PREFIX, names.SOURCE_PREFIX, names.PROBE_PREFIX, names.FOLLOWER_PREFIX)
+    if info["name"].startswith(own) and "__" not in info["name"]:
         return None
     metadata = info["config"].get("metadata") or {}
     mailbox = Mailbox(topic=metadata.get("topic", ""), group=metadata.get("group", ""))

@@ -23,6 +23,7 @@ from crewlet.broker.jetstream.api import (
     decoded,
 )
 from crewlet.broker.jetstream.connection import NoResponders
+from crewlet.broker.jetstream.names import FOLLOWER_PREFIX
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.state_log_follower import JetStreamFollower, consumer_config
 from crewlet.broker.jetstream.state_log_requests import (
@@ -122,7 +123,7 @@ class JetStreamLogs:
         self, stream: str, after: int, heard: Heard, doubt: Callable[[], None]
     ) -> JetStreamFollower:
         async def attempt(left_s: float) -> JetStreamFollower:
-            name = f"follow_{secrets.token_hex(8)}"
+            name = f"{FOLLOWER_PREFIX}{secrets.token_hex(8)}"
             request = {"stream_name": stream, "config": consumer_config(name, after)}
             try:
                 info = await self._try(f"CONSUMER.CREATE.{stream}.{name}", request, left_s)

@@ -47,6 +47,7 @@ from tests.mutants.catalogue import (
     toolbox,
     traces,
     twin,
+    wakes,
 )
 from tests.mutants.mutant import Mutant
 
@@ -95,6 +96,7 @@ TIERS = (
     spending,
     record,
     traces,
+    wakes,
 )
 
 MUTANTS: dict[str, Mutant] = {mutant.name: mutant for tier in TIERS for mutant in tier.TIER.mutants}

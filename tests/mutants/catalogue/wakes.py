@@ -1,0 +1,34 @@
+"""Faults of the wakes from the tracker and the pages."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from crewlet.events.ids import new_id
+from crewlet.inbound import router
+from crewlet.statelog.service import StateLogService
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("wakes")
+
+
+@TIER.fault(
+    "tests/wakes/test_routing.py::test_a_turn_starts_at_once_with_its_trigger_as_the_floor",
+    lines=(121, 245),
+)
+def trigger_does_not_raise_the_floor(patch: Patches) -> None:
+    """A turn's node ignores the position of the change that woke it."""
+    patch.set(StateLogService, "raise_floor", lambda self, position: None)
+
+
+@TIER.fault(
+    "tests/wakes/test_feed.py::test_a_successor_that_publishes_again_starts_no_second_turn",
+    lines=(121,),
+)
+def repeated_wake_gets_a_new_id(patch: Patches) -> None:
+    """A notification's id does not derive from the position, so a failover repeats turns."""
+
+    def parts(cause: Any, index: int, notification: Any) -> tuple[str]:
+        return (new_id(),)
+
+    patch.set(router, "_occurrence_parts", parts)
