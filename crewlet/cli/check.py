@@ -71,7 +71,8 @@ def check(
     company's code runs.
     """
     from crewlet.company.node_file import read_node_settings
-    from crewlet.company.problems import Report
+    from crewlet.company.problems import Mark, Report
+    from crewlet.domains.register import storage_fault
 
     if imports and file_only:
         raise Failed("--import and --file-only exclude each other; give one of them", USAGE)
@@ -79,7 +80,9 @@ def check(
     reports = [read.report]
     if node is not None:
         reports.append(Report(str(node), skip_unset=file_only))
-        read_node_settings(node, reports[-1])
+        settings = read_node_settings(node, reports[-1])
+        if settings and read.company and (fault := storage_fault(read.company, settings.stream)):
+            reports[-1].add(Mark(), "stream", fault)
     errors = [problem for report in reports for problem in report.problems]
     warnings = [problem for report in reports for problem in report.warnings]
     if strict:

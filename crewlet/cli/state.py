@@ -131,6 +131,8 @@ def _read_notes(reply: Json) -> list[str]:
     elif level != "linearizable" and lag and lag["records"]:
         behind = counted(lag["records"], "record")
         notes.append(f"read at {level}; {reply['node']} is {behind} behind")
+    if "overruled" in reply:
+        notes.append(f"read at {level}, because a search cannot be {reply['overruled']}")
     if not reply["complete"]:
         records = counted(reply["incomplete"]["records"], "record")
         notes.append(

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from crewlet import topics
+from crewlet.broker.settings import StreamSettings
 from crewlet.company import Company
 from crewlet.statelog.register import DomainSpec, NoBarrier
 
@@ -82,6 +83,23 @@ IMPLEMENTED: Final = (
 
 def used_by(company: Company) -> tuple[Implemented, ...]:
     return tuple(one for one in IMPLEMENTED if one.areas(company))
+
+
+def withholds_reads(company: Company) -> bool:
+    """Whether a seat may not even read a domain, so that no turn may read as an operator."""
+    return any("none" in domain.tool_settings(company).values() for domain in used_by(company))
+
+
+def storage_fault(company: Company, stream: StreamSettings) -> str:
+    """Why a broker with these settings cannot keep the company's logs; empty if it can."""
+    if stream.type == "memory":
+        setting, fix = "stream.type: memory", "use `embedded` or `nats`"
+    elif stream.type == "embedded" and stream.leaf is None and not stream.folder:
+        setting, fix = 'stream.store_dir: ""', "name a folder, or remove that key"
+    else:
+        return ""
+    names = " and ".join(domain.name for domain in used_by(company))
+    return names and f"`{setting}` would lose the log of {names} when the node stops; {fix}"
 
 
 def of_verb(name: str) -> Implemented | None:

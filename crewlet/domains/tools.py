@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from crewlet.company import Company
 from crewlet.domains.calls import OP_ID, OP_ID_SCHEMA, decoded, operator, refusal_of, take_op_id
 from crewlet.domains.parts import Access, DomainTool
-from crewlet.domains.register import used_by
+from crewlet.domains.register import used_by, withholds_reads
 from crewlet.domains.replies import reply_of, tool_text
 from crewlet.statelog.answers import Surface, Written
 from crewlet.statelog.domain import Rejected
@@ -58,7 +58,9 @@ class SeatTools:
 
 
 class AssistantTools:
-    """The tools of the operator `name`, for `crewlet mcp`. The writing ones need `may_write`."""
+    """The tools of the operator `name`, for `crewlet mcp`.
+
+    `of_turn`: the caller is a process of a turn, which gets no tool that its seat might lack."""
 
     def __init__(
         self,
@@ -66,12 +68,12 @@ class AssistantTools:
         company: Callable[[], Company],
         name: str,
         *,
-        may_write: bool,
+        of_turn: bool,
     ) -> None:
         self._service = service
         self._company = company
         self._name = name
-        self._may_write = may_write
+        self._of_turn = of_turn
 
     async def tools(self) -> Sequence[Tool]:
         return [described(tool) for tool in self._allowed()]
@@ -85,8 +87,11 @@ class AssistantTools:
         return await _call(tool, arguments, self._service, company, by, "operator")
 
     def _allowed(self) -> list[DomainTool]:
-        tools = (tool for domain in used_by(self._company()) for tool in domain.parts().tools)
-        return [tool for tool in tools if self._may_write or not tool.writes]
+        company = self._company()
+        tools = [tool for domain in used_by(company) for tool in domain.parts().tools]
+        if not self._of_turn:
+            return tools
+        return [] if withholds_reads(company) else [tool for tool in tools if not tool.writes]
 
 
 async def _call(

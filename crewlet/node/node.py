@@ -499,7 +499,7 @@ class Node:
     def _build_handlers(self, company: Company) -> SeatHandlers:
         """Build the handlers of a company; ConfigError if it cannot run on this node."""
         self._lookups.check(company)
-        check_state_logs(company, self._given_broker, self.settings.stream.type)
+        check_state_logs(company, self._given_broker, self.settings.stream)
         return SeatHandlers(company, self._turn, self.turns, self.strays, self._company_folder)
 
     @property

@@ -12,9 +12,10 @@ from actors.ports import Clock
 from crewlet.broker.health import Trouble
 from crewlet.broker.logs import HasStateLogs
 from crewlet.broker.port import CompanyBroker
+from crewlet.broker.settings import StreamSettings
 from crewlet.company import Company
 from crewlet.domains.parts import Access
-from crewlet.domains.register import REGISTER, used_by
+from crewlet.domains.register import REGISTER, storage_fault, used_by
 from crewlet.errors import ConfigError
 from crewlet.statelog.domain import Domain
 from crewlet.statelog.envelope import SYSTEM, Author
@@ -31,22 +32,19 @@ FOLDER: Final = "state"
 log = structlog.get_logger(__name__)
 
 
-def check_state_logs(company: Company, broker: CompanyBroker | None, stream_type: str) -> None:
+def check_state_logs(
+    company: Company, broker: CompanyBroker | None, stream: StreamSettings
+) -> None:
     """Raise ConfigError if the company uses a domain that this node's broker cannot keep.
 
     `broker` is the embedding program's own, if it has one."""
-    for domain in used_by(company):
-        uses = f"the company uses the domain {domain.name} (`{domain.example.split()[0]}`)"
-        if broker is not None and not isinstance(broker, HasStateLogs):
-            raise ConfigError(
-                f"{uses}, and the broker given to Node has no state logs; give it `logs` "
-                "(crewlet.broker.logs.StateLogs), or remove that key"
-            )
-        if broker is None and stream_type == "memory":
-            raise ConfigError(
-                f"{uses}, and `stream.type: memory` would lose its log when the node stops; "
-                "use `embedded` or `nats`"
-            )
+    if broker is None and (fault := storage_fault(company, stream)):
+        raise ConfigError(fault)
+    if broker is not None and used_by(company) and not isinstance(broker, HasStateLogs):
+        raise ConfigError(
+            "the company has a `project` or a `space`, and the broker given to Node has no state "
+            "logs; give it `logs` (crewlet.broker.logs.StateLogs), or remove those keys"
+        )
 
 
 def log_trouble(service: StateLogService) -> Trouble | None:

@@ -12,7 +12,7 @@ R = TypeVar("R")
 
 Level: TypeAlias = Literal["linearizable", "session", "stale", "consistent_prefix"]
 
-Surface: TypeAlias = Literal["seat", "operator", "rest", "replication"]
+Surface: TypeAlias = Literal["seat", "operator", "command_line", "rest", "replication"]
 
 
 class Freshness(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -25,6 +25,7 @@ class SurfaceRule(Struct, frozen=True):
 SURFACES: Final[Mapping[Surface, SurfaceRule]] = {
     "seat": SurfaceRule("linearizable", may_choose=False, floored=True),
     "operator": SurfaceRule("linearizable", may_choose=False, floored=True),
+    "command_line": SurfaceRule("linearizable", may_choose=True, floored=False),
     "rest": SurfaceRule("stale", may_choose=True, floored=False),
     "replication": SurfaceRule("stale", may_choose=False, floored=False),
 }
@@ -80,7 +81,9 @@ def resolve(
 
     A `ranked` search reads an index that no position describes: it is stale and has no floor."""
     rule = SURFACES[surface]
-    level = asked.level if rule.may_choose and asked.level is not None else rule.default
+    level = rule.default
+    if rule.may_choose:
+        level = asked.level or ("stale" if asked.max_lag_seconds or asked.max_lag_seq else level)
     if fault := fault_of(replace(asked, level=level), stream):
         raise BadParams(fault)
     if ranked and level != "consistent_prefix":

@@ -83,6 +83,8 @@ def at(seq, stream="LOG"):
         ("seat", "session", {}, "linearizable", "session"),
         ("operator", "stale", {}, "linearizable", "stale"),
         ("operator", "linearizable", {}, "linearizable", None),
+        ("command_line", None, {}, "linearizable", None),
+        ("command_line", None, {"ranked": True}, "stale", None),
         ("rest", None, {"lag_known": False}, "stale", None),
         ("rest", "consistent_prefix", {}, "consistent_prefix", None),
         ("rest", "linearizable", {"ranked": True}, "stale", "linearizable"),

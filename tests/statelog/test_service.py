@@ -67,16 +67,15 @@ def test_a_repeated_or_invalid_key_is_reported(key, words):
 
 @pytest.mark.certifies(7)
 def test_a_broker_that_cannot_keep_a_log_is_refused_only_if_a_domain_is_used():
-    async def start(company):
-        settings = NodeSettings(stream=StreamSettings(type="memory"))
-        await Node(parse_company(company), settings=settings, web=False, admin=False).start()
-
-    with pytest.raises(ConfigError, match=r"`stream\.type: memory` would lose"):
-        asyncio.run(start(USING))
+    memory = StreamSettings(type="memory")
+    for stream in (memory, StreamSettings(store_dir="")):
+        node = Node(parse_company(USING), settings=NodeSettings(stream=stream))
+        with pytest.raises(ConfigError, match="would lose the log of tracker and pages"):
+            asyncio.run(node.start())
     with pytest.raises(ConfigError, match="has no state logs"):
-        check_state_logs(parse_company(USING), object(), "embedded")
-    check_state_logs(parse_company(COMPANY), object(), "memory")
-    check_state_logs(parse_company(USING), MemoryBroker().client("n1"), "memory")
+        check_state_logs(parse_company(USING), object(), StreamSettings())
+    check_state_logs(parse_company(COMPANY), object(), memory)
+    check_state_logs(parse_company(USING), MemoryBroker().client("n1"), memory)
 
 
 @pytest.mark.long
@@ -227,6 +226,9 @@ def test_a_process_of_a_turn_reads_but_does_not_write_as_an_operator(monkeypatch
         failure = await node.refused("state.read", verb="work.new", args={"title": "a"})
         assert failure.code == "unknown_verb"
         assert (await node.one("state.read", verb="work.ls"))["items"] == []
+        node.node.company = parse_company(f"{USING}work_tools: none\n")
+        failure = await node.refused("state.read", verb="work.ls")
+        assert failure.code == "people_only" and "crewlet mcp" in failure.message
 
     on_fleet(test)
 
@@ -235,7 +237,7 @@ def test_a_process_of_a_turn_reads_but_does_not_write_as_an_operator(monkeypatch
 def test_tools_read_at_linearizable_and_take_no_level_seat_or_author():
     async def test(fleet):
         node = (await fleet.start()).node
-        tools = AssistantTools(node.state_logs, node.current.get, "ann", may_write=True)
+        tools = AssistantTools(node.state_logs, node.current.get, "ann", of_turn=False)
         for tool in await tools.tools():
             named = set(tool.parameters["properties"])
             assert not named & {"read_level", "min_position", "seat", "by", "author"}
@@ -245,7 +247,7 @@ def test_tools_read_at_linearizable_and_take_no_level_seat_or_author():
         assert (answer["level"], answer["position"]) == ("linearizable", written["position"])
         refused = await tools.call("work_list", {"read_level": "stale"})
         assert refused.failed and json.loads(refused.text)["refused"] == "bad_params"
-        reading = AssistantTools(node.state_logs, node.current.get, "ann", may_write=False)
+        reading = AssistantTools(node.state_logs, node.current.get, "ann", of_turn=True)
         assert (await reading.call("work_create", {"title": "a"})).failed
 
     on_fleet(test)

@@ -140,7 +140,7 @@ class VerbDispatcher:
             raise Refused(
                 "people_only",
                 f"`{name.replace('.', ' ')}` is for people, and this process was started by an "
-                "agent's turn; a person can run it in their own terminal",
+                f"agent's turn; {operation.for_turns}",
             )
 
     async def _on(self, args: On, caller: Caller) -> Rows:

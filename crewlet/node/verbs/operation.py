@@ -105,7 +105,8 @@ class Operation(Generic[A]):
     stream, which another node reads piece by piece. `or_here`: if the responsible node is silent,
     the receiving node does the part that any node can do. `people_only`: the node refuses the verb
     to the processes of turns; a function decides that for the company that runs. `title` gives the
-    name for the record and for that refusal, if it is not the verb's."""
+    name for the record and for that refusal, if it is not the verb's, and `for_turns` the
+    refusal's way out."""
 
     args: type[A]
     run: Callable[[A, Caller], Rows]
@@ -115,6 +116,7 @@ class Operation(Generic[A]):
     or_here: bool = False
     people_only: bool | Callable[[Company], bool] = False
     title: Callable[[A], str] | None = None
+    for_turns: str = "a person can run it in their own terminal"
 
 
 AnyOperation: TypeAlias = Operation[Any]

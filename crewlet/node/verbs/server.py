@@ -104,5 +104,5 @@ class AdminServer:
     def _mcp(self, _: Nothing, caller: Caller) -> Rows:
         node = self._node
         of_turn = started_by_turn(caller.pid, turn_running=bool(node.turns.all_running()))
-        more = AssistantTools(node.state_logs, node.current.get, caller.user, may_write=not of_turn)
+        more = AssistantTools(node.state_logs, node.current.get, caller.user, of_turn=of_turn)
         return serve_operator(OperatorTools(self._dispatcher.verbs(), caller, explained, more))

@@ -8,13 +8,12 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.domains.calls import decoded, operator, refusal_of, take_op_id
 from crewlet.domains.parts import Access, DomainParts, DomainVerb
-from crewlet.domains.register import Implemented, of_verb
+from crewlet.domains.register import Implemented, of_verb, used_by, withholds_reads
 from crewlet.domains.replies import reply_of
 from crewlet.node.verbs.operation import SHOWN, AnyOperation, Operation, Rows
 from crewlet.statelog.answers import Freshness
@@ -25,6 +24,8 @@ from crewlet.statelog.surfaces import ReadParams
 
 READ: Final = "state.read"
 WRITE: Final = "state.write"
+
+_TOOLS: Final = "a turn uses its seat's tools through `crewlet mcp`"
 
 
 class DomainCall(Struct, frozen=True, forbid_unknown_fields=True):
@@ -40,10 +41,23 @@ class StateVerbs:
         self._company = company
 
     def table(self) -> Mapping[str, AnyOperation]:
-        write = Operation(
-            DomainCall, self.write, target=lambda call: "", people_only=True, title=self._title
-        )
-        return {READ: Operation(DomainCall, self.read), WRITE: write}
+        return {
+            READ: Operation(
+                DomainCall,
+                self.read,
+                people_only=withholds_reads,
+                title=self._title,
+                for_turns=_TOOLS,
+            ),
+            WRITE: Operation(
+                DomainCall,
+                self.write,
+                target=lambda call: "",
+                people_only=True,
+                title=self._title,
+                for_turns=_TOOLS,
+            ),
+        }
 
     async def read(self, call: DomainCall, caller: Caller) -> Rows:
         yield await self._run(call, caller, writes=False)
@@ -59,8 +73,8 @@ class StateVerbs:
                 service=self._service,
                 company=company,
                 by=operator(company, caller.user),
-                surface="rest",
-                freshness=Freshness() if writes else _take_freshness(given, caller),
+                surface="rest" if caller.uid < 0 else "command_line",  # a token has no uid
+                freshness=Freshness() if writes else _take_freshness(given),
                 op_id=take_op_id(given) if writes else "",
             )
             return reply_of(await verb.run(access, decoded(given, verb.args)))
@@ -77,10 +91,8 @@ class StateVerbs:
 
     def _title(self, call: DomainCall) -> str:
         """The name for the record, which takes no free text."""
-        try:
-            return self._verb(call.verb, writes=True).name
-        except Refused:
-            return WRITE
+        verbs = (verb for domain in used_by(self._company()) for verb in domain.parts().verbs)
+        return next((verb.name for verb in verbs if verb.name == call.verb), WRITE)
 
 
 def parts_in_use(domain: Implemented, company: Company) -> DomainParts:
@@ -105,11 +117,7 @@ def refused(error: LogRefusal | Rejected | BadParams) -> Refused:
     return Refused(code, str(error), exit, details)
 
 
-def _take_freshness(given: dict[str, Any], caller: Caller) -> Freshness:
-    """Remove a read's parameters. The command line reads at linearizable unless it says more."""
+def _take_freshness(given: dict[str, Any]) -> Freshness:
+    """Remove the level and its bounds from a read's arguments, and return them."""
     names = [name for name in ReadParams.__struct_fields__ if name in given]
-    asked = decoded({name: given.pop(name) for name in names}, ReadParams).freshness()
-    on_socket = caller.uid >= 0
-    if on_socket and not (asked.level or asked.max_lag_seconds or asked.max_lag_seq):
-        return replace(asked, level="linearizable")
-    return asked
+    return decoded({name: given.pop(name) for name in names}, ReadParams).freshness()
