@@ -23,9 +23,13 @@ log = structlog.get_logger(__name__)
 class HolderLink:
     """Lets the service ask other nodes and, on a node with data, answers theirs."""
 
-    def __init__(self, service: StateLogService, broker: CompanyBroker, node_id: str) -> None:
+    def __init__(
+        self, service: StateLogService, broker: CompanyBroker, node_id: str, mode: str = "normal"
+    ) -> None:
         positions = RetentionRows(broker.store).positions
-        service.holders = Holders(broker, positions, node_id=node_id, clock=service.clock)
+        service.holders = Holders(
+            broker, positions, node_id=node_id, clock=service.clock, mode=mode
+        )
         self._broker = broker
         self._subject = subject_of(node_id)
         self._server = HolderServer(service.slot, service.clock)

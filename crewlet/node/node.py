@@ -236,6 +236,7 @@ class Node:
             clock=self.clock,
             data=data,
             has_data=has_data(self.settings),
+            mode=self.settings.retention.mode,
         )
         self.state_logs = runner.service
         self._closers.push_async_callback(runner.stop)

@@ -68,6 +68,7 @@ class StateLogRunner:
         clock: Clock,
         data: Path | None,
         has_data: bool = True,
+        mode: str = "normal",
     ) -> None:
         folder = None if data is None else data / FOLDER
         self.service = StateLogService(
@@ -75,6 +76,7 @@ class StateLogRunner:
         )
         self._broker = broker
         self._node_id = node_id
+        self._mode = mode
         self._holders: HolderLink | None = None
         self._declaring: asyncio.Task[None] | None = None
 
@@ -84,7 +86,7 @@ class StateLogRunner:
         if used and self._holders is None:
             from crewlet.node.holders import HolderLink
 
-            self._holders = HolderLink(self.service, self._broker, self._node_id)
+            self._holders = HolderLink(self.service, self._broker, self._node_id, self._mode)
         await self.service.run([domain.parts().domain for domain in used])
         await self._stop_declaring()
         if any(domain.parts().declare for domain in used):

@@ -14,6 +14,7 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from actors.ports import BrokerError, Clock
 from crewlet.errors import StoreUnavailable
@@ -92,7 +93,9 @@ class Asking(Protocol):
 
 
 class Holders:
-    """The other data nodes, as the node `node_id` reaches them."""
+    """The other data nodes, as the node `node_id` reaches them.
+
+    In a `mode` other than normal the node appends nothing, so it has no holder append for it."""
 
     def __init__(
         self,
@@ -101,12 +104,14 @@ class Holders:
         *,
         node_id: str,
         clock: Clock,
+        mode: str = "normal",
         randomness: RandomBits | None = None,
     ) -> None:
         self._broker = broker
         self._positions = positions
         self._node_id = node_id
         self._clock = clock
+        self._mode = mode
         self._random = randomness or random.SystemRandom()
         self._known: dict[str, tuple[float, Sequence[NodePosition]]] = {}
         self._failed_at: dict[tuple[str, str], float] = {}
@@ -124,6 +129,8 @@ class Holders:
         own: ReadRefused | None = None,
     ) -> Answer[R]:
         """Read at the level of `freshness`. If no holder answers, `own` is raised if given."""
+        if self._mode != "normal" and freshness.level == "linearizable":
+            raise own or ReadRefused("maintenance", self._mode)
         request = wire.ReadRequest(
             domain=question.domain, name=question.name, args=wire.as_raw(args), freshness=freshness
         )
@@ -157,6 +164,8 @@ class Holders:
 
         Once a holder may have stored the record, or may still do so, only a position settles the
         outcome. Any other reply then gives `unknown`, because a refusal promises no effect."""
+        if self._mode != "normal":
+            raise own or WriteRefused("broker_refused", f"this node is in {self._mode} mode")
         op_id = op_id or new_op_id(self._clock.now(), self._random)
         request = wire.WriteRequest(
             domain=command.domain,
@@ -200,7 +209,7 @@ class Holders:
 
     async def _ask(self, node: str, data: bytes, within_s: float) -> wire.Reply:
         if not self._broker.connected:
-            return wire.NotRun("this node has no connection to the broker")
+            return wire.NotRun("there is no connection to the broker")
         began = self._clock.monotonic()
         try:
             replies = await self._broker.ask(
@@ -269,7 +278,13 @@ def _unserved(
     reasons = "; ".join(f"{node}: {_reason(reply)}" for node, reply in misses)
     if misses and all(isinstance(one, wire.NotRun) and one.unsupported for _, one in misses):
         return BadParams(f"no data node understands the request ({reasons}); run one version")
-    return kind(code, f"it has no data, and no data node answered: {reasons or 'none is known'}")
+    unserved = kind(code, reasons or "none is known")
+    unserved.refusal = replace(
+        unserved.refusal,
+        cause="This node has no data, and no data node answered.",
+        hint="Try again. If it persists, check that a node with the role `data` runs.",
+    )
+    return unserved
 
 
 def _refusal(node: str, reply: wire.Refused, kind: type[Refusal]) -> Refusal:

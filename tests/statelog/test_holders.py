@@ -75,7 +75,7 @@ class Fleet:
             stack,
         )
 
-    async def node(self, id, *, lag=0, has_data=True, domain=REGISTERS):
+    async def node(self, id, *, lag=0, has_data=True, domain=REGISTERS, mode="normal"):
         """`lag` is what the node reports, which decides when it is asked."""
         client = self.broker.client(id)
         await client.start()
@@ -84,7 +84,7 @@ class Fleet:
             return Replica(domain, client.logs, node_id=id, clock=self.clock)
 
         service = StateLogService([SPEC], make, clock=self.clock, has_data=has_data)
-        link = HolderLink(service, client, id)
+        link = HolderLink(service, client, id, mode)
         self._stack.push_async_callback(service.stop)
         self._stack.callback(client.crash)
         await service.run([domain])
@@ -198,10 +198,12 @@ async def test_a_copy_that_refuses_asks_another_except_about_replication(fleet):
 async def test_a_node_in_maintenance_mode_has_no_other_node_append_for_it(fleet):
     first, _, leaf = await fleet.three()
     first.replica.set_mode("maintenance")
-    with pytest.raises(ReadRefused, match="maintenance"):
-        await first.read()
-    with pytest.raises(WriteRefused, match="maintenance"):
-        await first.write()
+    for peer in (first, await fleet.node("edge", has_data=False, mode="maintenance")):
+        with pytest.raises(ReadRefused, match="maintenance"):
+            await peer.read()
+        with pytest.raises(WriteRefused, match="maintenance"):
+            await peer.write()
+        assert (await peer.read(surface="rest")).value is None
     assert (await leaf.write()).outcome == "applied"
 
 
@@ -282,7 +284,7 @@ async def test_a_silent_holder_costs_one_wait_and_a_stopped_one_none(fleet):
 @in_fleet
 async def test_a_node_without_data_says_what_it_lacks_and_finds_a_holder_that_joins(fleet):
     leaf = await fleet.node("leaf", has_data=False)
-    with pytest.raises(ReadRefused, match="no data node answered: none is known"):
+    with pytest.raises(ReadRefused, match=r"no data node answered \(none is known"):
         await leaf.read()
     await fleet.node("n1")
     await asyncio.sleep(0.01)
