@@ -1,0 +1,156 @@
+"""The tracker on nodes in virtual time: tools, `turn.work` and REST."""
+
+import asyncio
+import json
+
+import pytest
+
+import crewlet
+from crewlet.agents import session
+from crewlet.errors import StoreUnavailable
+from tests.api.served import client, token
+from tests.wakes.scene import in_scene
+
+
+async def send(scene, *handles):
+    for handle in handles:
+        await scene.first.one("send", handle=handle, text="go")
+    await asyncio.sleep(60)
+
+
+def in_a_turn(work):
+    """Run `work(turn)` in a turn of dev, and raise what it raises."""
+    results = []
+
+    async def handler(scene, turn):
+        if turn.text == "go":
+            results.extend(await asyncio.gather(work(turn), return_exceptions=True))
+
+    in_scene(lambda scene: send(scene, "dev"), handler)
+    [result] = results
+    if result is not None:
+        raise result
+
+
+def test_of_two_agents_that_take_one_item_one_has_it_and_the_other_is_told_who():
+    results, both = {}, asyncio.Barrier(2)
+
+    async def handler(scene, turn):
+        if turn.text == "go":
+            await both.wait()
+            try:
+                results[turn.seat.handle] = (await turn.work.take("ENG-1"))["outcome"]
+            except crewlet.Rejected as no:
+                results[turn.seat.handle] = (no.reason, no.details["by"])
+
+    async def test(scene):
+        await scene.new()
+        by_node = {scene.first.node.fleet.owner_of(seat): seat for seat in ("lead", "dev", "ops")}
+        assert len(by_node) == 2
+        await send(scene, *by_node.values())
+        winner = (await scene.item()).assignee
+        assert results.pop(winner) == "applied"
+        assert list(results.values()) == [("taken", winner)]
+
+    in_scene(test, handler, nodes=("n1", "n2"))
+
+
+@pytest.mark.parametrize("step", ["after_write_called", "after_write_recorded"])
+def test_a_turn_that_dies_after_filing_an_item_leaves_one(step, monkeypatch):
+    deaths, keys = [step], []
+
+    def reached(name):
+        if name in deaths:
+            raise StoreUnavailable(deaths.pop())
+
+    async def handler(scene, turn):
+        if turn.text == "go":
+            keys.append((await turn.work.create("Fix it"))["key"])
+
+    async def test(scene):
+        await send(scene, "dev")
+        assert (deaths, keys) == ([], ["ENG-1"])
+        assert (await scene.new()).result["key"] == "ENG-2"
+
+    monkeypatch.setattr(session, "reached", reached)
+    in_scene(test, handler)
+
+
+def test_names_are_checked_against_the_company():
+    async def work(turn):
+        for wrong, reason, words in [
+            ({"assignee": "opps"}, "unknown_seat", "there are: ops, ada, lead, dev"),
+            ({"followers": ["x"]}, "unknown_seat", "no seat is called 'x'"),
+            ({"ask": "me"}, "invalid", "your own seat"),
+            ({"project": "web"}, "unknown_project", "there are: ENG"),
+            ({"mentions": ["ada"]}, "bad_params", "no argument 'mentions'"),
+        ]:
+            with pytest.raises(crewlet.Rejected, match=words) as caught:
+                await turn.work.create("Fix it", **wrong)
+            assert caught.value.reason == reason
+        with pytest.raises(crewlet.Rejected, match="no seat is called"):
+            await turn.work.list(assignee="opps")
+        made = await turn.work.create("Fix it", assignee="me", followers=["Ada", "@ops"])
+        assert (made["key"], made["assignee"]) == ("ENG-1", "dev")
+        await turn.work.update("ENG-1", followers={"remove": ["me", "gone"]})
+        assert (await turn.work.get("ENG-1"))["followers"] == ["ada", "ops"]
+        mine = await turn.work.list(mine=True)
+        assert ([item["key"] for item in mine["items"]], mine["level"]) == (
+            ["ENG-1"],
+            "linearizable",
+        )
+
+    in_a_turn(work)
+
+
+def test_a_text_that_was_cut_can_be_read_whole():
+    long = '"\n' * 24_000 + "end"
+
+    async def work(turn):
+        await turn.work.create("Long", body=long)
+        await turn.work.comment("ENG-1", long)
+        result = await turn.call_tool("work_get", {"key": "ENG-1"})
+        assert len(result.text.encode()) <= 64 * 1024
+        assert "[cut: " in json.loads(result.text)["body"]
+        for whole in ("body", 1):
+            text, offset = "", 0
+            while offset is not None:
+                part = await turn.work.get("ENG-1", whole=whole, offset=offset)
+                text, offset = text + part["text"], part["next_offset"]
+            assert text == long
+        with pytest.raises(crewlet.Rejected, match="has no comment 2"):
+            await turn.work.get("ENG-1", whole=2)
+
+    in_a_turn(work)
+
+
+def test_rest_files_reads_and_changes_with_if_match():
+    async def test(scene):
+        http = client(scene.first, await token(scene.first, role="operator"))
+        made = await http.post("/work", json={"title": "Fix it", "due": "2027-01-01"})
+        assert (made.json()["key"], made.headers["etag"]) == ("ENG-1", '"1"')
+        match = {"if-match": made.headers["etag"]}
+        change = {"due": None, "assignee": "dev", "labels": {"add": ["bug"]}}
+        assert (await http.patch("/work/eng-1", json=change, headers=match)).status_code == 200
+        late = await http.patch("/work/ENG-1", json={"title": "Late"}, headers=match)
+        assert (late.status_code, late.json()["error"]) == (412, "version_mismatch")
+        assert (await http.patch("/work/ENG-1", json={"labels": ["x"]})).status_code == 400
+        said = await http.post("/work/ENG-1/comments", json={"text": "Why?", "ask": "ops"})
+        await asyncio.sleep(5)
+        shown = await http.get("/work/ENG-1", params={"min_position": said.json()["position"]})
+        item = shown.json()
+        assert (item["due"], item["title"], shown.headers["etag"]) == (None, "Fix it", '"2"')
+        assert {turn["seat"] for turn in item["turns"]} >= {"dev", "ops"}
+        listed = (await http.get("/work", params={"label": "bug", "blocked": "false"})).json()
+        assert (len(listed["items"]), listed["level"]) == (1, "stale")
+        changes = await http.get("/work/changes", params={"since": made.json()["position"]})
+        fields = [change["field"] for change in changes.json()["changes"]]
+        assert fields == ["assignee", "due", "labels", "comment"]
+        assert len((await http.get("/work/ENG-1/history")).json()["changes"]) == 6
+        load = (await http.get("/work/load")).json()
+        assert load["projects"] == [{"key": "ENG", "unit": "Workshop", "lead": "lead"}]
+        assert (await http.get("/work/changes", params={"since": "OTHER@1:1"})).status_code == 400
+        assert (await http.delete("/work/ENG-1")).status_code == 200
+        assert (await http.get("/work/ENG-1")).status_code == 404
+
+    in_scene(test)
