@@ -138,6 +138,8 @@ def _resolved(schema: Any, definitions: Mapping[str, Any]) -> Any:
     if not isinstance(schema, dict):
         return schema
     own = {name: _resolved(each, definitions) for name, each in schema.items() if name != "$ref"}
+    if isinstance(choices := own.get("enum"), list) and all(type(one) is str for one in choices):
+        own.setdefault("type", "string")  # some providers refuse a schema without a type
     if "$ref" not in schema:
         return own
     target = _resolved(definitions[schema["$ref"].removeprefix(_DEFINITIONS)], definitions)

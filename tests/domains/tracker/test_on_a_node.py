@@ -32,6 +32,7 @@ def in_a_turn(work):
         raise result
 
 
+@pytest.mark.certifies(560)
 def test_of_two_agents_that_take_one_item_one_has_it_and_the_other_is_told_who():
     results, both = {}, asyncio.Barrier(2)
 
@@ -56,6 +57,7 @@ def test_of_two_agents_that_take_one_item_one_has_it_and_the_other_is_told_who()
 
 
 @pytest.mark.parametrize("step", ["after_write_called", "after_write_recorded"])
+@pytest.mark.certifies(561)
 def test_a_turn_that_dies_after_filing_an_item_leaves_one(step, monkeypatch):
     deaths, keys = [step], []
 

@@ -175,6 +175,7 @@ def racing_records(rng, count):
 
 
 @pytest.mark.parametrize("seeds", seeds(6, 200), ids=["quick", "long"])
+@pytest.mark.certifies(563)
 def test_a_copy_that_retains_records_ends_with_the_same_rows_and_wakes(seeds):
     """The neighbours of a retained record are applied before it, so a scope too small shows."""
     for seed in seeds:

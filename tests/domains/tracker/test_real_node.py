@@ -29,6 +29,7 @@ def handle(turn):
 @pytest.mark.parametrize(
     "step", ["after_write_begun", "after_write_called", "after_write_recorded"]
 )
+@pytest.mark.certifies(561)
 def test_a_turn_that_is_killed_after_filing_an_item_leaves_one(step, tmp_path):
     with nats_server(tmp_path / "server") as url:
 

@@ -7,6 +7,7 @@ from crewlet.statelog.domain import Rejected
 from tests.domains.tracker.board import COMMANDS
 
 
+@pytest.mark.certifies(562)
 def test_numbers_are_counted_when_applied(board):
     first = board.draft("create", title="a", project="eng")
     second = board.draft("create", title="b", project="ENG")
@@ -107,6 +108,7 @@ def test_parents_are_at_most_five_deep_and_form_no_circle(board):
 
 
 @pytest.mark.parametrize("field", ["parent", "blocked_by"])
+@pytest.mark.certifies(562)
 def test_two_changes_at_once_close_no_circle(board, field):
     a, b, c, d = (board.new() for _ in range(4))
 
