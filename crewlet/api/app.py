@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cache, partial
 from typing import Final, TypeAlias
 
@@ -56,7 +56,7 @@ def make_api(
         Route("/metrics", serve_metrics),
         Route("/openapi.json", serve_openapi),
         WebSocketRoute("/ws/stream", Sockets(login, desk, stream)),
-        *(_route(desk, login, each) for each in ENDPOINTS),
+        *_routes(desk, login, ENDPOINTS),
     ]
     router = Router(routes, redirect_slashes=False, default=_DomainRoutes(desk, login))
 
@@ -93,14 +93,22 @@ class _DomainRoutes:
             await self._login.grant_of(HTTPConnection(scope))
             raise
         if domain.name not in self._routers:
-            routes = [_route(self._desk, self._login, each) for each in endpoints]
+            routes = _routes(self._desk, self._login, endpoints)
             self._routers[domain.name] = Router(routes, redirect_slashes=False, default=_not_found)
         return await self._routers[domain.name](scope, receive, send)
 
 
-def _route(desk: Desk, login: Login, endpoint: Endpoint) -> Route:
-    serve = partial(_serve_verb, desk, login, endpoint)
-    return Route(endpoint.path, serve, methods=[endpoint.method])
+def _routes(desk: Desk, login: Login, endpoints: Sequence[Endpoint]) -> list[Route]:
+    """One route for each path, so that `Allow` lists all its methods."""
+    paths: dict[str, dict[str, Endpoint]] = {}
+    for endpoint in endpoints:
+        paths.setdefault(endpoint.path, {})[endpoint.method] = endpoint
+
+    async def serve(methods: Mapping[str, Endpoint], request: Request) -> Response:
+        method = "GET" if request.method == "HEAD" else request.method
+        return await _serve_verb(desk, login, methods[method], request)
+
+    return [Route(path, partial(serve, one), methods=list(one)) for path, one in paths.items()]
 
 
 async def _not_found(scope: Scope, receive: Receive, send: Send) -> None:

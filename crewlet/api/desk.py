@@ -58,6 +58,8 @@ class Desk:
             caller = Caller(uid=NO_UID, user=grant.name)
             verb = endpoint.verb
             if endpoint.domain is not None:
+                if grant.kind == "session":  # its name has a random suffix, and matches no seat
+                    caller = Caller(uid=NO_UID, user=grant.created_by or grant.name)
                 verb, args = WRITE if endpoint.act else READ, {"verb": verb, "args": args}
             found = await self._run(verb, args, caller, strict=endpoint.act)
             answer = found.rows[0] if endpoint.history or endpoint.domain else found

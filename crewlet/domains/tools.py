@@ -33,9 +33,12 @@ class SeatTools:
         self._company = company
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
+        return self.offered(turn.seat.handle)
+
+    def offered(self, handle: str) -> Sequence[Tool]:
         offered = [
             replace(described(tool), insiders=tool.writes and setting == "insiders")
-            for tool, setting in self._allowed(turn.seat.handle)
+            for tool, setting in self._allowed(handle)
         ]
         return sorted(offered, key=lambda tool: tool.name)
 

@@ -15,7 +15,7 @@ from actors.system import Address, AsyncioSystemBase
 from crewlet.broker.logs import LogRefused, LogUnreachable, NoQuorum
 from crewlet.errors import NodeRefused
 from crewlet.statelog.answers import Answer, Freshness, Surface, Written
-from crewlet.statelog.domain import Command, Domain, Question
+from crewlet.statelog.domain import Command, Domain, Question, Rejected
 from crewlet.statelog.envelope import Author
 from crewlet.statelog.floors import Floors
 from crewlet.statelog.position import Position
@@ -69,7 +69,7 @@ class StateLogService:
         self.holders: Holders | None = None
         self.floors = Floors()
         self.reads: Counter[tuple[str, ...]] = Counter()
-        """By domain, level and outcome: `served` or the code of the refusal."""
+        """By domain, level and outcome: `served`, `rejected` or the code of the refusal."""
         self.writes: Counter[tuple[str, ...]] = Counter()
         """By domain and outcome or reason."""
         self._make = make
@@ -159,7 +159,7 @@ class StateLogService:
             raise BadParams(f"{question.domain} cannot be read at linearizable: {none.reason}")
         try:
             answer = await self._read(question, args, chosen.freshness, surface)
-        except LogRefusal as refused:
+        except (LogRefusal, Rejected) as refused:
             self.reads[question.domain, level, refused.code] += 1
             raise
         self.reads[question.domain, level, "served"] += 1
@@ -169,7 +169,7 @@ class StateLogService:
         """Write, under a new id if none is given. Raises WriteRefused, Rejected and BadParams."""
         try:
             written = await self._write(command, args, by, op_id)
-        except LogRefusal as refused:
+        except (LogRefusal, Rejected) as refused:
             self.writes[command.domain, refused.code] += 1
             raise
         self.writes[command.domain, written.outcome] += 1

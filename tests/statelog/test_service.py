@@ -24,7 +24,7 @@ from crewlet.revisions.difference import difference
 from crewlet.statelog.replica import Replica
 from crewlet.statelog.supervisor import MAX_BUGS
 from tests.agents.sessions import call, calling, on_seat
-from tests.api.served import client, token
+from tests.api.served import OWN, browser, client, token
 from tests.node.operated import COMPANY
 from tests.statelog.served import LOG, USING, on_fleet
 
@@ -190,6 +190,9 @@ def test_writes_over_rest_have_an_author_a_version_and_an_operation_id():
         assert error_of(await boss.patch("/work/ENG-1", json={"key": "ENG-2"})) == (400, "bad_args")
         posing = client(node, await token(node, "dev", role="operator"))
         await posing.post("/work", json={"title": "b"})
+        await (await browser(node)).post("/work", json={"title": "b"}, headers=OWN)
+        allowed = (await boss.put("/work/ENG-1")).headers["allow"]
+        assert sorted(allowed.split(", ")) == ["DELETE", "GET", "HEAD", "PATCH"]
         records = [
             json.loads(entry.body) for entry in fleet.logs.get(LOG).entries if b'"by"' in entry.body
         ]
@@ -197,6 +200,7 @@ def test_writes_over_rest_have_an_author_a_version_and_an_operation_id():
             {"name": "ci-n1", "role": "operator"},
             {"name": "boss", "role": "operator", "seat": "boss"},
             {"name": "dev", "role": "operator"},
+            {"name": "Ann B.", "role": "operator"},
         ]
         document = (await viewer.get("/openapi.json")).json()
         assert (
@@ -265,6 +269,10 @@ def test_work_tools_limits_what_a_seat_may_call(setting):
         node = await fleet.start(company=f"{USING}work_tools: {setting}\n", turn=handler)
         await node.one("send", handle="dev", text="hi")
         await asyncio.sleep(20)
+        listed = {row["tool"] for row in await node.ask("tools.ls", handle="dev")}
+        assert listed == seen.keys() - {"failed"}
+        assert (await node.one("tools.show", handle="dev", tool="page_write"))["parameters"]
+        assert (await node.refused("tools.call", handle="dev", tool="page_list")).exit == 3
 
     on_fleet(test)
     assert seen["failed"] == (setting in ("read", "none"))
@@ -278,7 +286,7 @@ def test_a_turn_that_loses_an_answer_and_moves_to_another_node_writes_nothing_tw
 
     async def losing(source, turn, name, arguments):
         result = await real(source, turn, name, arguments)
-        if len(nodes) == 1 and arguments.get("state") == "review":
+        if len(nodes) == 1 and "ENG-2" in result.text:
             await asyncio.Event().wait()
         return result
 
@@ -287,9 +295,10 @@ def test_a_turn_that_loses_an_answer_and_moves_to_another_node_writes_nothing_tw
     async def handler(turn):
         if turn.seat.handle == "dev" and turn.events[0].type == "task_assigned":
             nodes.append(turn.turn_id)
-            keys = [(await turn.work.create(title="same"))["key"] for _ in range(2)]
+            keys = [(await turn.work.create(title="same"))["key"]]
             for state in ("doing", "review", "doing"):
                 await turn.work.update(keys[0], state=state)
+            keys.append((await turn.work.create(title="same"))["key"])
             ended.append(keys)
 
     async def test(fleet):

@@ -12,6 +12,7 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from crewlet.company.problems import nearest
 from crewlet.company.tools import ToolServerSpec
+from crewlet.domains.tools import SeatTools
 from crewlet.node.verbs.operation import (
     SHOWN,
     AnyOperation,
@@ -74,7 +75,9 @@ class ToolVerbs:
     async def list(self, args: ListTools, caller: Caller) -> Rows:
         """Yield the tools, and a row with `problem` for each warning and error."""
         servers = agent_seat(self._node, args.handle).tools
-        if not servers:
+        for tool in (own := self._of_domains(args.handle)).values():
+            yield _own_row(tool)
+        if not servers and not own:
             yield _problem("", "warning", f"{args.handle} has no `tools:` in the company file")
         listings = await asyncio.gather(
             *(self._toolbox.listing(args.handle, spec, cached=False) for spec in servers),
@@ -100,6 +103,9 @@ class ToolVerbs:
             yield _problem("", "error", _with_fix(error))
 
     async def show(self, args: OneTool, caller: Caller) -> Rows:
+        if (own := self._of_domains(args.handle).get(args.tool)) is not None:
+            yield {**_own_row(own), "parameters": own.parameters}
+            return
         offered = await self._find(args.handle, args.tool)
         tool, listed = offered.tool, offered.listed
         yield {
@@ -110,6 +116,10 @@ class ToolVerbs:
         }
 
     async def call(self, args: CallTool, caller: Caller) -> Rows:
+        if args.tool in self._of_domains(args.handle):
+            command = args.tool.partition("_")[0]
+            why = f"only a turn calls {args.tool} as a seat; use `crewlet {command}` as yourself"
+            raise Refused("seats_only", why)
         offered = await self._find(args.handle, args.tool)
         name = offered.tool.name
         if offered.tool.approve and not args.yes:
@@ -145,6 +155,11 @@ class ToolVerbs:
             f"lists what its servers have){nearest(name, list(offered))}",
         )
 
+    def _of_domains(self, handle: str) -> Mapping[str, Tool]:
+        agent_seat(self._node, handle)
+        source = SeatTools(self._node.state_logs, self._node.current.get)
+        return {tool.name: tool for tool in source.offered(handle)}
+
     @property
     def _toolbox(self) -> Toolbox:
         return next(each for each in self._node.agents.tool_sources if isinstance(each, Toolbox))
@@ -158,6 +173,17 @@ def _row(spec: ToolServerSpec, name: str, description: str, tool: Tool | None) -
         "access": access,
         "rules": [] if tool is None else _rules(tool),
         "description": description,
+    }
+
+
+def _own_row(tool: Tool) -> dict[str, Any]:
+    """The row of a tool of the tracker or the pages, which has no server."""
+    return {
+        "tool": tool.name,
+        "server": "",
+        "access": "write" if tool.writes else "read",
+        "rules": ["insiders"] if tool.insiders else [],
+        "description": tool.description,
     }
 
 

@@ -43,6 +43,7 @@ from tests.mutants.catalogue import (
     schedule,
     seat_stream,
     spending,
+    surfaces,
     teeth,
     toolbox,
     traces,
@@ -96,6 +97,7 @@ TIERS = (
     spending,
     record,
     traces,
+    surfaces,
     wakes,
 )
 

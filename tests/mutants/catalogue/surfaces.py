@@ -1,0 +1,38 @@
+"""Faults between a caller and a state log: levels, refusals and operation ids."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from crewlet.agents import session
+from crewlet.agents.write_rules import Make, decide_write
+from crewlet.statelog.surfaces import SURFACES
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("surfaces")
+
+_TESTS = "tests/statelog/test_service.py::"
+
+
+@TIER.fault(
+    f"{_TESTS}test_tools_read_at_linearizable_and_take_no_level_seat_or_author", lines=(230,)
+)
+def assistant_reads_stale(patch: Patches) -> None:
+    """An operator's assistant decides from a copy that may lag."""
+    patch.item(SURFACES, "operator", replace(SURFACES["operator"], default="stale"))
+
+
+@TIER.fault(
+    f"{_TESTS}test_a_turn_that_loses_an_answer_and_moves_to_another_node_writes_nothing_twice",
+    lines=(257,),
+)
+def rerun_gets_a_new_operation_id(patch: Patches) -> None:
+    """A write whose answer was lost is sent again under another id."""
+
+    def decide(tool: Any, digest: Any, writes: Any, was_told: Any, max_writes: Any = 20) -> Any:
+        decision = decide_write(tool, digest, writes, was_told, max_writes)
+        return Make() if isinstance(decision, Make) else decision
+
+    patch.set(session, "decide_write", decide)
