@@ -18,10 +18,10 @@ def company(tmp_path):
     return Company(tmp_path, f"{COMPANY}project: ENG\nspace: eng\n")
 
 
-def run(company, *words, code=0, input=""):
+def run(company, *words, code=0):
     """Return the JSON that a command prints or, if it must fail, its message."""
     command = [sys.executable, "-m", "crewlet", *map(str, words), "--data", company.data]
-    done = subprocess.run([*command, "-o", "json"], input=input, capture_output=True, text=True)
+    done = subprocess.run([*command, "-o", "json"], input="", capture_output=True, text=True)
     assert done.returncode == code, done.stderr
     return done.stderr if code else json.loads(done.stdout)
 
@@ -39,7 +39,7 @@ def backed_up(company):
     folder = company.folder / "backup"
     with company.running():
         run(company, "work", "new", "before")
-        run(company, "page", "new", "eng/Runbook", input="restart the kiln")
+        run(company, "page", "new", "eng/Runbook", "--body", "restart the kiln")
         run(company, "backup", folder)
         run(company, "work", "new", "after")
         assert "not empty" in run(company, "backup", folder, code=2)
