@@ -120,11 +120,14 @@ def next_floor(
     if published.generation > generation:
         return published
     holder = least(terms)
+    # Up to `first` there is nothing to purge. If only barriers are missing there, a higher floor
+    # would tell an empty copy that it cannot replay the log.
+    allowed = holder.keep_from if holder.keep_from and holder.keep_from > first else 0
     removed = first if first > published.explains else 0
     return Floor(
         identity=published.identity,
         generation=generation,
-        seq=max(published.seq, holder.keep_from or 0, removed),
+        seq=max(published.seq, allowed, removed),
         barriers_below=max(published.barriers_below, barriers_below),
         term=holder.name,
         blocked=holder.keep_from is None,

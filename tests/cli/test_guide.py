@@ -26,7 +26,8 @@ def nouns() -> str:
 
 
 def test_the_guide_has_a_row_for_every_command():
-    named = re.findall(rf"^\| `crewlet ((?:(?:{nouns()}) )?\w+)", GUIDE.read_text(), re.MULTILINE)
+    row = rf"^\| `crewlet ((?:(?:{nouns()}) )?[\w-]+)"
+    named = re.findall(row, GUIDE.read_text(), re.MULTILINE)
     assert sorted(named) == sorted(name for name, _ in commands(app))
 
 

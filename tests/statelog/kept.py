@@ -73,7 +73,7 @@ class Fleet(replicas.Fleet):
 
     @property
     def first(self):
-        return self.log.state().first
+        return self.log.state.first
 
 
 async def beats(count=1):

@@ -45,6 +45,7 @@ def test_the_duty_trims_up_to_a_stopped_node_and_past_it_after_its_eviction():
         assert after["first"] == after["floor"] > status["floor"] + 2
         assert after["nodes"][1]["state"] == "evicted"
         await n1.ask("retention.readmit", node="n2")
+        await n1.ask("token.revoke", name="ci-n2")
         n2 = await fleet.start("n2")
         await asyncio.sleep(5)
         item = (await n2.read("/work/ENG-4")).json()

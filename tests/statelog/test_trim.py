@@ -134,7 +134,7 @@ async def test_purged_barriers_are_no_loss_and_no_other_stream(fleet):
     assert await fleet.client.logs.last(STREAM, BARRIER) is not None  # they are younger than 60 s
     await asyncio.sleep(60)
     await fleet.trim(min_age_days=7)
-    assert (fleet.first, fleet.log.state().bytes) == (4, 0)
+    assert (fleet.first, fleet.log.state.bytes) == (4, 0)
     a = await fleet.restart(a)
     await a.add()
     await a.get("a")
@@ -177,7 +177,7 @@ async def test_a_node_in_a_mode_appends_nothing_and_seal_stops_the_trim(fleet, m
     assert [await a.get("a", level) for level in ("stale", "consistent_prefix")] == [3, 3]
     assert await a.get("a", "session", min_position=a.replica.checkpoint.position) == 3
     await fleet.trim()
-    assert (fleet.first, fleet.log.state().last) == (first, 3)
+    assert (fleet.first, fleet.log.state.last) == (first, 3)
 
 
 @with_keepers

@@ -90,6 +90,7 @@ class LogKeeper:
         except LogMissing:
             if self.replica.checkpoint.seq:
                 self.verdict = _MISSING
+                self.replica.set_floor(0)
                 await self.replica.set_wrong_stream(_MISSING.detail)
         await self._report()
 
