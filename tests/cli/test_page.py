@@ -108,6 +108,8 @@ def test_a_turn_writes_searches_and_reads_in_pieces(node, page, monkeypatch):
             await turn.pages.create("BY A SEAT")
         except Rejected as rejected:
             seen["reason"] = rejected.reason
+        with pytest.raises(Rejected, match="To create a page, leave out `page`"):
+            await turn.pages.update("eng/New", body="text")
         first = await turn.pages.get("eng/by a seat")
         rest = await turn.pages.get(made["id"], offset=first["next_offset"])
         seen["body"], seen["turn"] = first["body"] + rest["body"], first["turn"] == turn.turn_id

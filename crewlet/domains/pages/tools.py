@@ -131,7 +131,13 @@ async def _write(access: Access, args: PageWrite) -> Written:
         followers=followers,
         note=args.note,
     )
-    return await operations.change(access, change)
+    try:
+        return await operations.change(access, change)
+    except Rejected as error:
+        if error.reason != "not_found" or args.body is None or args.version is not None:
+            raise
+        hint = "To create a page, leave out `page` and give `title`"
+        raise Rejected(error.reason, f"{error}. {hint}") from None
 
 
 def _creation(args: PageWrite, followers: Followers | None) -> CreatePage:

@@ -100,7 +100,8 @@ class SearchIndex:
     def _try_step(self, tables: Tables) -> bool:
         try:
             with self._open() as db:
-                return self._step(db, tables)
+                more = self._step(db, tables)
+            return more
         except BaseException:
             self._restart()  # the cursor has moved past documents that were rolled back
             raise
@@ -142,10 +143,9 @@ class SearchIndex:
         """Index one object unless it is current. Return the number of characters read."""
         group, title, body = tables.one(self._corpus.document, (id,)) or ("", "", "")
         digest = hashlib.sha256(f"{group}\x00{title}\x00{body}".encode()).digest()[:16]
-        known = db.execute("SELECT no, digest FROM document WHERE id = ?", (id,)).fetchone()
-        if known is None or known[1] != digest:
-            if known is not None:
-                self._delete(db, known[0])
+        known = db.execute("SELECT digest FROM document WHERE id = ?", (id,)).fetchone()
+        if known != (digest,):
+            self._delete(db, id)
             db.execute("INSERT INTO document VALUES (NULL, ?, ?, ?)", (id, digest, group))
             db.execute(
                 "INSERT INTO words (rowid, title, body) VALUES (?, ?, ?)",
@@ -153,14 +153,13 @@ class SearchIndex:
             )
         return len(title) + len(body)
 
-    def _delete(self, db: apsw.Connection, no: int) -> None:
-        db.execute("DELETE FROM words WHERE rowid = ?", (no,))
-        db.execute("DELETE FROM document WHERE no = ?", (no,))
+    def _delete(self, db: apsw.Connection, id: str) -> None:
+        db.execute("DELETE FROM words WHERE rowid = (SELECT no FROM document WHERE id = ?)", (id,))
+        db.execute("DELETE FROM document WHERE id = ?", (id,))
 
     def _remove(self, db: apsw.Connection, ids: set[str]) -> None:
         for id in sorted(ids):
-            for (no,) in db.execute("SELECT no FROM document WHERE id = ?", (id,)).fetchall():
-                self._delete(db, no)
+            self._delete(db, id)
         if ids:
             # Deleted words stay in the file until its segments are merged.
             db.execute("INSERT INTO words (words) VALUES ('optimize')")

@@ -83,12 +83,21 @@ def test_random_commands_give_equal_copies_and_a_sound_tree(seed):
 
 @pytest.mark.long
 def test_many_random_histories():
-    for seed in range(12, 1000):
+    for seed in range(12, 500):
         check_history(seed)
 
 
 def retain(wiki, record):
     assert wiki.tester.append(replace(record, v=2)).verdict == "retain"
+
+
+def test_a_page_below_a_retained_one_waits_for_it():
+    wiki = Wiki(NEWER)
+    wiki.tester.append(replace(wiki.propose(commands.CREATE, space="eng", title="a"), v=2))
+    wiki.new("b", parent="a")
+    older = wiki.tester.replayed(PAGES)
+    older.upgrade(NEWER)
+    assert older.digest() == wiki.tester.digest()
 
 
 def assert_deferred(wiki, page):

@@ -22,7 +22,9 @@ class Folder:
 
     def read(self, verb, args):
         if verb == "page.names":
-            return {"spaces": ["eng", "ops"], "default_space": "eng", "seats": ["dev", "qa"]}
+            names = {"spaces": ["eng", "ops"], "default_space": "eng", "seats": ["dev", "qa"]}
+            return {**names, "position": msgspec.to_builtins(self.wiki.tester.position)}
+        args = {key: args[key] for key in args.keys() - {"read_level", "min_position"}}
         answer = self.wiki.answer(questions.LIST if verb == "page.ls" else questions.GET, **args)
         return {**msgspec.to_builtins(answer.value), "complete": answer.complete}
 

@@ -15,6 +15,7 @@ from crewlet.domains.pages.folder.export_plan import plan_export
 from crewlet.domains.pages.folder.import_plan import ImportPlan, Step, placeholder
 from crewlet.domains.pages.folder.scan import Scan
 from crewlet.domains.pages.folder.state import Content, FolderRefused, Remote, State, Synced
+from crewlet.statelog.position import Position
 
 Json: TypeAlias = dict[str, Any]
 
@@ -45,10 +46,13 @@ def _fetch(client: Client, folder: Path, space: str) -> tuple[dict[str, Remote],
         problem = f"there is no space {space[:64]!r}" if space else "the company has several spaces"
         raise FolderRefused(f"{problem}; name one with --space: {', '.join(known['spaces'])}")
     listed = [*_list(client, space, trashed=False), *_list(client, space, trashed=True)]
+    # One barrier after the lists covers the reads of all their pages.
+    position = Position(**client.read("page.names", {})["position"])
+    level = {"read_level": "session", "min_position": str(position)}
     pages = {}
     for done, row in enumerate(listed):
         client.progress("reading page", done + 1, len(listed))
-        page = row if row["trashed"] else client.read("page.show", {"page": row["id"]})
+        page = row if row["trashed"] else client.read("page.show", {"page": row["id"], **level})
         content = Content(**{name: page.get(name) or "" for name in Content.__struct_fields__})
         if page["space"] == space:
             fields = {name: page[name] for name in ("id", "version", "by", "trashed")}
