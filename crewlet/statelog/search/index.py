@@ -101,10 +101,10 @@ class SearchIndex:
         try:
             with self._open() as db:
                 more = self._step(db, tables)
-            return more
         except BaseException:
             self._restart()  # the cursor has moved past documents that were rolled back
             raise
+        return more
 
     def _changed(self, tables: Tables, limit: int) -> list[Row]:
         return tables.all(
