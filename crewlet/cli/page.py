@@ -91,7 +91,7 @@ def ls(call: StateCall, out: Output, **filters: Any) -> None:
     _print_rows(out, _all(call, "page.ls", given(filters), "pages", "after"), PAGES)
 
 
-@click.command("show", epilog=examples("show eng/Runbook", "show eng/Runbook --version 2 > old.md"))
+@click.command("show", epilog=examples("show eng/Runbook", "show eng/Runbook --version 2"))
 @page_argument
 @click.option("--version", type=int, metavar="N", help="Show this earlier version.")
 @click.option("--authors", is_flag=True, help="List who wrote each paragraph, in which turn.")

@@ -87,7 +87,7 @@ def _applied(reply: Json) -> Json:
 
 @click.command(
     "new",
-    epilog=examples("new eng/Runbook", "new eng/Rollback --parent Runbook --file rollback.md"),
+    epilog=examples("new eng/Runbook", "new eng/Rollback --parent Runbook --file -"),
 )
 @click.argument("address", metavar="SPACE/TITLE")
 @file_option
@@ -121,7 +121,7 @@ def new(call: StateCall, out: Output, address: str, file: IO[bytes] | None, **ar
     epilog=examples(
         "edit eng/Runbook",
         "edit eng/Runbook --replace 'port 80' 'port 443'",
-        "edit eng/Runbook --file runbook.md --version 3",
+        "edit eng/Runbook --file - --version 3",
     ),
 )
 @page_argument

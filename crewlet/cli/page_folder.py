@@ -110,7 +110,7 @@ def _encoding(context: click.Context, option: click.Parameter, name: str) -> str
         raise click.BadParameter(f"{name!r} is not an encoding; try cp1252") from None
 
 
-@click.command("import", epilog=examples("import docs --space eng --dry-run", "import docs"))
+@click.command("import", epilog=examples("import . --space eng --dry-run", "import ."))
 @click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
 @space_option
 @dry_run_option

@@ -258,6 +258,16 @@ LINES = {
     "retention evict": "retention evict n2",
     "retention readmit": "retention readmit n2",
     "retention re-anchor": "retention re-anchor tracker --yes",
+    **{
+        f"page {word}": f"page {word} eng/a"
+        for word in ("show", "search", "edit", "history", "diff", "restore", "trash")
+    },
+    "page new": "page new eng/a --body text",
+    "page set": "page set eng/a --owner dev",
+    "page move": "page move eng/a --title b",
+    "page purge": "page purge eng/a --yes",
+    "page import": f"page import {FILE.parents[2] / 'docs' / 'reference'} --dry-run",
+    "page export": "page export wiki --dry-run",
     "work show": "work show ENG-1",
     "work new": "work new title",
     "work set": "work set ENG-1 --take",
