@@ -11,9 +11,6 @@ handler:
 
 budget: {day: 50 USD}
 
-project: ENG
-space: eng
-
 tools:
   board:
     command: ["${CREWLET_DEMO_PYTHON}", -S, "${CREWLET_DEMO_SERVER}", "${CREWLET_DEMO_BOARD}"]
@@ -24,6 +21,8 @@ units:
   - name: Studio
     type: department
     purpose: Decides what is worth doing, and talks to the people who asked.
+    project: ENG
+    space: eng
     lead: boss
     roles:
       - name: Head of Studio
