@@ -126,7 +126,7 @@ async def _serve_verb(desk: Desk, login: Login, endpoint: Endpoint, request: Req
         else:
             empty = request.method == "DELETE" and "content-type" not in request.headers
             body = {} if empty else await json_body(request, endpoint.domain.body_bytes)
-            args = write_args(request, endpoint, body)
+            args = write_args(request, endpoint.domain, body)
         if not await login.authenticator.confirmed(grant):
             raise unauthorized()
     else:
@@ -136,5 +136,5 @@ async def _serve_verb(desk: Desk, login: Login, endpoint: Endpoint, request: Req
                 raise Refused("bad_args", f"{name[:64]!r} is given twice", exit=2)
             args[name] = value
     answer = await desk.answer(grant, endpoint, args)
-    status, headers = status_and_headers(endpoint, answer) if endpoint.domain else (200, {})
+    status, headers = status_and_headers(endpoint.domain, answer) if endpoint.domain else (200, {})
     return Response(answer, status, headers, media_type="application/json")

@@ -14,14 +14,13 @@ import msgspec
 
 from actors.admin import Caller, Refused
 from actors.admin.protocol import AnyVerb
-from crewlet.api.domains import endpoints_of
 from crewlet.api.redact import without_secrets
 from crewlet.api.refusals import failure_of
-from crewlet.api.table import BY_VERB, Endpoint, Error, Rows
+from crewlet.api.table import BY_VERB, Endpoint, Error, Rows, endpoints_of
 from crewlet.api.tokens import Grant
 from crewlet.company import Company
 from crewlet.domains.register import Implemented, of_verb, used_by
-from crewlet.node.verbs.state import READ, WRITE, parts_in_use
+from crewlet.domains.verbs import READ, WRITE, parts_in_use
 from crewlet.redaction import redacted
 
 HISTORY_AT_ONCE: Final = 8

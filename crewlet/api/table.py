@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, Final, Generic, TypeVar
 
 from msgspec import Struct
 
 from crewlet.alarms import Alarm
 from crewlet.api.tokens import Role
-from crewlet.domains.parts import DomainVerb
+from crewlet.domains.parts import DomainParts, DomainVerb
 from crewlet.history import answers
 from crewlet.node.dead_letters import LetterRow, ReplayRow
 from crewlet.node.verbs.budget import BudgetRow
@@ -118,3 +119,13 @@ ENDPOINTS: Final = (
 """A fixed path comes before a pattern that also matches it."""
 
 BY_VERB: Final = {endpoint.verb: endpoint for endpoint in ENDPOINTS}
+
+
+@cache
+def endpoints_of(parts: DomainParts) -> tuple[Endpoint, ...]:
+    """The endpoints that exist while the company uses a domain."""
+    return tuple(
+        Endpoint(verb.route.split()[1], verb.name, verb.about, act=verb.writes, domain=verb)
+        for verb in parts.verbs
+        if verb.route
+    )

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from crewlet import topics
 from crewlet.api.guard import error_response
 from crewlet.company.node_file import RetentionSettings
-from crewlet.node.verbs.state import refused
+from crewlet.domains.verbs import refused
 from crewlet.statelog import envelope
 from crewlet.statelog.operation_id import new_op_id
 from crewlet.statelog.own_records import GENERATION, Generation

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from actors.admin import Caller, Endpoint, Verb
+from crewlet.domains.register import withholds_reads
 from crewlet.domains.tools import AssistantTools
+from crewlet.domains.verbs import READ, WRITE, DomainCall, DomainVerbs
 from crewlet.mcp_server.operator_tools import OperatorTools, serve_operator
 from crewlet.node.verbs.alarms import AlarmVerbs
 from crewlet.node.verbs.answer import AnswerVerbs
@@ -24,13 +27,12 @@ from crewlet.node.verbs.history import HistoryVerbs
 from crewlet.node.verbs.inspection import InspectionVerbs
 from crewlet.node.verbs.memory import MemoryVerbs
 from crewlet.node.verbs.notes import NoteVerbs
-from crewlet.node.verbs.operation import AnyOperation, Nothing, Rows
+from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows
 from crewlet.node.verbs.retention import RetentionVerbs
 from crewlet.node.verbs.revisions import RevisionVerbs
 from crewlet.node.verbs.run import RunVerbs
 from crewlet.node.verbs.schedule import ScheduleVerbs
 from crewlet.node.verbs.seat import SeatVerbs
-from crewlet.node.verbs.state import StateVerbs
 from crewlet.node.verbs.token import TokenVerbs
 from crewlet.node.verbs.tools import ToolVerbs
 from crewlet.node.verbs.top import TopVerbs
@@ -74,7 +76,16 @@ def operations_of(node: Node) -> Mapping[str, AnyOperation]:
         **HistoryVerbs(node).table(),
         **TokenVerbs(node).table(),
         **RetentionVerbs(node.retention, node.node_id, alive).table(),
-        **StateVerbs(node.state_logs, node.current.get).table(),
+        **_of_domains(DomainVerbs(node.state_logs, node.current.get)),
+    }
+
+
+def _of_domains(verbs: DomainVerbs) -> Mapping[str, AnyOperation]:
+    for_turns = "a turn uses its seat's tools through `crewlet mcp`"
+    operation = partial(Operation, DomainCall, title=verbs.title, for_turns=for_turns)
+    return {
+        READ: operation(verbs.read, people_only=withholds_reads),
+        WRITE: operation(verbs.write, people_only=True, target=lambda call: ""),
     }
 
 

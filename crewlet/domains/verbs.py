@@ -4,7 +4,7 @@ A revision can turn a domain on, so its verbs are looked up at each call."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncGenerator, Callable
 from typing import Any, Final
 
 from msgspec import Struct, field
@@ -13,9 +13,8 @@ from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.domains.calls import decoded, operator, refusal_of, take_op_id
 from crewlet.domains.parts import Access, DomainParts, DomainVerb
-from crewlet.domains.register import Implemented, of_verb, used_by, withholds_reads
+from crewlet.domains.register import Implemented, of_verb, used_by
 from crewlet.domains.replies import reply_of
-from crewlet.node.verbs.operation import SHOWN, AnyOperation, Operation, Rows
 from crewlet.statelog.answers import Freshness
 from crewlet.statelog.domain import Rejected
 from crewlet.statelog.refusals import BadParams, LogRefusal
@@ -25,8 +24,6 @@ from crewlet.statelog.surfaces import ReadParams
 READ: Final = "state.read"
 WRITE: Final = "state.write"
 
-_TOOLS: Final = "a turn uses its seat's tools through `crewlet mcp`"
-
 
 class DomainCall(Struct, frozen=True, forbid_unknown_fields=True):
     """`args` also holds a read's level and bounds, or a write's operation id."""
@@ -35,34 +32,17 @@ class DomainCall(Struct, frozen=True, forbid_unknown_fields=True):
     args: dict[str, Any] = field(default_factory=dict)
 
 
-class StateVerbs:
+class DomainVerbs:
+    """Each reply is one row. A refusal is raised as Refused, with its facts in `details`."""
+
     def __init__(self, service: StateLogService, company: Callable[[], Company]) -> None:
         self._service = service
         self._company = company
 
-    def table(self) -> Mapping[str, AnyOperation]:
-        return {
-            READ: Operation(
-                DomainCall,
-                self.read,
-                people_only=withholds_reads,
-                title=self._title,
-                for_turns=_TOOLS,
-            ),
-            WRITE: Operation(
-                DomainCall,
-                self.write,
-                target=lambda call: "",
-                people_only=True,
-                title=self._title,
-                for_turns=_TOOLS,
-            ),
-        }
-
-    async def read(self, call: DomainCall, caller: Caller) -> Rows:
+    async def read(self, call: DomainCall, caller: Caller) -> AsyncGenerator[object, None]:
         yield await self._run(call, caller, writes=False)
 
-    async def write(self, call: DomainCall, caller: Caller) -> Rows:
+    async def write(self, call: DomainCall, caller: Caller) -> AsyncGenerator[object, None]:
         yield await self._run(call, caller, writes=True)
 
     async def _run(self, call: DomainCall, caller: Caller, *, writes: bool) -> object:
@@ -87,9 +67,9 @@ class StateVerbs:
             if (verb.name, verb.writes) == (name, writes):
                 return verb
         kind = "write" if writes else "read"
-        raise Refused("unknown_verb", f"no domain has the {kind} {name[:SHOWN]!r}")
+        raise Refused("unknown_verb", f"no domain has the {kind} {name[:64]!r}")
 
-    def _title(self, call: DomainCall) -> str:
+    def title(self, call: DomainCall) -> str:
         """The name for the record, which takes no free text."""
         verbs = (verb for domain in used_by(self._company()) for verb in domain.parts().verbs)
         return next((verb.name for verb in verbs if verb.name == call.verb), WRITE)
