@@ -1,7 +1,7 @@
 """Records and a file of the first state log format. Never change the files in `state_log_1`.
 
-records.txt holds sequence, broker time, subject and bytes of each record. file.sql is the copy of
-a build that had to retain records 15 and 16.
+A .txt file holds sequence, broker time, subject and bytes of each record. file.sql is the copy of
+records.txt in a build that had to retain records 15 and 16.
 """
 
 from pathlib import Path
@@ -10,6 +10,10 @@ import apsw
 import pytest
 
 from crewlet.broker.logs import LogEntry
+from crewlet.domains.pages import questions as pages
+from crewlet.domains.pages.domain import PAGES
+from crewlet.domains.tracker import TRACKER
+from crewlet.domains.tracker import questions as work
 from crewlet.statelog import envelope, fold, store
 from crewlet.statelog.domain import Rejected
 from crewlet.statelog.refusals import WriteRefused
@@ -25,8 +29,8 @@ VERDICTS = [
 ROWS = {"a": 6, "b": 4, "shelf/ü": 7}
 
 
-def records():
-    lines = (line.split(b" ", 3) for line in (FROZEN / "records.txt").read_bytes().splitlines())
+def records(file="records.txt"):
+    lines = (line.split(b" ", 3) for line in (FROZEN / file).read_bytes().splitlines())
     return [LogEntry(int(seq), name.decode(), data, int(at)) for seq, at, name, data in lines]
 
 
@@ -69,3 +73,31 @@ def test_a_stored_file_opens_whole_and_applies_what_it_retained(tmp_path):
     with pytest.raises(WriteRefused, match="deleted"):
         copy.write(SET, Amount("gone"))
     copy.db.close()
+
+
+def applied(domain):
+    copy = DomainTester(domain)
+    batch = fold.apply_batch(copy.db, domain, records(f"{domain.name}.txt"))
+    assert batch.failures == {}
+    assert {outcome.entry.verdict for outcome in batch.outcomes} == {"applied"}
+    return copy
+
+
+def test_stored_records_of_the_tracker_give_the_same_items():
+    copy = applied(TRACKER)
+    item = copy.read(work.SHOW, work.SHOW.args(key="ENG-1"))
+    assert (item.key, item.title, item.body) == ("OPS-1", "Sign-up is blank", "On phones.")
+    assert (item.state, item.assignee, item.priority, item.version) == ("done", "dev", "high", 3)
+    assert (list(item.labels), item.due, item.cost.tokens) == (["bug", "ui"], "2026-02-01", 1200)
+    assert [one.key for one in item.blocks] == ["ENG-2"]
+    assert [one.text for one in item.comments] == ["Which browser?", "Only there."]
+    with pytest.raises(Rejected):
+        copy.read(work.SHOW, work.SHOW.args(key="ENG-3"))
+
+
+def test_stored_records_of_the_pages_give_the_same_pages():
+    copy = applied(PAGES)
+    page = copy.read(pages.GET, pages.GET.args(page="eng/Runbook"))
+    assert (page.id, page.title, page.body) == ("bde4fad39792", "Operations", "Drain it.")
+    assert (page.version, page.owner, page.by) == (2, "dev", "qa")
+    assert copy.read(pages.GET, pages.GET.args(page="595d5002df2c")).trashed
