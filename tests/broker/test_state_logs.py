@@ -149,6 +149,7 @@ def test_a_follower_outlasts_its_pulls_and_their_byte_limit(tmp_path, monkeypatc
     asyncio.run(play())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("config", "max_bytes"),
     [

@@ -18,6 +18,11 @@ __all__ = ["embedded", "external", "leaf", "members"]
 
 CAN_RESTART = {"external": True, "embedded": True, "leaf": False, "members": False}
 
+SLOW = {
+    "a_paused_follower_stops_within_a_backlog_and_resumes_without_a_gap",
+    "a_log_survives_a_restart_and_its_followers_doubt_once",
+}
+
 
 @pytest.mark.parametrize(
     "case", [case for case in log_cases if case.needs != "restart"], ids=lambda case: case.name
@@ -36,7 +41,7 @@ def test_in_memory(case):
             server,
             case,
             id=f"{server}-{case.name}",
-            marks=[] if server == "external" else [pytest.mark.long],
+            marks=[] if server == "external" and case.name not in SLOW else [pytest.mark.long],
         )
         for server, can_restart in CAN_RESTART.items()
         for case in log_cases
