@@ -92,6 +92,12 @@ class FleetService:
         own = self._node.node_id
         return sorted(rows, key=lambda row: (row.id != own, row.state == "gone", row.id))
 
+    async def others(self) -> Sequence[str]:
+        """Return the ids of the other nodes that serve, beginning with the next after this one."""
+        own = self._node.node_id
+        ids = [row.id for row in await self.nodes() if row.state == "serving" and row.id != own]
+        return sorted(ids, key=lambda id: (id < own, id))
+
     def _node_row(self, lease: Lease) -> NodeRow:
         own, facts = lease.node == self._node.node_id, facts_of(lease)
         revision, behind = facts.get(REVISION, ""), facts.get(BEHIND, "")

@@ -242,7 +242,13 @@ class Node:
         self._closers.push_async_callback(runner.stop)
         self.retention = NodeRetention(runner.service, self.broker, self.settings.retention)
         self.wakes = NodeWakes(
-            runner.service, self.current.get, self.queue, self.broker.store, self.current.folder
+            runner.service,
+            self.current.get,
+            self.queue,
+            self.broker.store,
+            folder=self.current.folder,
+            others=self.fleet.others,
+            runtime=lambda: self.runtime,
         )
         self._closers.push_async_callback(self.wakes.stop)
         self.reconcile.add_listener(runner.follow)

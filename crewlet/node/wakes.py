@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
+from typing import Final
 
+from actors.fleet.lease import WORKER
+from actors.runtime import SeatRuntime
 from crewlet.approvals.notify import Notifier
 from crewlet.company import Company
 from crewlet.coordination.store import Store
@@ -15,9 +18,13 @@ from crewlet.wakes.costs import ItemCosts
 from crewlet.wakes.duty import WakeDuty
 from crewlet.wakes.people import PeopleNotices
 
+SINGLETON: Final = f"{WORKER}wakes"
+
 
 class NodeWakes:
-    """Create it before the service runs a domain. `folder` is that of the company file."""
+    """Create it before the service runs a domain. `folder` is that of the company file.
+
+    `others` returns the ids of the other nodes that serve, in the order to try them."""
 
     def __init__(
         self,
@@ -25,13 +32,23 @@ class NodeWakes:
         company: Callable[[], Company],
         queue: Publisher,
         store: Store,
+        *,
         folder: Path,
+        others: Callable[[], Awaitable[Sequence[str]]],
+        runtime: Callable[[], SeatRuntime],
     ) -> None:
+        self._others = others
+        self._runtime = runtime
         notifier = Notifier(company, folder.absolute(), Poster(company, service.clock))
         self._notices = PeopleNotices(company, notifier)
-        self.duty = WakeDuty(service, company, queue, store, self._notices.add)
+        self.duty = WakeDuty(service, company, queue, store, self._notices.add, self._hand_off)
         self.costs = ItemCosts(service)
         queue.add_listener(self.costs.on_event)
+
+    async def _hand_off(self) -> None:
+        for node in await self._others():
+            if not (await self._runtime().move(SINGLETON, node)).refused:  # it may have no data
+                return
 
     async def stop(self) -> None:
         """Call it while the service still runs, so that the last costs are recorded."""

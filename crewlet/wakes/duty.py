@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Final
 
 import msgspec
+import structlog
 
 from actors.fleet.lease import SeatLease
 from crewlet.company import Company
@@ -21,9 +22,16 @@ from crewlet.wakes.reviews import watch_reviews
 if TYPE_CHECKING:
     from crewlet.statelog.replica import Replica
 
+CHECK_S: Final = 15.0
+"""A copy that does not follow its log at two checks in a row makes the singleton move."""
+
+log = structlog.get_logger(__name__)
+
 
 class WakeDuty:
-    """Create it before the service runs a domain. `published` is called with each delivery."""
+    """Create it before the service runs a domain. `published` is called with each delivery.
+
+    `hand_off` moves the singleton to another data node, if there is one."""
 
     def __init__(
         self,
@@ -32,7 +40,9 @@ class WakeDuty:
         queue: Publisher,
         store: Store,
         published: Callable[[Delivery], None],
+        hand_off: Callable[[], Awaitable[None]],
     ) -> None:
+        self._hand_off = hand_off
         self._service = service
         self._company = company
         self._feeds = {
@@ -46,6 +56,25 @@ class WakeDuty:
             for feed in self._feeds.values():
                 group.create_task(feed.run(lease))
             group.create_task(watch_reviews(self._service, self._company, lease))
+            group.create_task(self._watch_copies())
+
+    async def _watch_copies(self) -> None:
+        """Other nodes answer the reads of a broken copy, so only its wakes would show the fault."""
+        before: set[str] = set()
+        while True:
+            await asyncio.sleep(CHECK_S)
+            names = (domain.name for domain in self._service.domains())
+            stuck = {name for name in names if name in self._feeds and not self._follows(name)}
+            if stuck & before:
+                log.warning("wakes_stuck", domains=sorted(stuck), hint="crewlet retention status")
+                await self._hand_off()
+            before = stuck
+
+    def _follows(self, name: str) -> bool:
+        if (replica := self._feeds[name].replica) is None:
+            return False
+        health = replica.health()
+        return health.following and not (health.halted or health.stalled or health.wrong_stream)
 
     async def read_retained(self, source: str, position: str) -> bytes:
         """Return the body of the delivery for a record that was retained. Raises NotApplied."""

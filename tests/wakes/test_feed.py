@@ -106,3 +106,18 @@ def test_the_singleton_exists_only_while_the_company_uses_a_domain() -> None:
         assert await has_duty() and scene.woken() == [("dev", "assigned")]
 
     in_scene(test, company=COMPANY.replace("space: eng", "").replace("project: ENG", ""))
+
+
+def test_the_singleton_leaves_a_node_whose_copy_does_not_follow() -> None:
+    async def test(scene) -> None:
+        leases = await scene.first.node.fleet.leases()
+        (owner,) = [row.owner for row in leases if row.resource == "worker:wakes"]
+        scene.nodes.sort(key=lambda one: owner.startswith(one.node.node_id))
+        broken = scene.nodes[-1].node.state_logs.replica("tracker")
+        await broken.stop()
+        await scene.new(assignee="dev")
+        assert scene.woken() == []
+        await asyncio.sleep(30)
+        assert scene.woken() == [("dev", "assigned")]
+
+    in_scene(test, nodes=("n1", "n2"))
