@@ -31,9 +31,6 @@ MEMORY_PREFIX: Final = "crewlet.memory."
 """The seats' memory: one subject for each row, `HANDLE.TABLE.DIGEST`."""
 INBOUND: Final = "crewlet.notifications.inbound"
 
-STATE_DOMAINS: Final = ("tracker", "pages", "iam", "artifacts", "artifact_data", "vectors", "usage")
-"""The subjects below `crewlet.<domain>.` are reserved for that domain's state log."""
-
 MARKERS: Final = "crewlet.MAILBOX.>"
 """Records which mailboxes exist in the seats' stream. No user's namespace has capital letters."""
 EXISTS_PREFIX: Final = "crewlet.MAILBOX.exists."
@@ -114,6 +111,11 @@ def state_barrier(domain: str) -> str:
     return f"{_state(domain)}.barrier"
 
 
+def is_state_barrier(subject: str) -> bool:
+    """Whether a subject of a state log is that of its barriers."""
+    return subject.split(".")[3:] == ["barrier"]
+
+
 def inbox_of(handle: str) -> Mailbox:
     return Mailbox(topic=inbox(handle), group=_group(handle))
 
@@ -170,8 +172,7 @@ def digest(mailbox: Mailbox) -> str:
 def namespace(subject: str) -> str:
     """Return a subject's namespace: `agent` for `crewlet.agent.dev.inbox`.
 
-    Raise ValueError for a name that escaping could merge with another one, and for the subjects of
-    state logs.
+    Raise ValueError for a name that escaping could merge with another one.
     """
     segments = _checked(subject).split(".")
     name = segments[1] if segments[0] == "crewlet" and len(segments) > 2 else segments[0]
@@ -179,10 +180,6 @@ def namespace(subject: str) -> str:
         raise ValueError(
             f"the namespace {name!r} of the subject {subject!r} may contain only "
             "lower-case letters, digits and '_'"
-        )
-    if name in STATE_DOMAINS and segments[0] == "crewlet":
-        raise ValueError(
-            f"the subjects below crewlet.{name} are reserved for a state log: use another namespace"
         )
     return name
 
@@ -225,7 +222,7 @@ def _agent(handle: str, box: str) -> str:
 def _state(domain: str) -> str:
     if _NAMESPACE.fullmatch(domain) is None:
         raise ValueError(f"{domain!r} is not a valid domain: use lower-case letters, digits, '_'")
-    return f"crewlet.{domain}"
+    return f"crewlet.LOG.{domain}"  # no user's namespace has capital letters
 
 
 def _group(handle: str) -> str:

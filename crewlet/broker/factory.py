@@ -36,7 +36,6 @@ boot this lasts until the last member has started."""
 RESTORE_AGAIN_S: Final = 0.1
 
 _EVENTS: Final = topics.EVENTS.removesuffix(">")
-_BARRIERS: Final = frozenset(map(topics.state_barrier, topics.STATE_DOMAINS))
 
 log = structlog.get_logger(__name__)
 
@@ -129,7 +128,7 @@ class EmbeddedBroker(JetStreamBroker):
 
     def _check_log_space(self, subject: str) -> None:
         """Keep the rest of the reserve for the mailboxes. Barriers pass, so reads continue."""
-        if subject not in _BARRIERS and self._server.space.scarce:
+        if self._server.space.scarce and not topics.is_state_barrier(subject):
             raise LogRefused("the broker's disk is almost full: free space on it")
 
     def _restore_soon(self) -> None:

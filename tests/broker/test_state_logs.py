@@ -182,15 +182,15 @@ def test_a_server_without_room_for_a_log_says_what_to_raise(tmp_path):
     asyncio.run(play())
 
 
-def test_a_queue_keeps_its_topics_outside_the_reserved_subjects(tmp_path):
+def test_a_released_queue_keeps_a_namespace_with_the_name_of_a_domain(tmp_path):
     async def play():
         async with connected(tmp_path) as client:
             old = client._topology._mail("CREWLET_NS_PAGES", list(topics.patterns_of("pages")))
             await client._api.call("STREAM.CREATE.CREWLET_NS_PAGES", old)
-            with pytest.raises(LogRefused, match="another stream has subjects"):
-                await created(client, "pages")
+            log = await created(client, "pages")
             await client.publish("pages.viewed", b"", message_id="a")
-            assert await (await created(client, "pages")).add("a") == Appended(1)
+            await client.publish("crewlet.pages.viewed", b"", message_id="b")
+            assert await log.add("a") == Appended(1)
 
     asyncio.run(play())
 

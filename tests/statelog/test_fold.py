@@ -190,7 +190,7 @@ def test_a_retained_record_costs_only_its_scope(copy):
 @pytest.mark.parametrize("data", [b"\xff", b"{}", b"[" * 100_000, b'{"v": "2"}'], ids=range(4))
 def test_an_unreadable_envelope_blocks_the_whole_domain(copy, data):
     later = copy.propose(SET, Amount("b"))
-    copy.append_bytes("crewlet.registers.register.a", data)
+    copy.append_bytes("crewlet.LOG.registers.register.a", data)
     assert copy.append(later).verdict == "retain"
     for question, args in ((GET, Key("c")), (LIST, Under())):
         with pytest.raises(ReadRefused, match="deferred_scope_unknown"):

@@ -91,7 +91,7 @@ def test_a_full_log_takes_writes_again_after_its_capacity_is_raised():
         assert (await node.one("retention.set-capacity", **resize))["changed"]
         assert (await node.file_item()).status_code < 300
         for _ in range(260):
-            await logs.append(LOG, "crewlet.tracker.barrier", b" " * 65_000)
+            await logs.append(LOG, "crewlet.LOG.tracker.barrier", b" " * 65_000)
         for size in (-1, mib, 16 * mib):
             failure = await node.refused("retention.set-capacity", log="tracker", size=size)
             assert failure.code == "too_small"

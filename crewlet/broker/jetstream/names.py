@@ -48,8 +48,6 @@ SUBJECTS: Final = {
 OPERATION: Final = "KV-Operation"
 _GONE: Final = frozenset({"DEL", "PURGE"})
 
-STATE_SUBJECTS: Final = frozenset(map(topics.state_subjects, topics.STATE_DOMAINS))
-
 RETAINED: Final = {namespace_of(SUBJECTS[name]): name for name in (EVENTS, CONFIG)}
 """The streams that `recent` reads, by namespace."""
 
@@ -116,8 +114,8 @@ def on_demand(namespace: str) -> str:
 
 
 def subjects_on_demand(namespace: str) -> list[str]:
-    """All subjects of a namespace that no built-in stream or state log covers."""
-    built_in = (*SUBJECTS.values(), topics.ALL_DEAD_LETTERS, *STATE_SUBJECTS)
+    """All subjects of a namespace that no built-in stream covers."""
+    built_in = (*SUBJECTS.values(), topics.ALL_DEAD_LETTERS)
     return [one for one in topics.patterns_of(namespace) if one not in built_in]
 
 

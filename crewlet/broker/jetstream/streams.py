@@ -349,9 +349,7 @@ def _ack_wait_s(mailbox: Mailbox) -> int:
 def compare(wanted: Config, present: Config) -> None:
     """Raise BrokerRefused for a difference that could lose messages; log one of capacity."""
     name = wanted["name"]
-    # A namespace's stream may be older than the state log that has reserved some of its subjects.
-    unreserved = [one for one in _field(present, "subjects") if one not in names.STATE_SUBJECTS]
-    if unreserved in map(sorted, names.subject_choices(name) or ()):
+    if _field(present, "subjects") in map(sorted, names.subject_choices(name) or ()):
         wanted = wanted | {"subjects": _field(present, "subjects")}
     for field in SAFETY:
         if _field(wanted, field) != _field(present, field):

@@ -404,7 +404,7 @@ async def a_cancelled_append_raises_only_the_cancellation(harness: Harness) -> N
 @CASES.case()
 async def the_subjects_of_the_domains_are_closed_to_queues(harness: Harness) -> None:
     client = await harness.client()
-    for domain in topics.STATE_DOMAINS:
+    for domain in ("tracker", "pages"):
         async with raises(ValueError):
             await client.publish(topics.state_record(domain, "item", "a"), b"", message_id="a")
 
