@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
+from click.core import ParameterSource
 
 from crewlet.cli import simulate_report as simulated
 from crewlet.cli import stdout as sink
@@ -35,7 +36,9 @@ Examples:
 \b
 Profiles: swarm (all kinds of faults), lease (nodes crash, freeze and are cut off), mail
 (redeliveries, holds, lost acknowledgements), poison (messages that always fail), moves (lease,
-plus an operator who keeps moving seats).
+plus an operator who keeps moving seats), statelog (the replicas of a state log, with all their
+faults), statelog-core (only their decisions, ten times as fast). These two write their trace as
+text, and name their invariants as docs/reliability.md does.
 \b
 The same code, seed, profile and minutes give identical records. A broken promise is reported
 with its number from docs/guide/simulation.md, the seed, commit, virtual time and step, and the
@@ -49,6 +52,8 @@ in 10,000 or more seeds), 2 usage, 130 interrupted.
 
 PROFILES: Final = ("swarm", "lease", "mail", "poison", "moves")
 """A copy of the profiles in actors.simulation.fault_plan, which is imported only on use."""
+
+STATE_LOG_PROFILES: Final = ("statelog", "statelog-core")
 
 SHRUNK: Final = 3
 """Number of failed seeds that are shrunk. Each takes up to a minute."""
@@ -106,7 +111,7 @@ def _writable(ctx: click.Context, param: click.Parameter, path: Path | None) -> 
 )
 @click.option(
     "--profile",
-    type=click.Choice(PROFILES),
+    type=click.Choice((*PROFILES, *STATE_LOG_PROFILES)),
     default="swarm",
     show_default=True,
     help="The mix of faults.",
@@ -154,6 +159,8 @@ def simulate(
     if (seed is None) == (seeds is None):
         raise click.UsageError("give exactly one of --seed N and --seeds A..B")
     wanted = seeds if seeds is not None else range(seed or 0, (seed or 0) + 1)
+    if profile in STATE_LOG_PROFILES:
+        return _state_log(wanted, profile, jobs, trace, out)
     with simulated.stoppable() as stop:
         tasks = [Task(one, profile, minutes * 60.0) for one in wanted]  # type: ignore[arg-type]
         summary, broken = _play(tasks, jobs, stop)
@@ -166,6 +173,23 @@ def simulate(
     if summary.violations:
         return FAILED
     return _passed_code(summary, stop)
+
+
+def _state_log(seeds: range, profile: Any, jobs: int, trace: Path | None, out: Output) -> int:
+    from crewlet.cli import simulate_statelog
+
+    if click.get_current_context().get_parameter_source("minutes") is not ParameterSource.DEFAULT:
+        raise click.UsageError(f"a seed of {profile} has a fixed length; leave out --minutes")
+    text = "seeds, {task.fields[broken]} broken"
+    with simulated.stoppable() as stop, _progress(len(seeds), text) as step:
+        summary = simulate_statelog.run(
+            seeds, profile, jobs=jobs, trace=trace, stop=stop, step=step
+        )
+    simulate_statelog.show(summary, out)
+    if stop.asked and not summary.violations:
+        click.echo(f"crewlet: stopped after {simulated.counted(summary.seeds, 'seed')}", err=True)
+        return INTERRUPTED
+    return OK if summary.passed else FAILED
 
 
 def _passed_code(summary: Summary, stop: simulated.Stop) -> int:

@@ -9,7 +9,7 @@ import signal
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor, wait
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, TypeVar
 
 from msgspec import Struct, field
 
@@ -21,6 +21,9 @@ from actors.simulation.sometimes import unseen
 from crewlet.handlers.process import dies_with
 from crewlet.testing.simulated.environment import HURRIED, MemoryEnvironment
 from crewlet.testing.simulated.quiet import quiet
+
+T = TypeVar("T")
+R = TypeVar("R")
 
 COLLECT_AFTER: Final = 20_000
 """Garbage collection threshold of a worker. The default of 700 costs 5 % of its time."""
@@ -110,11 +113,18 @@ def outcomes(
 ) -> Iterator[tuple[Outcome, float]]:
     """Run the tasks in `jobs` processes, and yield each outcome with its CPU seconds, in order. No
     further task starts once `stopped` is true."""
+    return in_processes(_timed, tasks, jobs, stopped=stopped)
+
+
+def in_processes(
+    work: Callable[[T], R], tasks: Iterable[T], jobs: int, *, stopped: Callable[[], bool]
+) -> Iterator[R]:
+    """Yield the result of `work` for each task, in order, until `stopped` is true."""
     if jobs <= 1:
         for task in tasks:
             if stopped():
                 return
-            yield _timed(task)
+            yield work(task)
         return
     # With `max_tasks_per_child`, workers are spawned instead of forked.
     with ProcessPoolExecutor(
@@ -123,7 +133,7 @@ def outcomes(
         # Workers inherit the blocked signals, and end with their parent instead.
         blocked = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM))
         try:
-            waiting = [pool.submit(_timed, task) for task in tasks]
+            waiting = [pool.submit(work, task) for task in tasks]
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
         for future in waiting:

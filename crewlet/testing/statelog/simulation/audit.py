@@ -1,0 +1,246 @@
+"""The invariants. Each answer, commit and purge is compared with what the log really holds."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.statelog.answers import Answer, Freshness, Lag, Written
+from crewlet.statelog.decisions import EVICT, Operation
+from crewlet.statelog.position import Mark
+from crewlet.statelog.trim import Floor, NodePosition
+from crewlet.testing.statelog import linearizability
+from crewlet.testing.statelog.history import Call, Outcome
+from crewlet.testing.statelog.registers import Swap
+from crewlet.testing.statelog.simulation.plan import COUNTER, KEYS
+from crewlet.testing.statelog.simulation.truth import Truth, Version
+from crewlet.testing.statelog.simulation.world import World
+
+INVARIANTS: Final = (
+    "digest",
+    "prefix",
+    "linearizable",
+    "session",
+    "lag",
+    "lost_update",
+    "once",
+    "applied",
+    "refused",
+    "evicted",
+    "floor",
+    "stream",
+    "purge",
+    "wakes",
+    "progress",
+    "crash",
+)
+"""docs/reliability.md describes each."""
+
+FLOOR_NEWS_S: Final = 60.0
+"""A node may miss a new floor for this long: a stale store, then heartbeats that time out."""
+
+TRIM_PASS_S: Final = 25.0
+"""The longest time from the rows that a trim has read, perhaps stale, to its purge."""
+
+_OUTCOMES: Final[dict[str, Outcome]] = {
+    "applied": "done",
+    "pending": "pending",
+    "unknown": "unknown",
+}
+
+
+class Attempt(Struct):
+    """One call of a write. Its `outcome` stays `unknown` if the node crashes meanwhile."""
+
+    node: str
+    began: float
+    ended: float = float("inf")
+    outcome: str = "unknown"
+
+
+class Audit:
+    def __init__(self, world: World) -> None:
+        self.truth = Truth(world)
+        self.attempts: dict[str, list[Attempt]] = {}
+        self._world, self._fail, self._time = world, world.fail, world.runtime.time
+        self._reads: list[Call] = []
+        self._floors: list[tuple[float, Floor]] = []
+        self._reported: dict[str, tuple[float, int]] = {}
+        self._holds: dict[str, tuple[float, int]] = {}
+
+    def committed(
+        self, node: str, mark: Mark, at_us: int, values: Mapping[str, int], digest: object
+    ) -> None:
+        """Check a node's rows. `digest` is None while the node retains a record."""
+        version = self.truth.by_time.get(at_us)
+        if version is None or version.copy.mark != mark:
+            self._fail("prefix", f"{node} is at {mark}, which is not where its record is")
+            return
+        if not _holds(version, values, complete=digest is not None):
+            self._fail("prefix", f"{node} holds {values} at {mark}, not {version.copy.values}")
+        elif version.digest is None:
+            version.digest = digest
+        elif digest not in (None, version.digest):
+            self._fail("digest", f"{node} has other rows at {mark} than an earlier node had")
+
+    def answered(
+        self,
+        answer: Answer[Any],
+        key: str | None,
+        asked: Freshness,
+        began: tuple[float, Version],
+        lag: Lag | None,
+    ) -> None:
+        """Check a read. `began` is its time with the log's end then; `lag` is the node's now."""
+        mark, node = answer.position.mark, answer.node
+        told = f"{node} answered {key or 'all'} = {answer.value} at {mark}, {answer.level}"
+        versions = [
+            one
+            for one in self.truth.by_mark.get(mark, ())
+            if (
+                one.copy.values.get(key) == answer.value
+                if key
+                else _holds(one, answer.value, complete=answer.complete)
+            )
+        ]
+        if not versions:
+            self._fail("prefix", f"{told}, which the log does not give there")
+            return
+        if all(node in one.copy.evicted for one in versions):
+            self._fail("evicted", f"{told}, although it is evicted")
+        floor = asked.min_position
+        if floor is not None and mark < floor.mark and not self.truth.is_ambiguous(floor.mark):
+            self._fail("session", f"{told}, but the read had to include {floor.mark}")
+        if asked.max_lag_seq and (lag is None or lag.records > asked.max_lag_seq):
+            self._fail("lag", f"{told}, with {lag} and the bound {asked.max_lag_seq}")
+        if answer.level != "consistent_prefix" and answer.lag != lag:
+            self._fail("lag", f"{told}, with {answer.lag}, but the node's is {lag}")
+        self._check_floor(node, mark, told)
+        if answer.level == "linearizable":
+            self._keep(answer, key, began[0])
+            since_fork = began[0] > self.truth.fork_s and began[1] in self.truth.head.history()
+            if since_fork and not any(began[1] in one.history() for one in versions):
+                self._fail("stream", f"{told}, from a history that the restored log does not have")
+
+    def _check_floor(self, node: str, mark: Mark, told: str) -> None:
+        """A node that cannot reach the log either may serve stale reads under its last floor."""
+        known_s = self._time() - FLOOR_NEWS_S
+        if self._world.apart_s.get(node, 0.0) >= known_s:
+            return
+        if self._world.blind_since.get(node, known_s) < known_s:
+            self._fail("floor", f"{told}, although it has long been unable to read the floor")
+        due = [floor for at_s, floor in self._floors if at_s < known_s]
+        if due and self.truth.fork is None:
+            lacks = (one.copy.mark for one in self.truth.head.history())
+            if any(mark < one and one[1] < due[-1].seq for one in lacks):
+                self._fail("floor", f"{told}, long after the floor had risen to {due[-1].seq}")
+
+    def _keep(self, answer: Answer[Any], key: str | None, began: float) -> None:
+        values = {key: answer.value} if key else answer.value
+        for one in (key,) if key else (*KEYS, COUNTER) if answer.complete else ():
+            self._reads.append(
+                Call(
+                    key=one,
+                    action="read",
+                    value=values.get(one),
+                    began=began,
+                    ended=self._time(),
+                    node=answer.node,
+                )
+            )
+
+    def acknowledged(self, written: Written) -> None:
+        """Check an answer `applied`."""
+        assert written.position is not None
+        op, mark = self.truth.operations[written.op_id], written.position.mark
+        for version in self.truth.effects.get(op.id, ()):
+            value = None if op.command is EVICT else version.copy.values.get(op.args.key)
+            if version.copy.mark == mark and written.result.get("value") == value:
+                return
+        self._fail("applied", f"{op.id} was answered {written.result} at {mark}, but did not do so")
+
+    def row_written(self, key: str, value: bytes | None) -> None:
+        kind, now = key.partition(".")[0], self._time()
+        if value is None:
+            self._holds.pop(key, None)
+        elif kind == "floor":
+            self._floors.append((now, msgspec.json.decode(value, type=Floor)))
+        elif kind == "position":
+            row = msgspec.json.decode(value, type=NodePosition)
+            since_s, furthest = self._reported.get(row.node, (now, 0))
+            self._reported[row.node] = (since_s, max(furthest, row.applied_through))
+        elif kind == "hold":
+            self._holds[key] = (now, msgspec.json.decode(value)["until_us"])
+
+    def purges(self, below: int, subject: str) -> None:
+        """Check a purge that the broker is about to run."""
+        self._world.note("trim.barriers" if subject else "trim.records", "", "below", below)
+        floors = [floor for _, floor in self._floors]
+        if below > max((one.barriers_below if subject else one.seq for one in floors), default=0):
+            self._fail("purge", f"a purge below {below} came before its floor was published")
+        if subject:
+            return
+        known_s, now_us = self._time() - TRIM_PASS_S, self._world.stamp_us()
+        for key, (since_s, until_us) in self._holds.items():
+            if since_s < known_s and until_us > now_us:
+                self._fail("purge", f"a purge below {below} passed {key}")
+        evicted = {node for one in self.truth.by_time.values() for node in one.copy.evicted}
+        for node, (since_s, furthest) in self._reported.items():
+            if since_s < known_s and below > furthest and node not in evicted:
+                self._fail("purge", f"a purge below {below} passed {node}, which is at {furthest}")
+
+    def finish(self) -> None:
+        """Check the whole history. Writes promise nothing across a restore, which loses some."""
+        fork_s = self.truth.fork_s
+        calls = [call for call in self._reads if call.ended < fork_s]
+        for op_id, attempts in self.attempts.items():
+            op, outcomes = self.truth.operations[op_id], [one.outcome for one in attempts]
+            closed = outcomes[-1] in ("rejected", "unchanged") or set(outcomes) == {"refused"}
+            if closed and op_id in self.truth.effects and not attempts[0].began < fork_s < 1e9:
+                self._fail("refused", f"{op_id} took effect, but was answered {outcomes}")
+            if op.command is not EVICT:
+                calls += _calls(op, [one for one in attempts if one.began < fork_s], fork_s)
+        for finding in linearizability.check(calls):
+            self._fail("linearizable", str(finding))
+
+
+def _calls(op: Operation, attempts: list[Attempt], fork_s: float) -> list[Call]:
+    """An operation as the checker's calls. An answer `unchanged` has read the value."""
+    name, args = op.command.name.removesuffix("2"), op.args
+    action: Any = {"bump": "add", "purge": "set"}.get(name, name)
+    value = args.new if isinstance(args, Swap) else None if name == "purge" else args.value
+    expected = args.old if isinstance(args, Swap) else None
+    calls = []
+    for one in attempts:
+        outcome = "unknown" if one.ended >= fork_s else _OUTCOMES.get(one.outcome, "refused")
+        if one.ended < fork_s and one.outcome in ("rejected", "unchanged"):
+            calls.clear()  # `finish` has checked that no earlier attempt took effect
+            outcome = {"swap": "rejected", "set": "done"}.get(name, "refused")  # type: ignore[assignment]
+            action = "read" if name == "set" else action
+        calls.append(
+            Call(
+                key=args.key,
+                action=action,
+                value=value,
+                expected=expected,
+                began=one.began,
+                ended=one.ended,
+                outcome=outcome,
+                op_id=op.id,
+                node=one.node,
+            )
+        )
+    return calls
+
+
+def _holds(version: Version, values: Mapping[str, int], *, complete: bool) -> bool:
+    """An incomplete copy may lack the newest records of an object, but no earlier one."""
+    if complete:
+        return values == version.copy.values
+    return all(
+        any(one.copy.values.get(key) == values.get(key) for one in version.history())
+        for key in (*KEYS, COUNTER)
+    )

@@ -1,0 +1,143 @@
+"""The callers of a run. They repeat a write under its operation id until they know its outcome."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from crewlet.statelog import decisions
+from crewlet.statelog.answers import Freshness
+from crewlet.statelog.decisions import EVICT, Operation
+from crewlet.statelog.domain import Command, Rejected
+from crewlet.statelog.envelope import OPERATOR, Author
+from crewlet.statelog.operation_id import new_op_id
+from crewlet.statelog.own_records import Eviction
+from crewlet.statelog.position import Position
+from crewlet.statelog.refusals import BadParams, ReadRefused, WriteRefused
+from crewlet.testing.statelog.registers import Key
+from crewlet.testing.statelog.simulation.audit import Attempt, Audit
+from crewlet.testing.statelog.simulation.machine import Machine
+from crewlet.testing.statelog.simulation.plan import NEWER, Request
+from crewlet.testing.statelog.simulation.world import World, WorldClock
+
+AUTHOR: Final = Author(name="simulation", role=OPERATOR)
+LINEARIZABLE: Final = Freshness(level="linearizable")
+ATTEMPTS: Final = 3
+
+
+class Callers:
+    """`busy` counts the calls that run or are planned."""
+
+    def __init__(self, world: World, audit: Audit, machines: Mapping[str, Machine]) -> None:
+        self.busy = 0
+        self._world, self._audit, self._machines = world, audit, machines
+        self._random, self._runtime, self._clock = world.random, world.runtime, WorldClock(world)
+        self._written: Position | None = None
+
+    def send(self, request: Request) -> None:
+        if request.command is not None:
+            self._plan(self.operation(request.command, request.args), 0.0)
+        elif machine := self._pick(1):
+            key = None if request.args is None else request.args.key
+            self._runtime.spawn(self._read(machine, key), machine.life)
+
+    def evict(self, node: str, evicted: bool) -> None:
+        self._plan(self.operation(EVICT, Eviction(node, evicted)), 0.0)
+
+    def operation(self, command: Command[Any], args: Any) -> Operation:
+        op_id = new_op_id(self._clock.now(), self._random)
+        op = self._audit.truth.operations[op_id] = decisions.operation(command, args, AUTHOR, op_id)
+        return op
+
+    async def write(self, machine: Machine, op: Operation) -> str:
+        """Make one attempt, and return its outcome."""
+        attempt = Attempt(machine.name, self._runtime.time())
+        attempts = self._audit.attempts.setdefault(op.id, [])
+        attempts.append(attempt)
+        self._world.note("write", machine.name, op.id[-6:], op.command.name, op.args)
+        fresh, life = len(attempts) == 1 and self._random.random() < 0.5, machine.life
+        try:
+            written = await machine.write(op, fresh=fresh)
+        except WriteRefused as refusal:
+            outcome, event = "refused", f"refused.{refusal.code}"
+        except Rejected:
+            outcome = event = "rejected"
+        except BadParams:
+            outcome = event = "too_old"
+        else:
+            outcome = event = written.outcome
+            if outcome == "applied":
+                self._audit.acknowledged(written)
+                self._written = written.position
+        if life.alive:
+            attempt.ended = self._runtime.time()
+            attempt.outcome = "unknown" if outcome == "too_old" else outcome
+            self._world.note(f"write.{event}", machine.name, op.id[-6:])
+        return event
+
+    async def read(self, machine: Machine, key: str | None, freshness: Freshness) -> str:
+        """Read, and return the code of the refusal, if any."""
+        world, began = self._world, (self._runtime.time(), self._audit.truth.head)
+        world.note("read", machine.name, key or "all", freshness.level)
+        life = machine.life
+        try:
+            answer = await machine.read(key, freshness)
+        except ReadRefused as refusal:
+            world.note(f"read.refused.{refusal.code}", machine.name, refusal.detail)
+            return refusal.code
+        if life.alive:
+            event = f"read.{answer.level}" if answer.complete else "read.incomplete"
+            world.note(event, answer.node, key or "all", answer.value, answer.position.mark)
+            health = machine.health() if answer.node == machine.name and key else None
+            lag = answer.lag if health is None else health.lag
+            self._audit.answered(answer, key, freshness, began, lag)
+        return ""
+
+    async def _read(self, machine: Machine, key: str | None) -> None:
+        roll, floor = self._random.random(), self._written
+        if roll < 0.5:
+            freshness = LINEARIZABLE
+        elif roll < 0.65 and floor is not None:
+            freshness = Freshness(level="session", min_position=floor)
+        elif roll < 0.85:
+            freshness = Freshness(level="stale", min_position=floor, max_lag_seq=1)
+        else:
+            freshness = Freshness(level="stale" if roll < 0.93 else "consistent_prefix")
+        await self.read(machine, key, freshness)
+
+    def _pick(self, version: int) -> Machine | None:
+        able = [one for one in self._machines.values() if one.life.alive and one.version >= version]
+        return self._random.choice(able) if able else None
+
+    def _plan(self, op: Operation, delay_s: float) -> None:
+        self.busy += 1
+        self._runtime.later(delay_s, lambda: self._begin(op))
+
+    def _begin(self, op: Operation) -> None:
+        machine = self._pick(2 if op.command.name in NEWER else 1)
+        if machine is None:
+            self.busy -= 1
+            return
+        at_end = machine.life.at_end
+
+        def crashed() -> None:
+            self._ended(op, "unknown")
+
+        async def attempt() -> None:
+            event = await self.write(machine, op)
+            if life.alive:
+                at_end.remove(crashed)
+                self._ended(op, event)
+
+        life = machine.life
+        at_end.append(crashed)
+        self._runtime.spawn(attempt(), life)
+
+    def _ended(self, op: Operation, event: str) -> None:
+        """A turn that runs again also repeats a write that was applied."""
+        self.busy -= 1
+        if event == "applied" and op.command is not EVICT and self._random.random() < 0.3:
+            self.send(Request(0.0, None, Key(op.args.key)))  # as a seat that the change wakes
+        chance = {"applied": 0.15, "rejected": 0, "unchanged": 0, "too_old": 0}.get(event, 0.8)
+        if len(self._audit.attempts.get(op.id, ())) < ATTEMPTS and self._random.random() < chance:
+            self._plan(op, self._random.choice((0.01, 1, 30)) * self._random.random())

@@ -1,0 +1,110 @@
+"""Plays many seeds and sums them up. A campaign also fails if its faults miss their targets."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from msgspec import Struct, field
+
+from crewlet.testing.simulated.campaign import in_processes
+from crewlet.testing.statelog.simulation.plan import CHANCES, FAULTS
+from crewlet.testing.statelog.simulation.run import Outcome, Profile, play
+
+
+def _named(prefix: str, names: str) -> list[str]:
+    return [f"{prefix}.{name}" for name in names.split()]
+
+
+_SHARED: Final = (
+    *(f"fault.{kind}" for kind in (*CHANCES, *FAULTS)),
+    *_named("fault", "disk_error stale_log_read stale_store_read"),
+    *_named("record", "applied rejected void copy raced expired evicted deleted"),
+    *_named("write", "applied unchanged rejected pending unknown too_old"),
+    *_named("write.refused", "behind deferred deleted evicted below_floor floor_unknown"),
+    *_named("write.refused", "log_truncated wrong_stream"),
+    *_named("read", "linearizable session stale consistent_prefix incomplete"),
+    *_named("read.refused", "behind too_stale stalled no_quorum broker_unreachable deferred"),
+    *_named("read.refused", "below_floor floor_unknown evicted wrong_stream"),
+    *_named("node", "retain halt adopted reanchored"),
+    *_named("trim", "records barriers"),
+    "broker.duplicate",
+    "ledger.expired",
+)
+
+EXPECTED: Final[dict[Profile, tuple[str, ...]]] = {
+    "statelog": (*_SHARED, "wakes.first", "wakes.again", "broker.request"),
+    "statelog-core": (
+        *_SHARED,
+        *_named("record", "abandoned overtaken"),
+        *_named("conflict", "Resend DecideAfter Refuse"),
+        *_named("node", "foreign caught_up retained_again"),
+        *_named("node.found", "trimmed recreated past_end other_record re_anchored"),
+    ),
+}
+"""The events that a campaign of MUST_MEET seeds or more has to contain."""
+
+MUST_MEET: Final = 2000
+
+_CHUNK: Final[dict[Profile, int]] = {"statelog": 4, "statelog-core": 40}
+"""Seeds for one task of a worker: about half a second."""
+
+
+class Found(Struct, frozen=True, kw_only=True):
+    seed: int
+    invariant: str
+    t: float
+    text: str
+
+
+class Summary(Struct, kw_only=True):
+    """`trace_hash` covers the event counts of all seeds in order. `unseen` is from EXPECTED."""
+
+    profile: Profile
+    seeds: int = 0
+    violations: list[Found] = field(default_factory=list)
+    trace_hash: str = ""
+    cpu_s: float = 0.0
+    counts: dict[str, int] = field(default_factory=dict)
+    unseen: list[str] = field(default_factory=list)
+
+    @property
+    def passed(self) -> bool:
+        return not self.violations and not (self.unseen and self.seeds >= MUST_MEET)
+
+
+def run_campaign(
+    seeds: range,
+    profile: Profile,
+    *,
+    jobs: int = 1,
+    stopped: Callable[[], bool] = lambda: False,
+    progress: Callable[[Summary], None] = lambda summary: None,
+) -> Summary:
+    summary, counts, digest = Summary(profile=profile), Counter[str](), hashlib.sha256()
+    size = _CHUNK[profile]
+    chunks = [seeds[start : start + size] for start in range(0, len(seeds), size)]
+    work = partial(_play_all, profile)
+    for outcomes, cpu_s in in_processes(work, chunks, min(jobs, len(chunks)), stopped=stopped):
+        for outcome in outcomes:
+            counts.update(outcome.counts)
+            digest.update(f"{outcome.seed} {sorted(outcome.counts.items())}\n".encode())
+            summary.violations += [
+                Found(seed=outcome.seed, invariant=one.invariant, t=one.t, text=one.text)
+                for one in outcome.violations
+            ]
+        summary.seeds += len(outcomes)
+        summary.cpu_s = round(summary.cpu_s + cpu_s, 3)
+        progress(summary)
+    summary.trace_hash, summary.counts = digest.hexdigest(), dict(sorted(counts.items()))
+    summary.unseen = [name for name in EXPECTED[profile] if not counts[name]]
+    return summary
+
+
+def _play_all(profile: Profile, seeds: range) -> tuple[list[Outcome], float]:
+    began = time.process_time()
+    return [play(seed, profile) for seed in seeds], time.process_time() - began

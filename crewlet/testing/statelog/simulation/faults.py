@@ -1,0 +1,186 @@
+"""Injects the faults that last for a while. The method for each has its name in `plan.FAULTS`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import msgspec
+
+from crewlet.broker.memory.state_logs import StoredLog
+from crewlet.coordination.store import Entry
+from crewlet.statelog.retention.rows import Hold
+from crewlet.testing.statelog.registers import NAME, REGISTERS
+from crewlet.testing.statelog.simulation.audit import Audit
+from crewlet.testing.statelog.simulation.machine import DAY_S, Machine
+from crewlet.testing.statelog.simulation.plan import Fault
+from crewlet.testing.statelog.simulation.world import SPEC, World
+
+REANCHOR_S: Final = 40.0
+
+
+class Faults:
+    """`evict(node, evicted)` has an operator evict or readmit a node."""
+
+    def __init__(
+        self,
+        world: World,
+        audit: Audit,
+        machines: Mapping[str, Machine],
+        evict: Callable[[str, bool], None],
+    ) -> None:
+        self.running = 0
+        self._world, self._audit, self._machines, self._evict = world, audit, machines, evict
+        self._random, self._sleep = world.random, world.runtime.sleep
+
+    async def inject(self, fault: Fault) -> None:
+        self._world.note(f"fault.{fault.kind}", fault.node, "for", round(fault.lasts_s, 3))
+        self.running += 1
+        await getattr(self, fault.kind)(fault.node, fault.lasts_s)
+        self.running -= 1
+
+    async def leader_change(self, node: str, lasts_s: float) -> None:
+        """The node connects to a deposed leader, which answers reads from its own copy."""
+        world, forks = self._world, self._audit.truth.fork
+        old = world.copy_of_log()
+        await self._sleep(lasts_s * self._random.choice((0, 0.25)))
+        if node in world.old_logs or forks != self._audit.truth.fork:
+            return
+        world.old_logs[node] = old
+        if old.last != world.log.last:
+            world.interrupt_feeds(node)  # only a reconnect can take a node back in time
+        await self._sleep(0.75 * lasts_s)
+        world.old_logs.pop(node, None)
+        self._reconnect(node)
+
+    async def quorum_loss(self, node: str, lasts_s: float) -> None:
+        await self._during("quorum_loss", "", lasts_s)
+
+    async def stale_coordination(self, node: str, lasts_s: float) -> None:
+        world = self._world
+        old = dict(world.rows)
+        await self._sleep(0.25 * lasts_s)
+        world.old_rows[node] = old
+        await self._sleep(0.75 * lasts_s)
+        if world.old_rows.get(node) is old:
+            del world.old_rows[node]
+
+    async def store_outage(self, node: str, lasts_s: float) -> None:
+        self._world.blind_since.setdefault(node, self._world.runtime.time())
+        await self._during("store_outage", node, lasts_s)
+        self._world.blind_since.pop(node, None)
+
+    async def slow_node(self, node: str, lasts_s: float) -> None:
+        await self._during("slow_node", node, lasts_s)
+
+    async def disk_errors(self, node: str, lasts_s: float) -> None:
+        await self._during("disk_errors", node, lasts_s)
+
+    async def cut(self, node: str, lasts_s: float) -> None:
+        await self._during("cut", node, lasts_s)
+        self._reconnect(node)
+
+    async def crash(self, node: str, lasts_s: float) -> None:
+        """The process ends between two of its next steps."""
+        machine = self._machines[node]
+        life = machine.life
+        if life.alive:
+            self._world.fuses[node] = (self._random.randrange(12), lambda: self.kill(machine))
+        await self._sleep(5.0)
+        self._world.fuses.pop(node, None)
+        if life is machine.life:
+            await self._restart(machine, lasts_s)
+
+    async def power_loss(self, node: str, lasts_s: float) -> None:
+        self.kill(machine := self._machines[node])
+        machine.lose(everything=False)
+        await self._restart(machine, lasts_s)
+
+    async def disk_loss(self, node: str, lasts_s: float) -> None:
+        self.kill(machine := self._machines[node])
+        machine.lose(everything=True)
+        await self._restart(machine, lasts_s)
+
+    async def upgrade(self, node: str, lasts_s: float) -> None:
+        self.kill(machine := self._machines[node])
+        machine.version = REGISTERS.version
+        await self._restart(machine, lasts_s)
+
+    async def away(self, node: str, lasts_s: float) -> None:
+        """The node is off or cut off, and evicted meanwhile, so the trim may pass it."""
+        self._evict(node, True)
+        if self._random.random() < 0.5:
+            await self.cut(node, lasts_s)
+        else:
+            await self._restart(self._machines[node], lasts_s)
+        self._evict(node, False)
+
+    async def eviction(self, node: str, lasts_s: float) -> None:
+        self._evict(node, True)
+        await self._sleep(lasts_s)
+        self._evict(node, False)
+
+    async def hold(self, node: str, lasts_s: float) -> None:
+        world, key = self._world, f"hold.{NAME}.guest"
+        row = msgspec.json.encode(Hold(node="guest", until_us=world.stamp_us() + 10**14))
+        world.rows[key] = Entry(key, row, 1)
+        self._audit.row_written(key, row)
+        await self._sleep(lasts_s)
+        world.rows.pop(key, None)
+        self._audit.row_written(key, None)
+
+    async def time_jump(self, node: str, lasts_s: float) -> None:
+        """Days pass in an instant, for the broker and all nodes, so that the ledger expires."""
+        self._world.jumped_s += DAY_S * self._random.choice((10, 28.9, 30.5, 32))
+
+    async def restore(self, node: str, lasts_s: float) -> None:
+        """The log returns to an earlier state, or is created anew."""
+        world, truth = self._world, self._audit.truth
+        backup, version = world.copy_of_log(), truth.head
+        if self._random.random() < 0.2:
+            backup, version = StoredLog(SPEC, "second"), truth.root
+        await self._sleep(lasts_s)
+        world.note("broker.restored", "", "to", backup.last, "from", world.log.last)
+        world.log = backup
+        world.old_logs.clear()
+        truth.rewind(version)
+        world.interrupt_feeds()
+        await self._sleep(self._random.uniform(1, 30))
+        await self.reanchor()
+
+    async def reanchor(self) -> None:
+        """Have a node that cannot follow the restored log declare its copy the log's history."""
+        healths = [(one, one.health()) for one in self._machines.values() if one.life.alive]
+        stuck = [one for one, its in healths if its and (its.wrong_stream or its.below_floor)]
+        generation = self._audit.truth.head.copy.mark[0]
+        done = any(its and its.position.generation == generation > 1 for _, its in healths)
+        if stuck and not done:
+            machine = self._random.choice(stuck)
+            self._world.runtime.spawn(machine.reanchor(), machine.life)
+            await self._sleep(REANCHOR_S)
+
+    def kill(self, machine: Machine) -> None:
+        if machine.life.alive:
+            self._world.note("node.killed", machine.name)
+            self._world.fuses.pop(machine.name, None)
+            machine.life.end()
+
+    async def _restart(self, machine: Machine, after_s: float) -> None:
+        self.kill(machine)
+        await self._sleep(after_s)
+        if not machine.life.alive:
+            machine.start()
+
+    async def _during(self, kind: str, node: str, lasts_s: float) -> None:
+        active, key = self._world.active, (kind, node)
+        active[key] = active.get(key, 0) + 1
+        await self._sleep(lasts_s)
+        active[key] -= 1
+        if not active[key]:
+            del active[key]
+
+    def _reconnect(self, node: str) -> None:
+        """A connection that survived the fault only delivers late."""
+        if self._random.random() < 0.5:
+            self._world.interrupt_feeds(node)
+        self._world.wake_feeds()

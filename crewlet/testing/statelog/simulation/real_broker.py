@@ -1,0 +1,97 @@
+"""What the product's shells need besides the log and the store: an asyncio loop and requests."""
+
+from __future__ import annotations
+
+import asyncio
+import traceback
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import TypeAlias
+
+from crewlet.errors import StoreUnavailable
+from crewlet.testing.statelog.simulation.links import FaultyStore, Link
+from crewlet.testing.statelog.simulation.steps import Life, Work
+
+Answering: TypeAlias = Callable[[bytes], Awaitable[bytes | None]]
+Servers: TypeAlias = dict[str, tuple[Link, Answering]]
+
+
+class LoopRuntime:
+    """`Runtime` on the running virtual loop. `crashed` gets the traceback of each failed task."""
+
+    def __init__(self) -> None:
+        self.crashed: Callable[[str], None] = lambda text: None
+        self._loop = asyncio.get_running_loop()
+        self._loop.set_exception_handler(lambda _, about: self._report(about.get("exception")))
+
+    def time(self) -> float:
+        return self._loop.time()
+
+    def later(self, delay_s: float, callback: Callable[[], object]) -> None:
+        self._loop.call_later(delay_s, callback)
+
+    def spawn(self, work: Work, life: Life) -> None:
+        if not life.alive:
+            work.close()
+            return
+        task = self._loop.create_task(work)
+        task.add_done_callback(lambda _: task.cancelled() or self._report(task.exception()))
+        life.at_end.append(task.cancel)
+
+    async def sleep(self, delay_s: float) -> None:
+        await asyncio.sleep(delay_s)
+
+    def _report(self, error: BaseException | None) -> None:
+        if error is not None:
+            self.crashed("".join(traceback.format_exception(error, limit=-4)))
+
+
+class FaultyBroker:
+    """The part of `CompanyBroker` that holders and adoption use."""
+
+    def __init__(self, link: Link, store: FaultyStore, servers: Servers) -> None:
+        self.store = store
+        self._link, self._world, self._servers = link, link.world, servers
+
+    @property
+    def connected(self) -> bool:
+        return not self._link.is_cut
+
+    async def serve(self, subject: str, answer: Answering) -> FaultyBroker:
+        if self._link.life.alive:
+            self._servers[subject] = (self._link, answer)
+        return self
+
+    async def close(self) -> None:
+        """A subscription ends only with its process."""
+
+    async def ask(
+        self, subject: str, body: bytes, *, wanted: int, within_s: float
+    ) -> Sequence[bytes]:
+        with suppress(TimeoutError, StoreUnavailable):
+            async with asyncio.timeout(within_s):
+                reply = await self._link.call(
+                    lambda: self._deliver(subject, body), StoreUnavailable, within_s
+                )
+                if reply is None:
+                    return []
+                data = await asyncio.shield(reply)
+                return await self._link.call(lambda: [data], StoreUnavailable, within_s)
+        return []
+
+    def _deliver(self, subject: str, body: bytes) -> asyncio.Future[bytes] | None:
+        """Start the server's work, and return its reply to come; None if there is no server."""
+        server, answer = self._servers.get(subject, (None, None))
+        if server is None or answer is None or not server.life.alive:
+            return None
+        reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+
+        async def work() -> None:
+            data = await answer(body)
+            if data is not None and not server.is_cut:
+                reply.set_result(data)
+
+        if not server.is_cut:
+            self._world.note("broker.request", self._link.node, "to", server.node)
+            self._world.runtime.spawn(work(), server.life)
+        return reply

@@ -1,0 +1,196 @@
+"""A node made of the product's service, replica, holders and log keeper, on SQLite in memory."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final, cast
+
+import apsw
+
+from crewlet import topics
+from crewlet.broker.port import CompanyBroker
+from crewlet.errors import CrewletError
+from crewlet.statelog import holder_wire, schema
+from crewlet.statelog.answers import Answer, Freshness, Written
+from crewlet.statelog.decisions import EVICT, Operation
+from crewlet.statelog.domain import Domain
+from crewlet.statelog.holder_server import HolderServer
+from crewlet.statelog.holders import Holders
+from crewlet.statelog.reads import Health
+from crewlet.statelog.refusals import WriteRefused
+from crewlet.statelog.register import DomainSpec
+from crewlet.statelog.replica import Replica
+from crewlet.statelog.retention import re_anchor
+from crewlet.statelog.retention.keeper import LogKeeper
+from crewlet.statelog.retention.rows import RetentionRows
+from crewlet.statelog.service import StateLogService
+from crewlet.statelog.store import MemoryFile
+from crewlet.testing.statelog.registers import GET, LIST, NAME, OLD_REGISTERS, REGISTERS, Key, Under
+from crewlet.testing.statelog.simulation.audit import Audit
+from crewlet.testing.statelog.simulation.machine import Machine
+from crewlet.testing.statelog.simulation.plan import ADD2, BUMP2, NODES, PURGE2
+from crewlet.testing.statelog.simulation.real_broker import FaultyBroker, Servers
+from crewlet.testing.statelog.simulation.steps import Life
+from crewlet.testing.statelog.simulation.world import World
+
+REGISTER: Final = (DomainSpec(name=NAME, stream=REGISTERS.stream, barrier=topics.state_barrier),)
+
+SNAPSHOT_S: Final = 3.0
+
+BUILDS: Final = {
+    1: OLD_REGISTERS,
+    2: replace(REGISTERS, commands=(*REGISTERS.commands, ADD2, BUMP2, PURGE2)),
+}
+
+
+class SlowReplica(Replica):
+    """Time passes around each job that a real node gives to a thread, so races with it occur."""
+
+    adopted: Callable[[], None]
+
+    async def adopt(self, path: Path) -> schema.Checkpoint:
+        checkpoint = await super().adopt(path)
+        self.adopted()
+        return checkpoint
+
+    def imitate_threads(self, pause: Callable[[], Awaitable[None]]) -> None:
+        store: Any = self._store
+        write, read, snapshot, in_order = store.write, store.read, store.snapshot, asyncio.Lock()
+
+        async def slowly(job: Callable[[], Awaitable[Any]]) -> Any:
+            await pause()
+            result = await job()
+            await pause()
+            return result
+
+        async def write_in_order(job: Any) -> Any:
+            async with in_order:
+                return await slowly(lambda: write(job))
+
+        async def long_snapshot(path: Path) -> Any:
+            checkpoint = await snapshot(path)
+            await asyncio.sleep(SNAPSHOT_S)
+            return checkpoint
+
+        store.write, store.snapshot = write_in_order, long_snapshot
+        store.read = lambda job, **limits: slowly(lambda: read(job, **limits))
+
+
+class RealNode(Machine):
+    """A node that is not among NODES has no data. `on_commit` is called after each commit."""
+
+    def __init__(self, name: str, world: World, audit: Audit, servers: Servers) -> None:
+        super().__init__(name, world, audit)
+        self.on_commit: Callable[[], None] = lambda: None
+        self._servers = servers
+        self._file = MemoryFile()
+        self._earlier: list[bytes] = []
+
+    @property
+    def replica(self) -> Replica | None:
+        return self._service.replica(NAME)
+
+    def boot(self) -> None:
+        life, runtime = self.life, self.world.runtime
+        self._broker = broker = FaultyBroker(self.link, self.store, self._servers)
+        self._service = service = StateLogService(
+            REGISTER, self._make, clock=self.clock, has_data=self.name in NODES
+        )
+        service.holders = Holders(
+            broker,
+            RetentionRows(self.store).positions,
+            node_id=self.name,
+            clock=self.clock,
+            randomness=self.world.random,
+        )
+        service.add_companion(self._keep)
+        self._open(self._file.db.serialize("main"))
+        self._file.fault = lambda: self._before_commit(life)
+
+        async def run() -> None:
+            answer = HolderServer(service.slot, self.clock).answer
+            await broker.serve(holder_wire.subject_of(self.name), answer)
+            await service.run([BUILDS[self.version]])
+
+        runtime.spawn(run(), life)
+        life.at_end.append(lambda: runtime.spawn(service.stop(), Life()))
+
+    async def stop(self) -> None:
+        """End the run, and remove the temporary folders of snapshots."""
+        if self.name in NODES:
+            self._keeper.scratch.clear()
+        await self._service.stop()
+
+    def lose(self, *, everything: bool) -> None:
+        del self._earlier[0 if everything else -self.world.random.randint(1, 9) :]
+        self._open(self._earlier[-1] if self._earlier else b"")
+
+    def health(self) -> Health | None:
+        return None if self.replica is None else self.replica.health()
+
+    async def write(self, op: Operation, *, fresh: bool) -> Written:
+        """The service neither takes a fresh id from its caller nor forwards an eviction."""
+        if self.replica is not None and (fresh or op.command is EVICT):
+            return await self.replica.write(op.command, op.args, by=op.by, op_id=op.id, fresh=fresh)
+        if op.command is EVICT:
+            raise WriteRefused("behind")
+        return await self._service.write(op.command, op.args, by=op.by, op_id=op.id)
+
+    async def read(self, key: str | None, freshness: Freshness) -> Answer[Any]:
+        if key is None:
+            return await self._service.read(LIST, Under(), surface="rest", freshness=freshness)
+        return await self._service.read(GET, Key(key), surface="rest", freshness=freshness)
+
+    async def reanchor(self) -> None:
+        keeper = self._keeper
+        with suppress(CrewletError, apsw.IOError):
+            agreed = await re_anchor.plan(keeper)
+            by = self.audit.truth.anchor(keeper.replica.checkpoint.at_us)
+            self.world.note(
+                "node.reanchored", self.name, await re_anchor.re_anchor(keeper, agreed, by)
+            )
+
+    def _open(self, content: bytes | None) -> None:
+        """A new connection, so that the process that has ended cannot change the file."""
+        self._file = MemoryFile()
+        if content:
+            self._file.db.deserialize("main", content)
+
+    def _make(self, domain: Domain) -> Replica:
+        file, life, link = self._file, self.life, self.link
+        replica = SlowReplica(
+            domain,
+            self.logs,
+            node_id=self.name,
+            clock=self.clock,
+            path=file,
+            random=self.world.random,
+        )
+        replica.adopted = lambda: self.world.note("node.adopted", self.name)
+        replica.imitate_threads(lambda: asyncio.sleep(link.delay_s()))
+        replica.add_listener(lambda: self._committed(replica, file) if life.alive else None)
+        return replica
+
+    def _keep(self, replica: Replica) -> LogKeeper:
+        self._keeper = LogKeeper(replica, cast(CompanyBroker, self._broker), clock=self.clock)
+        return self._keeper
+
+    def _before_commit(self, life: Life) -> None:
+        if life.alive:
+            self.world.step(self.name)
+        if not life.alive or self.world.disk_fails(self.name):
+            raise apsw.IOError("disk I/O error")
+
+    def _committed(self, replica: Replica, file: MemoryFile) -> None:
+        at, health = schema.checkpoint(schema.Reading(file.db)), replica.health()
+        values = {str(key): value for key, value in file.db.execute("SELECT * FROM register")}
+        event = "halt" if health.halted else "retain" if at.retained else "commit"
+        self.world.note(f"node.{event}", self.name, at.position.mark)
+        digest = None if at.retained else replica.digest()
+        self.audit.committed(self.name, at.position.mark, at.at_us, values, digest)
+        self._earlier.append(file.db.serialize("main") or b"")
+        self.on_commit()

@@ -1,0 +1,82 @@
+"""Moves the product's wake feed from node to node, and checks what it publishes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from types import SimpleNamespace
+from typing import Any, Final, cast
+
+from crewlet.errors import StoreUnavailable
+from crewlet.events import Event
+from crewlet.events.bodies import RawWebhook
+from crewlet.statelog.position import Mark, Position
+from crewlet.testing.statelog.registers import NAME, Amount
+from crewlet.testing.statelog.simulation.links import Link
+from crewlet.testing.statelog.simulation.real_node import RealNode
+from crewlet.testing.statelog.simulation.truth import Truth
+from crewlet.testing.statelog.simulation.world import World, WorldClock
+from crewlet.wakes.feed import WakeFeed
+
+CHECK_S: Final = 5.0
+
+
+class WakeDuty:
+    """A former holder keeps publishing until the cursor shuts it out, as a frozen node would."""
+
+    def __init__(self, world: World, truth: Truth, nodes: Sequence[RealNode]) -> None:
+        self._world, self._truth, self._nodes = world, truth, nodes
+        self._published: set[Mark] = set()
+        self._fence = 0
+
+    async def run(self) -> None:
+        random, link = self._world.random, None
+        while True:
+            await self._world.runtime.sleep(CHECK_S)
+            able = [node for node in self._nodes if node.life.alive and node.replica is not None]
+            if able and (link is None or not link.life.alive or random.random() < 0.15):
+                link = self._take(random.choice(able))
+
+    def unfinished(self) -> tuple[str, str] | None:
+        missing = self._missing(self._truth.head.copy.mark)
+        return ("wakes", f"the wakes of {missing} were never published") if missing else None
+
+    def _take(self, node: RealNode) -> Link:
+        self._fence += 1
+        self._world.note("wakes.holder", node.name)
+        link = node.link
+
+        async def publish(topic: str, event: Event) -> None:
+            await link.call(lambda: self._receive(node.name, event), StoreUnavailable)
+
+        # Each wake names its seat, so the feed never asks for the company.
+        feed = WakeFeed(
+            NAME,
+            cast(Any, lambda: None),
+            cast(Any, SimpleNamespace(publish=publish)),
+            node.store,
+            WorldClock(self._world),
+            lambda delivery: None,
+        )
+        feed.replica, node.on_commit = node.replica, feed.changed.set
+        lease = SimpleNamespace(fence=SimpleNamespace(revision=self._fence), may_settle=bool)
+        self._world.runtime.spawn(feed.run(cast(Any, lease)), node.life)
+        return link
+
+    def _receive(self, node: str, event: Event) -> None:
+        mark = Position.parse(event.read(RawWebhook).delivery).mark
+        self._world.note("wakes.again" if mark in self._published else "wakes.first", node, mark)
+        self._published.add(mark)
+        if missing := self._missing(mark):
+            self._world.fail("wakes", f"{node} published {mark} before {missing}")
+
+    def _missing(self, through: Mark) -> list[Mark]:
+        """The records up to a mark that wake a seat and are unpublished. A restore loses some."""
+        if self._truth.fork is not None:
+            return []
+        operations = self._truth.operations
+        return [
+            one.copy.mark
+            for one in self._truth.head.history()
+            if one.copy.mark <= through and one.copy.mark not in self._published
+            if one.op and isinstance(operations[one.op].args, Amount)
+        ]

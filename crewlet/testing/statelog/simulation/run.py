@@ -1,0 +1,97 @@
+"""Plays one seed."""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from collections.abc import Callable, MutableMapping, Sequence
+from functools import partial
+from random import Random
+from typing import Any, Literal, NoReturn, TypeAlias
+
+import structlog
+from msgspec import Struct
+
+from actors.system.virtual import run_virtual
+from crewlet.testing.simulated.quiet import quiet
+from crewlet.testing.statelog.simulation.audit import Audit
+from crewlet.testing.statelog.simulation.core_node import CoreNode
+from crewlet.testing.statelog.simulation.plan import LEAF, NODES, draw
+from crewlet.testing.statelog.simulation.real_broker import LoopRuntime, Servers
+from crewlet.testing.statelog.simulation.real_node import RealNode
+from crewlet.testing.statelog.simulation.real_wakes import WakeDuty
+from crewlet.testing.statelog.simulation.scenario import Scenario
+from crewlet.testing.statelog.simulation.steps import Life, Runtime, Steps
+from crewlet.testing.statelog.simulation.world import Trace, Violation, World
+from crewlet.wakes.cursor import read_cursor
+
+Profile: TypeAlias = Literal["statelog", "statelog-core"]
+
+
+class Outcome(Struct, frozen=True):
+    """`violations` holds the first one only, because later ones mostly follow from it."""
+
+    seed: int
+    violations: list[Violation]
+    counts: dict[str, int]
+
+
+def play(
+    seed: int, profile: Profile, trace: Trace | None = None, only: Sequence[str] = ()
+) -> Outcome:
+    """`only` names the kinds of faults (`plan.draw`)."""
+    random = Random(seed)  # noqa: S311 - a simulation, not a secret
+    make_world = partial(World, random, draw(random, only), trace=trace)
+    if profile == "statelog-core":
+        world = _play_core(make_world)
+    else:
+        with quiet():
+            world = run_virtual(lambda: _play_real(make_world), seed=seed)
+    return Outcome(seed, world.violations, dict(world.counts))
+
+
+def _play_core(make_world: Callable[[Runtime], World]) -> World:
+    steps = Steps()
+    world = make_world(steps)
+    audit = Audit(world)
+    fleet: dict[str, CoreNode] = {}
+    fleet.update({name: CoreNode(name, world, audit, steps, fleet) for name in NODES})
+    try:
+        steps.run(Scenario(world, audit, fleet).play())
+    except Exception:
+        world.fail("crash", traceback.format_exc(limit=-4))
+    return world
+
+
+async def _play_real(make_world: Callable[[Runtime], World]) -> World:
+    runtime = LoopRuntime()
+    world = make_world(runtime)
+    runtime.crashed = lambda text: world.fail("crash", text)
+    _hear_logs(world)
+    audit = Audit(world)
+    servers: Servers = {}
+    fleet = {name: RealNode(name, world, audit, servers) for name in (*NODES, LEAF)}
+    duty = WakeDuty(world, audit.truth, list(fleet.values()))
+    runtime.spawn(duty.run(), Life())
+    try:
+        await Scenario(world, audit, fleet, read_cursor, duty.unfinished).play()
+    except Exception:
+        world.fail("crash", traceback.format_exc(limit=-4))
+    for node in fleet.values():
+        await node.stop()
+    return world
+
+
+def _hear_logs(world: World) -> None:
+    """Add the product's warnings to the trace. One with a traceback is a bug that it has caught."""
+
+    def hear(logger: object, level: str, entry: MutableMapping[str, Any]) -> NoReturn:
+        event = entry.pop("event")
+        if entry.get("exc_info") or level == "exception":
+            world.fail("crash", f"{event} {entry} {traceback.format_exc(limit=-4)}")
+        world.note(f"log.{event}", "", entry)
+        raise structlog.DropEvent
+
+    structlog.configure(
+        processors=[hear], wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING)
+    )

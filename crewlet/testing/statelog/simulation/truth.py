@@ -1,0 +1,112 @@
+"""What the log means: the rows after each record that the broker ever stored.
+
+A restore forks the log's history, so the versions form a tree. `head` is the log's current end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from crewlet.broker.logs import LogEntry
+from crewlet.statelog import own_records
+from crewlet.statelog.decisions import Operation
+from crewlet.statelog.envelope import OPERATOR, Author, Envelope
+from crewlet.statelog.position import Mark
+from crewlet.testing.statelog.registers import REGISTERS, Amount, Swap
+from crewlet.testing.statelog.simulation.model import Copy, decoded
+from crewlet.testing.statelog.simulation.world import BARRIER, World
+
+
+class Version:
+    """The rows after one record. `op` is the operation that took effect with it, if any.
+
+    `digest` is that of the first node that got here."""
+
+    def __init__(self, copy: Copy, parent: Version | None) -> None:
+        self.copy, self.parent = copy, parent
+        self.op = ""
+        self.digest: object = None
+
+    def history(self) -> Iterator[Version]:
+        """This version and all earlier ones."""
+        version: Version | None = self
+        while version is not None:
+            yield version
+            version = version.parent
+
+
+class Truth:
+    """Checks each record as it is stored. `fork` is the last record that a restore has kept."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.root = self.head = Version(Copy(), None)
+        self.by_time = {0: self.root}
+        self.by_mark = {self.root.copy.mark: [self.root]}
+        self.effects: dict[str, list[Version]] = {}
+        self.operations: dict[str, Operation] = {}
+        self.fork: Mark | None = None
+        self.fork_s = float("inf")
+        self._anchor: tuple[Author | None, Version] = (None, self.root)
+
+    def rewind(self, version: Version) -> None:
+        """The log continues from this version, after a restore."""
+        self.head = version
+        self.fork, self.fork_s = version.copy.mark, self._world.runtime.time()
+
+    def anchor(self, at_us: int) -> Author:
+        """Return the author for a re-anchor of the copy whose last record has this time."""
+        author = Author(name=f"re-anchor at {self._world.runtime.time()}", role=OPERATOR)
+        self._anchor = (author, self.by_time[at_us])
+        return author
+
+    def is_ambiguous(self, mark: Mark) -> bool:
+        """Whether a position may name different records before and after the restore."""
+        return self.fork is not None and mark[0] == self.fork[0] and mark > self.fork
+
+    def stored(self, entry: LogEntry, node: str) -> None:
+        if entry.subject == BARRIER:
+            self._world.note("broker.barrier", node, entry.seq)
+            return
+        record, before = decoded(entry.body), self.head
+        if record.by == self._anchor[0]:
+            before = self._anchor[1]
+            self._add(entry, Version(before.copy.reanchored(entry), before))
+            return
+        after = Version(before.copy.clone(), before)
+        outcome = after.copy.take(entry, REGISTERS.version)
+        if outcome.verdict == "foreign":
+            return
+        known = outcome.entry.verdict if outcome.entry and outcome.verdict == "apply" else ""
+        verdict = known or outcome.verdict
+        self._world.note(f"record.{verdict}", node, outcome.mark, record.op[-6:], record.kind)
+        if len(after.copy.ledger) < len(before.copy.ledger):
+            self._world.note("ledger.expired")
+        self._add(entry, after)
+        if known == "applied":
+            self._check_effect(record, before, after)
+            after.op = record.op
+            self.effects.setdefault(record.op, []).append(after)
+
+    def _add(self, entry: LogEntry, version: Version) -> None:
+        self.head = self.by_time[entry.at_us] = version
+        self.by_mark.setdefault(version.copy.mark, []).append(version)
+
+    def _check_effect(self, record: Envelope, before: Version, after: Version) -> None:
+        fail, where = self._world.fail, after.copy.position
+        if record.op in self.effects and any(one.op == record.op for one in before.history()):
+            fail("once", f"{record.op} took effect again at {where}")
+        if record.node in before.copy.evicted:
+            fail("evicted", f"the record at {where} took effect, but {record.node} is evicted")
+        # A decision on rows that a restore has lost may match another record's position by chance.
+        if record.kind in own_records.KINDS or self.is_ambiguous(record.seen):
+            return
+        op = self.operations[record.op]
+        old, new = before.copy.values.get(op.args.key), after.copy.values.get(op.args.key)
+        if isinstance(op.args, Swap):
+            lost = old != op.args.old
+        else:
+            adds = isinstance(op.args, Amount) and op.command.name != "set"
+            lost = adds and new != (old or 0) + op.args.value
+        if lost:
+            fail("lost_update", f"{op.command.name} {op.args} made {old} into {new} at {where}")
