@@ -41,6 +41,10 @@ class Callers:
             key = None if request.args is None else request.args.key
             self._runtime.spawn(self._read(machine, key), machine.life)
 
+    def poll(self, node: str) -> None:
+        machine = self._machines[node]
+        self._runtime.spawn(self._read(machine, None), machine.life)
+
     def evict(self, node: str, evicted: bool) -> None:
         self._plan(self.operation(EVICT, Eviction(node, evicted)), 0.0)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
@@ -12,25 +12,25 @@ from crewlet.coordination.store import Entry
 from crewlet.statelog.retention.rows import Hold
 from crewlet.testing.statelog.registers import NAME, REGISTERS
 from crewlet.testing.statelog.simulation.audit import Audit
+from crewlet.testing.statelog.simulation.callers import Callers
 from crewlet.testing.statelog.simulation.machine import DAY_S, Machine
 from crewlet.testing.statelog.simulation.plan import Fault
 from crewlet.testing.statelog.simulation.world import SPEC, World
 
+POLL_S: Final = 0.06
 REANCHOR_S: Final = 40.0
 
 
 class Faults:
-    """`evict(node, evicted)` has an operator evict or readmit a node."""
-
     def __init__(
         self,
         world: World,
         audit: Audit,
         machines: Mapping[str, Machine],
-        evict: Callable[[str, bool], None],
+        callers: Callers,
     ) -> None:
         self.running = 0
-        self._world, self._audit, self._machines, self._evict = world, audit, machines, evict
+        self._world, self._audit, self._machines, self._callers = world, audit, machines, callers
         self._random, self._sleep = world.random, world.runtime.sleep
 
     async def inject(self, fault: Fault) -> None:
@@ -73,6 +73,12 @@ class Faults:
     async def slow_node(self, node: str, lasts_s: float) -> None:
         await self._during("slow_node", node, lasts_s)
 
+    async def polling(self, node: str, lasts_s: float) -> None:
+        """A slow node is read so often that one of its barriers is always in flight."""
+        for turn in range(int(lasts_s / POLL_S)):
+            self._world.runtime.later(turn * POLL_S, lambda: self._callers.poll(node))
+        await self._during("slow_node", node, lasts_s)
+
     async def disk_errors(self, node: str, lasts_s: float) -> None:
         await self._during("disk_errors", node, lasts_s)
 
@@ -108,17 +114,17 @@ class Faults:
 
     async def away(self, node: str, lasts_s: float) -> None:
         """The node is off or cut off, and evicted meanwhile, so the trim may pass it."""
-        self._evict(node, True)
+        self._callers.evict(node, True)
         if self._random.random() < 0.5:
             await self.cut(node, lasts_s)
         else:
             await self._restart(self._machines[node], lasts_s)
-        self._evict(node, False)
+        self._callers.evict(node, False)
 
     async def eviction(self, node: str, lasts_s: float) -> None:
-        self._evict(node, True)
+        self._callers.evict(node, True)
         await self._sleep(lasts_s)
-        self._evict(node, False)
+        self._callers.evict(node, False)
 
     async def hold(self, node: str, lasts_s: float) -> None:
         world, key = self._world, f"hold.{NAME}.guest"

@@ -34,6 +34,7 @@ FAULTS: Final = {
     "store_outage": 100.0,
     "cut": 20.0,
     "slow_node": 30.0,
+    "polling": 3.0,
     "crash": 8.0,
     "power_loss": 8.0,
     "disk_loss": 8.0,
@@ -111,6 +112,7 @@ def draw(random: Random, only: Sequence[str] = ()) -> Plan:
         for _ in range(1 if kind == "restore" else random.randint(1, 2)):
             # A fault matters most if it begins just before requests, or among them.
             at_s = max(0.5, random.choice(bursts) + random.choice((-4, -1, 0.02)) * random.random())
+            at_s = random.choice(bursts) - 0.2 if kind == "polling" else at_s
             lasts_s = min(FAULTS[kind] * random.uniform(0.1, 1), DURATION_S - at_s)
             spared = kind in ("away", "eviction", "disk_loss", "power_loss")
             faults.append(Fault(at_s, kind, random.choice(NODES[spared:]), max(0.0, lasts_s)))

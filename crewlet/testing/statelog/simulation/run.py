@@ -42,10 +42,10 @@ def play(
     """`only` names the kinds of faults (`plan.draw`)."""
     random = Random(seed)  # noqa: S311 - a simulation, not a secret
     make_world = partial(World, random, draw(random, only), trace=trace)
-    if profile == "statelog-core":
-        world = _play_core(make_world)
-    else:
-        with quiet():
+    with quiet():
+        if profile == "statelog-core":
+            world = _play_core(make_world)
+        else:
             world = run_virtual(lambda: _play_real(make_world), seed=seed)
     return Outcome(seed, world.violations, dict(world.counts))
 

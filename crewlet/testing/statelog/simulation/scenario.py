@@ -43,7 +43,7 @@ class Scenario:
         self._world, self._audit, self._machines, self._cursor = world, audit, machines, cursor
         self._runtime, self._life = world.runtime, Life()
         self._callers = Callers(world, audit, machines)
-        self._faults = Faults(world, audit, machines, self._callers.evict)
+        self._faults = Faults(world, audit, machines, self._callers)
 
     async def play(self) -> None:
         world, later = self._world, self._runtime.later
