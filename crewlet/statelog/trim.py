@@ -113,12 +113,14 @@ def floor_of(published: Floor | None, identity: str) -> Floor:
 def next_floor(
     published: Floor, terms: Sequence[Term], *, generation: int, first: int, barriers_below: int
 ) -> Floor:
-    """The floor to publish. It never falls, and only a re-anchor changes its generation.
+    """The floor to publish. It never falls within a generation.
 
     `first` must have been read before `published`. If the trim's purges do not explain it, records
     were removed by other means, and the floor records that loss."""
     if published.generation > generation:
         return published
+    if 0 < published.generation < generation:  # a restored log may end below the old floor
+        published = Floor(identity=published.identity)
     holder = least(terms)
     # Up to `first` there is nothing to purge. If only barriers are missing there, a higher floor
     # would tell an empty copy that it cannot replay the log.

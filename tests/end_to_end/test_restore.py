@@ -27,7 +27,7 @@ def run(company, *words, code=0):
 
 
 def titles(company):
-    return sorted(item["title"] for item in run(company, "work", "ls")["items"])
+    return sorted(item["title"] for item in run(company, "work", "ls"))
 
 
 def states(node):

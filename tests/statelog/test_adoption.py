@@ -8,6 +8,7 @@ from crewlet.errors import NodeRefused
 from crewlet.statelog import applier
 from crewlet.statelog.refusals import ReadRefused
 from crewlet.statelog.retention import files, re_anchor
+from crewlet.testing.statelog.domain_tester import TESTER
 from crewlet.testing.statelog.registers import NAME, OLD_REGISTERS, SET
 from tests.statelog.kept import beats, with_keepers
 from tests.statelog.replicas import STREAM, refused
@@ -248,8 +249,11 @@ async def test_a_re_anchor_that_is_interrupted_still_ends_in_one_history(fleet, 
         raise OSError("the node dies")
 
     a, b = await fleet.nodes("ab")
-    await a.add(3)
-    fleet.broker.logs.delete(STREAM)
+    await a.add()
+    copy = fleet.broker.logs.copy(STREAM)
+    await a.add(7)
+    await fleet.trim()  # the floor is now beyond the end of the restored log
+    fleet.broker.logs.restore(copy)
     monkeypatch.setattr(re_anchor, step, die)
     with pytest.raises(OSError, match="dies"):
         await a.re_anchor()
@@ -258,7 +262,33 @@ async def test_a_re_anchor_that_is_interrupted_still_ends_in_one_history(fleet, 
     if step == "_rewrite":
         await a.re_anchor()
     await beats(2)
-    await assert_same(a, b, value=3)
+    await assert_same(a, b, value=8)
+    await fleet.trim()
+    await beats()
+    await assert_same(a, b, value=9)
+
+
+@with_keepers
+async def test_two_nodes_cannot_open_the_same_generation(fleet):
+    a, b = await fleet.nodes("ab")
+    await a.add()
+    fleet.broker.logs.delete(STREAM)
+    late = await re_anchor.plan(b.keeper)
+    await a.re_anchor()
+    with pytest.raises(NodeRefused, match="another node"):
+        await re_anchor.re_anchor(b.keeper, late, TESTER)
+    await beats()
+    await assert_same(a, b, value=1)
+
+
+@with_keepers
+async def test_a_re_anchor_readmits_the_last_node(fleet):
+    a, b = await fleet.nodes("ab")
+    await a.add()
+    await a.replica.evict("b")
+    await a.stop()
+    await b.re_anchor()
+    await assert_same(b, value=1)
 
 
 @pytest.mark.field("C46")

@@ -156,9 +156,10 @@ class RetentionVerbs:
             yield row
 
     async def admit(self, args: OfNode, caller: Caller) -> Rows:
-        async for row in self._gate(
-            await self._followed_by(args.node), args.node, caller, evicted=False
-        ):
+        if args.node == self._node_id:
+            raise Refused("self", f"{args.node} cannot readmit itself; add --on with another node")
+        keepers = await self._followed_by(args.node)
+        async for row in self._gate(keepers, args.node, caller, evicted=False):
             yield row
 
     async def _gate(

@@ -36,6 +36,8 @@ async def inspect_log(
     record = await logs.at(at.stream, at.seq) if at.seq else None
     floor = trim.floor_of((await rows.floor(domain))[0], state.identity)
     # A node that re-anchored may have died before it published the floor.
+    if at.generation > max(floor.generation, 1):
+        floor = replace(floor, seq=min(floor.seq, at.generation_start))
     if (ahead := trim.furthest(peers, state.identity)) and ahead.generation > floor.generation:
         floor = replace(floor, generation=ahead.generation)
     own = identity.Checkpoint(

@@ -20,7 +20,7 @@ import structlog
 from msgspec import Raw, Struct
 
 from crewlet import topics
-from crewlet.broker.logs import LogEntry, LogMissing, LogState, LogUnreachable
+from crewlet.broker.logs import LogEntry, LogMissing, LogState, LogUnreachable, WrongSequence
 from crewlet.coordination.store import Conflict
 from crewlet.errors import NodeRefused
 from crewlet.statelog import envelope, operation_id, own_records, trim
@@ -73,6 +73,8 @@ async def plan(keeper: LogKeeper) -> Plan:
     await keeper.beat()
     at, health = replica.checkpoint, replica.health()
     reason = keeper.verdict.detail or health.wrong_stream or health.truncated
+    if health.evicted and not reason:
+        reason = "this node is evicted; use `crewlet retention readmit` if another node is left"
     if health.closed:
         raise NodeRefused(f"this node's copy of {name} is not open: {health.problem}")
     if not reason:
@@ -92,7 +94,7 @@ async def plan(keeper: LogKeeper) -> Plan:
         reason=reason,
         keeps=at.position,
         keeps_until=time_of(at.at_us) if at.seq else None,
-        generation=max(generations) + 1,
+        generation=await _unused(keeper, max(generations) + 1),
         records=records,
         listed=listed,
         trimmed=keeper.verdict.action == "adopt",
@@ -109,8 +111,8 @@ async def re_anchor(keeper: LogKeeper, agreed: Plan, by: Author) -> Position:
     replica, name = keeper.replica, keeper.replica.domain.name
     if (mode := replica.health().mode) != "normal":
         raise NodeRefused(f"this node is in {mode} mode and appends nothing; restart it without")
-    path = keeper.scratch.path("re-anchored")
     async with keeper.lock:
+        path = keeper.scratch.path("re-anchored")
         try:
             kept = await replica.snapshot(path)
             if kept.position != agreed.keeps:
@@ -133,10 +135,23 @@ async def re_anchor(keeper: LogKeeper, agreed: Plan, by: Author) -> Position:
     return position
 
 
+def _subject(keeper: LogKeeper, generation: int) -> str:
+    return topics.state_record(keeper.replica.domain.name, own_records.GENERATION, str(generation))
+
+
+async def _unused(keeper: LogKeeper, generation: int) -> int:
+    """Skip the generations that have a record although no node has reported them."""
+    replica = keeper.replica
+    with contextlib.suppress(LogMissing):
+        while await replica.logs.last(replica.domain.stream, _subject(keeper, generation)):
+            generation += 1
+    return generation
+
+
 async def _append(keeper: LogKeeper, kept: Position, body: Generation, by: Author) -> LogEntry:
     """The record continues no checkpoint (`after` is NEVER), so every other node has to adopt."""
     replica = keeper.replica
-    subject = topics.state_record(replica.domain.name, own_records.GENERATION, str(body.generation))
+    subject = _subject(keeper, body.generation)
     record = Envelope(
         v=own_records.VERSION,
         kind=own_records.GENERATION,
@@ -150,7 +165,10 @@ async def _append(keeper: LogKeeper, kept: Position, body: Generation, by: Autho
         body=Raw(msgspec.json.encode(body)),
     )
     data = envelope.encode(record)
-    stored = await replica.logs.append(kept.stream, subject, data, message_id=record.op)
+    try:  # two nodes must never open the same generation from different rows
+        stored = await replica.logs.append(kept.stream, subject, data, expect=0)
+    except WrongSequence:
+        raise NodeRefused("another node has just re-anchored the log; nothing was done") from None
     entry = await replica.logs.at(kept.stream, stored.seq)
     if entry is None or entry.body != data:
         raise NodeRefused("the log changed during the re-anchor; run the command again")
@@ -180,7 +198,9 @@ async def _publish_floor(keeper: LogKeeper, state: LogState, generation: int, se
         floor = trim.floor_of(stored, state.identity)
         if (floor.generation, floor.seq) >= (generation, seq):
             return
-        floor = msgspec.structs.replace(floor, generation=generation, seq=seq, term="re-anchor")
+        floor = trim.Floor(
+            identity=state.identity, generation=generation, seq=seq, term="re-anchor"
+        )
         with contextlib.suppress(Conflict):
             await keeper.rows.publish(name, floor, revision)
             return
