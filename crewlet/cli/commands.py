@@ -152,7 +152,7 @@ def _overview() -> str:
     for name, command in console.commands.items():
         inside = command.commands.items() if isinstance(command, click.Group) else ()
         verbs = [(f"{name} {verb}", each) for verb, each in inside] or [(name, command)]
-        lines += [f"  {verb:<16}{each.get_short_help_str(78)}" for verb, each in verbs]
+        lines += [f"  {verb:<14}  {each.get_short_help_str(78)}" for verb, each in verbs]
     lines += ["", f"  {'help [COMMAND]':<16}Show this list, or the help of one command."]
     lines += [f"  {'exit':<16}Leave the shell (Ctrl-D)."]
     return "\n".join(lines)

@@ -140,7 +140,7 @@ def _print(out: Output, reply: Json, columns: tuple[Column, ...]) -> None:
 @click.option("--question", metavar="TEXT", help="With --ask; default: the title.")
 @write_options
 def new(call: StateCall, out: Output, body: str | None, file: str | None, **args: Any) -> None:
-    """File an item.
+    """File a new work item.
 
     It wakes its assignee; without one, the lead of its project."""
     _print(out, call("work.new", {**given(args), "body": _text(body, file) or ""}), WRITTEN)

@@ -71,7 +71,7 @@ def test_the_secret_is_on_no_command_line_in_no_environment_and_in_no_file(tmp_p
     asyncio.run(play())
 
 
-@pytest.mark.certifies(5)
+@pytest.mark.certifies(5, 237)
 def test_only_the_owner_can_read_the_configuration(tmp_path: Path) -> None:
     server_files.prepare_folder(tmp_path)
     old = os.umask(0)

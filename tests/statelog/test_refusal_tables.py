@@ -117,7 +117,7 @@ def test_a_floor_only_rises_and_holds_for_seats_on_its_own_log():
         needed("seat", at(1, "OTHER"))
 
 
-@pytest.mark.certifies(233, 234)
+@pytest.mark.certifies(233, 234, 235)
 def test_each_domain_of_the_register_has_decided_on_barriers():
     register = checked_register(REGISTER)
     with_barrier = ["tracker", "pages", "iam", "artifacts", "artifact_data"]
