@@ -171,7 +171,7 @@ def new(call: StateCall, out: Output, body: str | None, file: str | None, **args
 @_if_match
 @write_options
 def set_(call: StateCall, out: Output, key: str, clear: tuple[str, ...], **args: Any) -> None:
-    """Change an item. Fields that you do not name stay as they are."""
+    """Change the fields of an item. Fields that you do not name stay as they are."""
     args["body"] = _text(args["body"], args.pop("file"))
     args["take"] = args["take"] or None
     for name in _LISTS:
