@@ -32,7 +32,9 @@ MODEL: Final = ModelSpec(
 
 async def _complete(request: httpx.Request) -> httpx.Response:
     await asyncio.sleep(ROUND_S)
-    step = next_step(json.loads(request.content)["messages"])
+    asked = json.loads(request.content)
+    offered = [tool["function"]["name"] for tool in asked.get("tools", ())]
+    step = next_step(asked["messages"], offered)
     function = {"name": step.tool, "arguments": json.dumps(step.arguments)}
     call = {"id": f"call_{uuid.uuid4().hex[:12]}", "type": "function", "function": function}
     message = {"role": "assistant", "content": None, "tool_calls": [call]}

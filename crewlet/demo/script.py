@@ -23,16 +23,17 @@ TEST: Final = "tests/signup.test.js"
 
 
 class Seen(Struct, frozen=True):
-    """The latest mail, the demo's issue and pull request, and the file that was just read."""
+    """The latest mail, the demo's issue and pull request, the file just read, and the tools."""
 
     mail: str
     issue: Json
     pull: Json | None
     content: str
+    offered: Sequence[str]
 
 
-def next_step(messages: Sequence[Json]) -> Step:
-    """Return the answer to a chat request."""
+def next_step(messages: Sequence[Json], offered: Sequence[str]) -> Step:
+    """Return the answer to a chat request that offers these tools."""
     handle = _found(r"\(handle ([^)]+)\)", messages[0]["content"])
     mail = next(one["content"] for one in reversed(messages) if one["role"] == "user")
     result, tool = _result_in(messages[-1]), _latest_tool(messages)
@@ -52,7 +53,7 @@ def next_step(messages: Sequence[Json]) -> Step:
     )
     if issue is None or handle not in _ROLES or not _is_for_script(handle, mail, result["items"]):
         return reply(_off_script(mail, result["items"]))
-    return _ROLES[handle](Seen(mail, issue, pull, result.get("content", "")))
+    return _ROLES[handle](Seen(mail, issue, pull, result.get("content", ""), offered))
 
 
 def _triage(seen: Seen) -> Step:
@@ -71,7 +72,7 @@ def _triage(seen: Seen) -> Step:
         return _board("add_comment", number=number, text="Thanks! Phones are supported: a bug.")
     if not issue["assignee"]:
         return _board("assign", number=number, login="octo-dev")
-    if _has(seen.mail, types.A2A_MESSAGE):
+    if _has(seen.mail, types.A2A_MESSAGE) and "work_create" in seen.offered:
         body = f"Issue #{number} shows that our promise about phones is hard to find."
         return Step("work_create", {"title": DOCS_ITEM, "body": body, "assignee": "writer"})
     return reply(f"#{number} is a bug, and dev has it.")

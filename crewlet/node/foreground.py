@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import secrets
 import signal
 import sys
@@ -22,7 +23,7 @@ import structlog
 from actors import failpoints
 from actors.ports import BrokerError
 from crewlet import logs
-from crewlet.company import Company, DashboardSettings, NodeSettings, load_company
+from crewlet.company import Company, DashboardSettings, NodeSettings, parse_company
 from crewlet.company.load import CompanyFile
 from crewlet.demo import relay
 from crewlet.demo.changes import show_changes
@@ -78,7 +79,7 @@ def run_foreground(
         settings = _settings(node_file, port, mode)
         logs.configure(debug=settings.debug)
         file = company_file(company) if company else None
-        loaded, secret = (file.accepted(), "") if file else _demo(data)
+        loaded, secret = (file.accepted(), "") if file else _demo(data, settings)
     except CrewletError as error:
         return _refused(error)
     loop = asyncio.new_event_loop()
@@ -123,12 +124,15 @@ def _settings(path: Path | None, port: int | None, mode: str | None = None) -> N
     return msgspec.structs.replace(settings, api=api, dashboard=dashboard, retention=retention)
 
 
-def _demo(data: Path) -> tuple[Company, str]:
+def _demo(data: Path, settings: NodeSettings) -> tuple[Company, str]:
     """Return the demo company and the secret generated for it (empty if none was generated)."""
     os.environ.update(relay.variables(data))  # `apply` and `rollback` read the environment too
     generated = "" if os.environ.get(SECRET) else secrets.token_hex(16)
     env = {**os.environ, SECRET: generated} if generated else dict(os.environ)
-    return load_company(relay.COMPANY, env=env), generated
+    text = relay.COMPANY.read_text(encoding="utf-8")
+    if settings.stream.type == "memory":  # that broker refuses a tracker and pages
+        text = re.sub(r"(?m)^ *(project|space): .*\n", "", text)
+    return parse_company(text, name=str(relay.COMPANY), env=env), generated
 
 
 async def _serve_with_gc_policy(
@@ -196,7 +200,8 @@ def _demo_relay(node: Node, data: Path, key: bytes, console: Console, quiet: boo
     demo = relay.Relay(data, node.url, key, show)
     console.line("demo         the model is scripted and its price is made up; the rest is real")
     console.line(f"board        {demo.board.path}")
-    console.line('tracker      crewlet work ls | crewlet work new "TITLE" --assignee dev')
+    if node.company.projects:
+        console.line('tracker      crewlet work ls | crewlet work new "TITLE" --assignee dev')
     if not quiet and not demo.open_issue():
         console.line("again        this run continues the last; to start anew: --data NEW_FOLDER")
     return demo
