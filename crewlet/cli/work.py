@@ -150,7 +150,7 @@ def _changes(call: StateCall, verb: str, args: Json) -> Iterator[Json]:
 @click.option("-p", "--project", metavar="KEY", help="Only this project.")
 @read_options
 def load(call: StateCall, out: Output, **args: Any) -> None:
-    """Count the open items of each seat, and the questions that it owes an answer."""
+    """Count the open items and open questions of each seat."""
     seats = call("work.load", given(args))["seats"]
     if out.format == "table":
         seats = [{**seat, "assignee": seat["assignee"] or "(none)"} for seat in seats]
