@@ -110,7 +110,7 @@ def _copy(data: Path, log: str, folder: Path) -> tuple[BackedUpLog, Mapping[str,
 @data_option
 @output_option
 def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Output) -> None:
-    """Put a backup of the tracker and the pages into a stopped node's data folder.
+    """Put a backup of the state logs into a stopped node's data folder.
 
     The backup is checked first. When it starts, the node applies the later records if the broker
     still has them.
