@@ -134,11 +134,11 @@ class Fold:
         if entry.seq <= self._mark[1]:  # a commit that reported an error had succeeded
             self._batch.records += 1
             return True
-        if entry.at_us // apply.HOUR_US != self._at_us // apply.HOUR_US:
-            self._forget(entry.at_us)
         mark = self._judge(entry, (self._mark[0], entry.seq), again=False)
         if mark is None:
             return False
+        if entry.at_us // apply.HOUR_US != self._at_us // apply.HOUR_US:
+            self._forget(entry.at_us)
         self._mark = self._on_log[entry.subject] = mark
         self._at_us = entry.at_us
         self._batch.records += 1
@@ -177,8 +177,9 @@ class Fold:
         own = own_records.body_of(record) if record.kind in own_records.KINDS else None
         facts = self._facts(record, own, mark, entry.at_us)
         verdict = apply.judge(record, facts)
-        if isinstance(own, Generation) and verdict == "apply":
-            if own.after == self._mark:
+        # No gate drops a re-anchor: its writer continues in the new generation regardless.
+        if isinstance(own, Generation) and own.generation > mark[0] and verdict != "halt":
+            if verdict == "apply" and own.after == self._mark:
                 mark = (own.generation, entry.seq)
             else:
                 verdict = "foreign"

@@ -71,6 +71,13 @@ class _Call:
         self.fresh = fresh
         self.unsure: set[str] = set()
         self.confirmed = False
+        self.own_voids: list[Outcome] = []
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether a repeat may have been told, during this call, that there was no effect."""
+        voids = (one for one in self.outcomes if one.entry and one.entry.verdict == "void")
+        return any(one not in self.own_voids for one in voids)
 
     @property
     def unknown(self) -> Written:
@@ -95,6 +102,17 @@ class Writer:
 
     async def write(self, op: Operation, *, fresh: bool) -> Written:
         """`fresh`: the operation id has never been sent, through any node."""
+        with self._applier.watching(op.id) as outcomes, contextlib.ExitStack() as lock:
+            await self._wait_until_ready()
+            call = _Call(op, outcomes, fresh=fresh)
+            try:
+                return await self._contend(call, lock)
+            except WriteRefused as refusal:
+                if call.unsure and refusal.reason not in ("op_reused", "superseded"):
+                    return call.unknown
+                raise
+
+    async def _wait_until_ready(self) -> None:
         self._check_fit()
         ready = await self._applier.wait_for_own_writes(reads.WAIT_S)
         self._check_fit()
@@ -103,14 +121,6 @@ class Writer:
             mine = f"its own write, record {self._applier.own_last}, is not applied yet"
             apart = f"it does not follow the log: {health.problem or 'not connected'}"
             self._refuse(Refuse("behind", mine if health.following else apart))
-        with self._applier.watching(op.id) as outcomes, contextlib.ExitStack() as lock:
-            call = _Call(op, outcomes, fresh=fresh)
-            try:
-                return await self._contend(call, lock)
-            except WriteRefused as refusal:
-                if call.unsure and refusal.reason not in ("op_reused", "superseded"):
-                    return call.unknown
-                raise
 
     async def _contend(self, call: _Call, lock: contextlib.ExitStack) -> Written:
         op, deadline = call.op, self._clock.monotonic() + CONTEND_S
@@ -130,6 +140,8 @@ class Writer:
                 lock.close()  # it cannot race
             if isinstance(decision, NoChange):
                 written = await self._confirm(call)
+            elif call.is_closed:
+                return call.unknown
             else:
                 written = await self._append(call, decision)
                 if self._clock.monotonic() >= deadline:
@@ -182,6 +194,7 @@ class Writer:
     def _settle(self, call: _Call, outcome: Outcome) -> Written | None:
         op, stream = call.op, self._domain.stream
         if outcome.entry is not None and outcome.entry.verdict == "void":
+            call.own_voids.append(outcome)
             call.unsure.clear()
             call.confirmed = True
             return None

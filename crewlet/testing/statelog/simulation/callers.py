@@ -26,10 +26,10 @@ ATTEMPTS: Final = 3
 
 
 class Callers:
-    """`busy` counts the calls that run or are planned."""
+    """`busy` counts the writes that run or are planned, and `writing` those that run."""
 
     def __init__(self, world: World, audit: Audit, machines: Mapping[str, Machine]) -> None:
-        self.busy = 0
+        self.busy = self.writing = 0
         self._world, self._audit, self._machines = world, audit, machines
         self._random, self._runtime, self._clock = world.random, world.runtime, WorldClock(world)
         self._written: Position | None = None
@@ -134,12 +134,13 @@ class Callers:
                 self._ended(op, event)
 
         life = machine.life
+        self.writing += 1
         at_end.append(crashed)
         self._runtime.spawn(attempt(), life)
 
     def _ended(self, op: Operation, event: str) -> None:
         """A turn that runs again also repeats a write that was applied."""
-        self.busy -= 1
+        self.busy, self.writing = self.busy - 1, self.writing - 1
         if event == "applied" and op.command is not EVICT and self._random.random() < 0.3:
             self.send(Request(0.0, None, Key(op.args.key)))  # as a seat that the change wakes
         chance = {"applied": 0.15, "rejected": 0, "unchanged": 0, "too_old": 0}.get(event, 0.8)

@@ -137,6 +137,8 @@ class Faults:
 
     async def time_jump(self, node: str, lasts_s: float) -> None:
         """Days pass in an instant, for the broker and all nodes, so that the ledger expires."""
+        while self._callers.writing:  # no call lasts for days, but a late request may
+            await self._sleep(0.5)
         self._world.jumped_s += DAY_S * self._random.choice((10, 28.9, 30.5, 32))
 
     async def restore(self, node: str, lasts_s: float) -> None:

@@ -115,6 +115,7 @@ class Copy:
         new.generation_start, new.abandoned = entry.seq, new.abandoned + body.abandons
         new.evictions += ((new.mark, record.node, False),)
         new.evicted -= {record.node}
+        new._forget()
         return new
 
     def retry_retained(self, version: int) -> None:
@@ -134,7 +135,7 @@ class Copy:
         own = own_records.body_of(record) if record.kind in own_records.KINDS else None
         facts = self._facts(record, mark, entry.at_us, version)
         verdict = apply.judge(record, facts)
-        if isinstance(own, Generation) and verdict == "apply":
+        if isinstance(own, Generation) and own.generation > mark[0]:
             verdict = "foreign"  # a re-anchor continues no checkpoint, so other nodes adopt
         known = facts.ledger if verdict == "copy" else None
         if apply.is_retained(record, verdict, facts):

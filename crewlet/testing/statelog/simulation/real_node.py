@@ -57,7 +57,10 @@ class SlowReplica(Replica):
         self.adopted()
         return checkpoint
 
-    def imitate_threads(self, pause: Callable[[], Awaitable[None]]) -> None:
+    def imitate_threads(
+        self, pause: Callable[[], Awaitable[None]], fails: Callable[[], bool]
+    ) -> None:
+        """If `fails`, a job reports an error although it has committed."""
         store: Any = self._store
         write, read, snapshot, in_order = store.write, store.read, store.snapshot, asyncio.Lock()
 
@@ -69,7 +72,10 @@ class SlowReplica(Replica):
 
         async def write_in_order(job: Any) -> Any:
             async with in_order:
-                return await slowly(lambda: write(job))
+                result = await slowly(lambda: write(job))
+            if fails():
+                raise apsw.IOError("disk I/O error after the commit")
+            return result
 
         async def long_snapshot(path: Path) -> Any:
             checkpoint = await snapshot(path)
@@ -171,7 +177,10 @@ class RealNode(Machine):
             random=self.world.random,
         )
         replica.adopted = lambda: self.world.note("node.adopted", self.name)
-        replica.imitate_threads(lambda: asyncio.sleep(link.delay_s()))
+        replica.imitate_threads(
+            lambda: asyncio.sleep(link.delay_s()),
+            lambda: self.world.random.random() < 0.5 and self.world.disk_fails(self.name),
+        )
         replica.add_listener(lambda: self._committed(replica, file) if life.alive else None)
         return replica
 

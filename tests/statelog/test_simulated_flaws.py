@@ -1,0 +1,57 @@
+"""Flaws that the simulation and its invariants exposed, each reduced to one case."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+from msgspec.structs import replace
+
+from crewlet.statelog.decisions import EVICT
+from crewlet.statelog.own_records import Eviction, Generation
+from crewlet.statelog.position import NEVER
+from crewlet.testing.statelog import DomainTester
+from crewlet.testing.statelog.registers import PURGE, REGISTERS, SET, Amount, Key
+from tests.statelog.replicas import settle, with_fleet
+from tests.statelog.test_fold import evict, generation_record, offer
+
+
+@pytest.mark.parametrize("readmitted", [False, True])
+def test_a_copy_stops_at_the_re_anchor_of_a_node_that_was_evicted(readmitted):
+    copy = DomainTester(REGISTERS)
+    evict(copy, "tester")
+    if readmitted:
+        evict(copy, "tester", evicted=False)
+    before = copy.position
+    record = replace(generation_record(copy, Generation(2, NEVER)), seen=NEVER)
+    assert offer(copy, record).foreign
+    assert copy.position == before
+
+
+@pytest.mark.parametrize(("command", "args"), [(PURGE, Key("a")), (EVICT, Eviction("b", True))])
+def test_a_record_at_which_a_copy_halts_does_not_expire_its_ledger(command, args):
+    copy = DomainTester(REGISTERS)
+    copy.write(SET, Amount("a"))
+    digest = copy.digest()
+    copy.now += timedelta(days=40)
+    assert offer(copy, replace(copy.propose(command, args), v=9)).halted
+    assert copy.digest() == digest
+
+
+@with_fleet
+async def test_a_slow_attempt_has_no_effect_after_its_repeat_was_answered_unchanged(fleet):
+    slow, other = await fleet.nodes("ab")
+    op_id, gate = fleet.op_id(), asyncio.Event()
+
+    async def after_the_gate(send):
+        await gate.wait()
+        return await send()
+
+    slow.link.on_append = after_the_gate
+    first = asyncio.create_task(slow.write(SET, "a", 5, op_id=op_id))
+    await settle()
+    await other.write(SET, "a", 5)
+    assert (await other.write(SET, "a", 5, op_id=op_id)).outcome == "unchanged"
+    await other.write(SET, "a", 7)
+    gate.set()
+    assert (await first).outcome == "unknown"
+    assert await other.get("a") == 7
