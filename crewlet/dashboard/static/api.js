@@ -18,16 +18,16 @@ export function refresh() {
 }
 
 export class ApiError extends Error {
-  constructor(status, code, message) {
+  constructor(status, code, message, details = {}) {
     super(message);
-    Object.assign(this, { status, code });
+    Object.assign(this, { status, code, details });
   }
 }
 
-async function request(method, path, body) {
-  const options = { method, signal: AbortSignal.timeout(TIMEOUT_MS) };
+export async function request(method, path, body, headers = {}) {
+  const options = { method, headers, signal: AbortSignal.timeout(TIMEOUT_MS) };
   if (body !== undefined) {
-    options.headers = { "Content-Type": "application/json" };
+    options.headers = { ...headers, "Content-Type": "application/json" };
     options.body = JSON.stringify(body);
   }
   let response, text;
@@ -48,7 +48,7 @@ async function request(method, path, body) {
     session.set({ state: "out", why: "Your session has ended." });
   }
   const message = answer?.message ?? `The node answered with status ${response.status}.`;
-  throw new ApiError(response.status, answer?.error ?? "failed", message);
+  throw new ApiError(response.status, answer?.error ?? "failed", message, answer ?? {});
 }
 
 /** Read a path such as "/seats". Escape its variable parts with `encodeURIComponent`. */
@@ -75,7 +75,11 @@ export async function act(verb, args) {
 /** Read `path` (null: nothing), and again each `every` seconds while the tab is visible.
  *  A failed refresh keeps the data that it would have replaced. */
 export function useGet(path, query, { every = 0 } = {}) {
-  const key = path && path + queryString(query);
+  return useLoad(path && path + queryString(query), get, { every });
+}
+
+/** Like `useGet`, for any `load(key)`. A new `variant` loads again and keeps the data meanwhile. */
+export function useLoad(key, load, { every = 0, variant } = {}) {
   const [state, setState] = useState({});
   const [reloads, setReloads] = useState(0);
   const current = epoch.use();
@@ -87,7 +91,7 @@ export function useGet(path, query, { every = 0 } = {}) {
       timer = setTimeout(() => (document.hidden ? later(1000) : read()), ms);
     };
     async function read() {
-      const result = await get(key).then(
+      const result = await load(key).then(
         (data) => ({ data, error: null }),
         (error) => ({ error }),
       );
@@ -101,7 +105,7 @@ export function useGet(path, query, { every = 0 } = {}) {
       wanted = false;
       clearTimeout(timer);
     };
-  }, [key, every, reloads, current]);
+  }, [key, every, variant, reloads, current]);
   const { data, error } = state.key === key ? state : {};
   const loading = Boolean(key) && state.key !== key;
   return { data, error, loading, reload: () => setReloads((count) => count + 1) };

@@ -2,10 +2,11 @@
 
 import { logIn, logOut, session } from "./api.js";
 import { Empty, Failure, Notices, Page, notify } from "./components.js";
+import { domains, useDomainsOfNode } from "./domains.js";
 import { html, render, useEffect, useErrorBoundary, useRef, useState } from "./lib.js";
 import { alarms, connect, connection } from "./live.js";
 import { href, match, navigate, route } from "./router.js";
-import { MENU, ROUTES } from "./routes.js";
+import { MENU, NEEDS, ROUTES } from "./routes.js";
 import { theme, toggleTheme } from "./theme.js";
 
 const CONNECTION = { connecting: "Connecting", live: "Live", lost: "Reconnecting" };
@@ -54,15 +55,17 @@ function Search() {
 
 function Menu({ current }) {
   const raised = alarms.use().length;
+  const used = domains.use();
+  const shown = ([path]) => NEEDS[path]?.some((domain) => used[domain]) ?? true;
   const entry = ([path, text]) =>
-    html`<a href=${href(path)} aria-current=${path === current ? "page" : null}>
+    html`<a key=${path} href=${href(path)} aria-current=${path === current ? "page" : null}>
       ${text}${path === "alarms" && raised > 0 && html` <span class="badge bad">${raised}</span>`}
     </a>`;
   return html`<nav class="menu" aria-label="Pages">
-    ${MENU.map(
-      ([group, entries]) =>
-        html`<span class="group">${group}</span>${Object.entries(entries).map(entry)}`,
-    )}
+    ${MENU.map(([group, all]) => {
+      const entries = Object.entries(all).filter(shown).map(entry);
+      return entries.length > 0 && html`<span class="group">${group}</span>${entries}`;
+    })}
   </nav>`;
 }
 
@@ -113,6 +116,7 @@ function Frame({ user }) {
   const main = useRef();
   const previous = useRef(place);
   useEffect(connect, []);
+  useDomainsOfNode();
   useEffect(() => {
     // Keyboards and screen readers continue in the new page, as after a real page load.
     if (previous.current === place) return;

@@ -8,6 +8,10 @@ export const ROUTES = [
   { path: "/alarms", file: "alarms", menu: "alarms" },
   { path: "/dead-letters", file: "dead-letters", menu: "dead-letters" },
   { path: "/asks", file: "asks", menu: "asks" },
+  { path: "/work", file: "board", menu: "work" },
+  { path: "/work/:key", file: "item", menu: "work" },
+  { path: "/pages", file: "spaces", menu: "pages" },
+  { path: "/pages/:id", file: "page", menu: "pages" },
   { path: "/turns", file: "turns", menu: "turns" },
   { path: "/turns/:id", file: "turn", menu: "turns" },
   { path: "/traces/:id", file: "trace", menu: "turns" },
@@ -17,12 +21,25 @@ export const ROUTES = [
   { path: "/events/:id", file: "events", menu: "events" },
   { path: "/spend", file: "spend", menu: "spend" },
   { path: "/fleet", file: "fleet", menu: "fleet" },
+  { path: "/replication", file: "replication", menu: "replication" },
   { path: "/schedules", file: "schedules", menu: "schedules" },
   { path: "/find", file: "find", menu: null },
 ];
 
 export const MENU = [
   ["Now", { "": "Overview", approvals: "Approvals", alarms: "Alarms", asks: "Asks" }],
+  ["Work", { work: "Board", pages: "Pages" }],
   ["History", { turns: "Turns", conversations: "Conversations", events: "Events", spend: "Spend" }],
-  ["Operate", { "dead-letters": "Dead letters", fleet: "Fleet", schedules: "Schedules" }],
+  [
+    "Operate",
+    {
+      "dead-letters": "Dead letters",
+      fleet: "Fleet",
+      replication: "Replication",
+      schedules: "Schedules",
+    },
+  ],
 ];
+
+/** The entries that the menu shows only if the company uses one of these domains. */
+export const NEEDS = { work: ["tracker"], pages: ["pages"], replication: ["tracker", "pages"] };

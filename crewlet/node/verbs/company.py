@@ -15,6 +15,7 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from actors.ports import NoMailbox
 from crewlet import topics
+from crewlet.domains.register import used_by
 from crewlet.errors import NodeRefused, PublishUnknown
 from crewlet.events import Event, decode, encode
 from crewlet.node.seats import mail_of, rows_of, with_history
@@ -84,6 +85,7 @@ class CompanyVerbs:
         node = self._node
         edge = node.edge
         chats = {"slack": list(edge.slack.accounts), "mattermost": list(edge.mattermost.accounts)}
+        domains = {one.name: list(one.areas(node.company)) for one in used_by(node.company)}
         yield {
             "node": node.node_id,
             "pid": os.getpid(),
@@ -99,6 +101,7 @@ class CompanyVerbs:
             "running": [msgspec.to_builtins(turn) for turn in node.turns.all_running()],
             "refused_webhooks": msgspec.to_builtins(node.edge.refusals.rows()),
             **{name: msgspec.to_builtins(rows) for name, rows in chats.items() if rows},
+            **({"domains": domains} if domains else {}),
         }
 
     async def _state(self) -> str:

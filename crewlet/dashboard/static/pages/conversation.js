@@ -5,7 +5,8 @@ import { Badge, Card, Facts, Failure, Loaded, Page, SeatLink, Time } from "../co
 import { duration, number } from "../format.js";
 import { html, useEffect, useState } from "../lib.js";
 import { href } from "../router.js";
-import { IdLink, NoRows, Said, SourceLink, costOf, textOf, tokensOf } from "./parts/bits.js";
+import { IdLink, NoRows, Said, SourceLink, costOf, subjectFact } from "./parts/bits.js";
+import { textOf, tokensOf } from "./parts/bits.js";
 import { coverageOf } from "./parts/paging.js";
 import { Refresh } from "./parts/period.js";
 import { Outcome } from "./parts/turns-table.js";
@@ -136,7 +137,7 @@ function Totals({ row }) {
     ["Cost", costOf(row.spend)],
     ["First turn", html`<${Time} at=${row.first_at} />`],
     ["Last turn", html`<${Time} at=${row.last_at} />`],
-    ["Work item", row.work_item],
+    subjectFact(row.work_item, row.key),
   ];
   return html`<${Card}><${Facts} items=${facts} /><//>`;
 }

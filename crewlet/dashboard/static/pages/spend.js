@@ -7,7 +7,7 @@ import { Chart } from "../components/chart.js";
 import { counted, money, number } from "../format.js";
 import { html, useMemo } from "../lib.js";
 import { href } from "../router.js";
-import { NoRows, Share, costOf, pick } from "./parts/bits.js";
+import { NoRows, Share, costOf, pick, subjectHref } from "./parts/bits.js";
 import { PeriodFilter, Refresh, usePeriod } from "./parts/period.js";
 
 const DAY_MS = 86_400_000;
@@ -54,6 +54,8 @@ function Group({ name, title, spend, measure }) {
       : spend[name].toSorted((a, b) => b[measure] - a[measure]);
   function key(row) {
     if (!row.key) return html`<span class="muted">none</span>`;
+    const item = name === "by_work_item" && subjectHref(row.key);
+    if (item) return html`<a href=${item}>${row.key}</a>`;
     if (name !== "by_seat" || row.key === "(other)") {
       return html`<span title=${row.key}>${row.key}</span>`;
     }

@@ -5,7 +5,7 @@ import { Card, Empty, Facts, Failure, Loaded, Page, SeatLink, Tabs, Time } from 
 import { duration, number } from "../format.js";
 import { html, useEffect, useMemo, useState } from "../lib.js";
 import { href } from "../router.js";
-import { ConversationLink, NotHere, Said, costOf } from "./parts/bits.js";
+import { ConversationLink, NotHere, Said, costOf, subjectFact } from "./parts/bits.js";
 import { EventsTable } from "./parts/events-table.js";
 import { coverageOf } from "./parts/paging.js";
 import { Refresh } from "./parts/period.js";
@@ -35,7 +35,7 @@ function Summary({ turn }) {
     ["Cost", costOf(turn.spend)],
     ["Woken by", wokenBy(turn)],
     turn.conversation && ["Conversation", html`<${ConversationLink} id=${turn.conversation} />`],
-    !turn.conversation && ["Work item", turn.work_item],
+    subjectFact(turn.work_item, turn.conversation),
     ["Node", turn.nodes.join(", ")],
   ];
   return html`<${Card}>

@@ -40,6 +40,20 @@ export function ConversationLink({ id }) {
   return id ? html`<a href=${href("conversations", id)}>${id}</a>` : null;
 }
 
+/** The address of the item or page that a key such as `tracker:ENG-7` names, if it names one. */
+export function subjectHref(key) {
+  const [, domain, id] = /^(tracker|pages):([\w-]+)$/.exec(key ?? "") ?? [];
+  return id && href(domain === "tracker" ? "work" : "pages", id);
+}
+
+/** The fact that names the work item or the page of a turn or conversation. */
+export function subjectFact(workItem, conversation) {
+  const key = [workItem, conversation].find(subjectHref);
+  if (!key) return workItem && workItem !== conversation && ["Work item", workItem];
+  const name = key.startsWith("pages:") ? "Page" : "Work item";
+  return [name, html`<a href=${subjectHref(key)}>${key.slice(key.indexOf(":") + 1)}</a>`];
+}
+
 /** Text that a person or a model wrote, with its line breaks. Long text opens on request. */
 export function Said({ text }) {
   const [open, setOpen] = useState(false);

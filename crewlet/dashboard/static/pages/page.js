@@ -1,0 +1,164 @@
+// One page of the knowledge base: its text at any version, its revisions and their diffs.
+
+import { Card, Empty, Facts, Filters, SeatLink, SelectFilter, Table, Time } from "../components.js";
+import { Markdown } from "../components/markdown.js";
+import { readRows, useReading } from "../domains.js";
+import { counted, number } from "../format.js";
+import { html, useEffect, useMemo, useRef, useState } from "../lib.js";
+import { href } from "../router.js";
+import { linksOf, titleOf } from "./parts/page-links.js";
+import { Author, DomainPage } from "./parts/served.js";
+import { commas } from "./parts/work.js";
+
+const TABS = { text: "Text", revisions: "Revisions", diff: "Changes" };
+const REVISIONS = 100;
+const DIFF_LINES = 2000;
+const REFRESH_S = 5;
+const LINE_KINDS = { "+": "ins", "-": "del" };
+
+function Neighbours({ title, pages, shortened }) {
+  if (!pages.length) return null;
+  const line = ({ id, page }) => html`<li key=${id}><a href=${href("pages", id)}>${page}</a></li>`;
+  return html`<${Card} title=${title}>
+    <ul class="plain related">${pages.map(line)}</ul>
+    ${shortened && html`<p class="muted">These are the first ${pages.length}.</p>`}
+  <//>`;
+}
+
+function Side({ page }) {
+  const seat = (handle) => html`<${SeatLink} handle=${handle} />`;
+  const facts = [
+    ["Version", number(page.version)],
+    ["Changed", html`<${Time} at=${page.edited} />`],
+    ["By", html`<${Author} by=${page.by} turn=${page.turn} />`],
+    page.owner && ["Owner", seat(page.owner)],
+    ["Review by", page.review_by],
+    page.followers.length > 0 && ["Followers", commas(page.followers.map(seat))],
+  ];
+  const children = page.children.map((child) => ({ ...child, page: titleOf(child.page) }));
+  return html`<div class="stack aside">
+    <${Card}><${Facts} items=${facts} /><//>
+    <${Neighbours} title="Below this page" pages=${children}
+      shortened=${page.shortened.includes("children")} />
+    <${Neighbours} title="Linked from" pages=${page.backlinks}
+      shortened=${page.shortened.includes("backlinks")} />
+  </div>`;
+}
+
+function Text({ page, section }) {
+  const pageLink = useMemo(() => linksOf(page), [JSON.stringify([page.space, page.links])]);
+  const article = useRef();
+  useEffect(() => {
+    if (!section) return;
+    article.current.querySelector(`[data-section="${CSS.escape(section)}"]`)?.focus();
+  }, [section]);
+  return html`${page.version !== page.latest_version &&
+    html`<p class="banner warn">
+      This is version ${page.version} of ${page.latest_version}.${" "}
+      <a href=${href("pages", page.id)}>Show the latest</a>
+    </p>`}
+    <div class="with-aside">
+      <article class="card" ref=${article}>
+        ${page.body
+          ? html`<${Markdown} text=${page.body} pageLink=${pageLink} below=${1} wrapped />`
+          : html`<${Empty}>This page has no text.<//>`}
+      </article>
+      <${Side} page=${page} />
+    </div>`;
+}
+
+function Revisions({ page: { id }, revisions, showMore }) {
+  const text = ({ version }) => html`<a href=${href("pages", id, { version })}>Version ${version}</a>`;
+  const diff = ({ version }) =>
+    html`<a href=${href("pages", id, { tab: "diff", old: version - 1, new: version })}
+      aria-label="Changes of version ${version}">Changes</a>`;
+  const columns = [
+    { title: "Version", cell: text, class: "nowrap" },
+    { title: "When", cell: (row) => html`<${Time} at=${row.at} />`, minor: true },
+    { title: "Author", cell: (row) => html`<${Author} by=${row.by} turn=${row.turn} />` },
+    { title: "What", cell: (row) => row.changes.join(", ").replaceAll("_", " "), minor: true },
+    { title: "Note", cell: (row) => row.note && html`<bdi title=${row.note}>${row.note}</bdi>` },
+    { title: html`<span class="unseen">Diff</span>`, cell: diff, class: "end" },
+  ];
+  return html`<${Card}>
+    <${Table} label="Revisions" columns=${columns} rows=${revisions.rows}
+      rowKey=${(row) => row.version} />
+    ${revisions.more && html`<button type="button" onClick=${showMore}>Show older ones</button>`}
+  <//>`;
+}
+
+function Diff({ diff }) {
+  const [shown, setShown] = useState(DIFF_LINES);
+  const lines = diff.diff.split("\n").slice(2, -1); // without the two lines that name the versions
+  const count = (sign) => counted(lines.filter((line) => line[0] === sign).length, "line");
+  const line = (text) =>
+    html`<${LINE_KINDS[text[0]] ?? "span"} class=${text[0] === "@" ? "hunk" : null}>${text}<//>`;
+  const title = diff.old ? `From version ${diff.old} to ${diff.new}` : `Version ${diff.new}`;
+  if (!lines.length) return html`<${Card} title=${title}><${Empty}>The text is the same.<//><//>`;
+  return html`<${Card} title=${title}>
+    <p class="muted">${count("+")} added, ${count("-")} removed</p>
+    <div class="diff">${lines.slice(0, shown).map(line)}</div>
+    ${lines.length > shown &&
+    html`<button type="button" onClick=${() => setShown(shown + DIFF_LINES)}>Show more</button>`}
+  <//>`;
+}
+
+function Controls({ id, tab, latest }) {
+  const link = ([name, text]) =>
+    html`<a href=${href("pages", id, { tab: name })} aria-current=${name === tab ? "true" : null}>
+      ${text}
+    </a>`;
+  const versions = Array.from({ length: Math.min(latest, 1000) }, (_, index) => latest - index);
+  return html`<nav class="tabs" aria-label="Sections">${Object.entries(TABS).map(link)}</nav>
+    ${tab === "diff" &&
+    html`<${Filters} label="Versions to compare">
+      <${SelectFilter} name="old" label="From" options=${[...versions, [0, "Nothing"]]}
+        any="The text before" />
+      <${SelectFilter} name="new" label="To" options=${versions} any="The latest" />
+    <//>`}`;
+}
+
+function Above({ page }) {
+  const step = ({ id, page: address }) => html` / <a href=${href("pages", id)}>${titleOf(address)}</a>`;
+  return html`<a href=${href("pages", { space: page.space })}>${page.space}</a>${page.above.map(step)}`;
+}
+
+async function readPage(read, id, tab, query, count) {
+  const path = `/pages/${encodeURIComponent(id)}`;
+  const paging = { field: "revisions", count, cursor: "before" };
+  const [page, revisions, diff] = await Promise.all([
+    read(path, tab === "text" ? { version: query.version } : { max_bytes: 1 }),
+    tab === "revisions" && readRows(read, `${path}/revisions`, {}, paging),
+    tab === "diff" && read(`${path}/diff`, { old: query.old, new: query.new }),
+  ]);
+  return { page, revisions, diff };
+}
+
+export default function OnePage({ params: { id }, query: { section, ...query } }) {
+  const tab = Object.hasOwn(TABS, query.tab) ? query.tab : "text";
+  const [count, setCount] = useState(REVISIONS);
+  const load = (read) => readPage(read, id, tab, query, count);
+  const result = useReading("pages", [id, query], load, { variant: count, every: REFRESH_S });
+  // The title and the tabs stay while another tab loads.
+  const known = useRef();
+  known.current = result.data?.page ?? known.current;
+  const head = known.current;
+  const showMore = () => setCount(count + REVISIONS);
+  return html`<${DomainPage}
+    domain="pages"
+    title=${head?.title ?? "Page"}
+    about=${head && html`<${Above} page=${head} />`}
+    controls=${head && html`<${Controls} id=${id} tab=${tab} latest=${head.latest_version} />`}
+    of=${result}
+  >
+    ${({ page, revisions, diff }) => html`
+      ${page.trashed &&
+      html`<p class="banner warn">
+        This page is in the trash. <code>crewlet page restore ${page.id}</code> brings it back.
+      </p>`}
+      ${tab === "text" && html`<${Text} page=${page} section=${section} />`}
+      ${revisions && html`<${Revisions} page=${page} revisions=${revisions} showMore=${showMore} />`}
+      ${diff && html`<${Diff} diff=${diff} />`}
+    `}
+  <//>`;
+}

@@ -1,0 +1,130 @@
+// The pages of a space as a tree, and the search of all pages.
+
+import { Card, CheckFilter, Empty, Filters, SelectFilter, Table } from "../components.js";
+import { TextFilter, Time } from "../components.js";
+import { readRows, useReading } from "../domains.js";
+import { counted, number } from "../format.js";
+import { groupBy, html, useEffect, useRef, useState } from "../lib.js";
+import { href, navigate } from "../router.js";
+import { DomainPage, SearchNotes } from "./parts/served.js";
+
+const PAGES = 2000;
+const HITS = 50;
+const OPEN_UP_TO = 100;
+const REFRESH_S = 5;
+
+/** The visible rows, each parent before its children. A page whose parent is absent is a root. */
+function rowsOf(pages, isOpen) {
+  const ids = new Set(pages.map((page) => page.id));
+  const below = groupBy(pages, (page) => (ids.has(page.parent) ? page.parent : null));
+  const walk = (parent, depth) =>
+    (below.get(parent) ?? []).flatMap((page) => [
+      { page, depth, branch: below.has(page.id) },
+      ...(isOpen(page.id) ? walk(page.id, depth + 1) : []),
+    ]);
+  return walk(null, 0);
+}
+
+function Tree({ title, pages, more, showMore }) {
+  const [chosen, setChosen] = useState({});
+  const isOpen = (id) => chosen[id] ?? pages.length <= OPEN_UP_TO;
+  const toggle = ({ id, title: name }) =>
+    html`<button type="button" class="twisty" aria-expanded=${isOpen(id)}
+      aria-label="Pages below ${name}" onClick=${() => setChosen({ ...chosen, [id]: !isOpen(id) })} />`;
+  const name = ({ page, depth, branch }) => html`<div class="step" style=${{ "--depth": depth }}>
+    ${branch ? toggle(page) : html`<span class="twisty" />`}
+    <span class="label">
+      ${depth > 0 && html`<span class="unseen">Level ${depth + 1}: </span>`}
+      <a href=${href("pages", page.id)}>${page.title}</a>
+    </span>
+  </div>`;
+  const minor = (heading, width, cell) => ({ title: heading, width, cell, minor: true });
+  const columns = [
+    { title: "Page", cell: name },
+    minor("Owner", "9rem", ({ page }) => page.owner),
+    minor("Changed by", "9rem", ({ page }) => page.by),
+    minor("Changed", "9rem", ({ page }) => html`<${Time} at=${page.edited} />`),
+  ];
+  return html`<${Card} title=${title}>
+    <${Table} label=${title} columns=${columns} rows=${rowsOf(pages, isOpen)} windowed
+      rowKey=${({ page }) => page.id} />
+    ${more &&
+    html`<div class="more">
+      <span class="muted">The first ${number(pages.length)} by title</span>
+      <button type="button" onClick=${showMore}>Show more</button>
+    </div>`}
+  <//>`;
+}
+
+function marked(text, query) {
+  const words = query.match(/[\p{L}\p{N}]{2,}/gu);
+  if (!words) return text;
+  const parts = text.split(new RegExp(`(${words.join("|")})`, "iu"));
+  return parts.map((part, index) => (index % 2 ? html`<mark>${part}</mark>` : part));
+}
+
+function Hits({ found: { hits, matched, indexing }, text }) {
+  const hit = ({ id, page, snippet, edited }) => html`<li key=${id}>
+    <a href=${href("pages", id)}>${marked(page, text)}</a>
+    <span class="muted"> · <${Time} at=${edited} /></span>
+    <p dir="auto">${marked(snippet, text)}</p>
+  </li>`;
+  const title = hits.length === HITS ? `The best ${HITS} pages` : counted(hits.length, "page");
+  return html`<${SearchNotes} indexing=${indexing} partial=${hits.length > 0 && matched === "some"} />
+    ${hits.length
+      ? html`<${Card} title=${title}><ol class="plain hits">${hits.map(hit)}</ol><//>`
+      : html`<${Card}><${Empty} title="No pages match">Try fewer or other words.<//><//>`}`;
+}
+
+function NoPages({ query: { title, trashed }, complete }) {
+  if (!complete) return html`<${Empty} title="No pages in what could be read" />`;
+  if (title) {
+    return html`<${Empty} title="No page has this title">
+      <a href=${href("pages", { text: title })}>Search for ${title}</a>
+    <//>`;
+  }
+  if (trashed) return html`<${Empty} title="The trash is empty" />`;
+  return html`<${Empty} title="No pages yet">
+    Seats write them with their tools, and people with <code>crewlet page new</code>.
+  <//>`;
+}
+
+async function readPages(read, { space, text, title, trashed }, count) {
+  const listing = text
+    ? read("/pages/search", { query: text, space, limit: HITS })
+    : readRows(read, "/pages", { space, title, trashed }, { field: "pages", count });
+  const [{ spaces }, found] = await Promise.all([read("/pages/spaces"), listing]);
+  return { spaces, found };
+}
+
+export default function Spaces({ query }) {
+  const [count, setCount] = useState(PAGES);
+  const load = (read) => readPages(read, query, count);
+  const result = useReading("pages", query, load, { variant: count, every: REFRESH_S });
+  const spaces = useRef([]);
+  spaces.current = result.data?.spaces ?? spaces.current;
+  const named = query.title && result.data?.found.rows;
+  const only = named?.length === 1 && href("pages", named[0].id, { section: query.section });
+  useEffect(() => {
+    if (only) navigate(only, { replace: true });
+  }, [only]);
+  const options = spaces.current.map(({ key, pages }) => [key, `${key} (${number(pages)})`]);
+  const controls = html`<${Filters}>
+    <${TextFilter} name="text" label="Search" placeholder="Words or a question" />
+    <${SelectFilter} name="space" label="Space" options=${options} />
+    ${!query.text && html`<${CheckFilter} name="trashed" label="Trash" />`}
+  <//>`;
+  function content({ found }) {
+    if (query.text) return html`<${Hits} found=${found} text=${query.text} />`;
+    if (!found.rows.length) {
+      return html`<${Card}><${NoPages} query=${query} complete=${found.last.complete} /><//>`;
+    }
+    return [...groupBy(found.rows, (page) => page.space)].map(
+      ([space, pages], index, all) => html`<${Tree} key=${space} title=${space} pages=${pages}
+        more=${found.more && index === all.length - 1} showMore=${() => setCount(count + PAGES)} />`,
+    );
+  }
+  return html`<${DomainPage} domain="pages" title="Pages" controls=${controls} of=${result}>
+    ${content}
+  <//>`;
+}
