@@ -196,7 +196,7 @@ class Fold:
             error = self._batch.failures[mark]
             self._retain(entry, mark, record, f"applying it raised {type(error).__name__}")
             verdict = "retain"
-        else:
+        elif verdict != "raced":  # else two writers with one base could defeat each other for ever
             for path in record.bases:
                 self._touched[path] = mark
         self._batch.outcomes.append(Outcome(record.op, mark, verdict, ledger))

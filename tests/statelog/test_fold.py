@@ -96,7 +96,15 @@ def test_of_two_records_with_one_base_the_second_is_dropped(copy):
     first, second = copy.propose(ADD, Amount("a", 1)), copy.propose(ADD, Amount("a", 2))
     assert [copy.append(one).verdict for one in (first, second)] == ["apply", "raced"]
     assert copy.read(GET, Key("a")) == 1
-    assert schema.touched(copy.tables, "a") == schema.on_log(copy.tables, first.subject) == (1, 2)
+    assert schema.touched(copy.tables, "a") == (1, 1)
+    assert schema.on_log(copy.tables, first.subject) == (1, 2)
+
+
+def test_a_record_that_lost_a_race_makes_no_other_lose(copy):
+    first, loser = copy.propose(ADD, Amount("a", 1)), copy.propose(ADD, Amount("a", 2))
+    copy.append(first)
+    third = copy.propose(ADD, Amount("a", 4))
+    assert [copy.append(one).verdict for one in (loser, third)] == ["raced", "apply"]
 
 
 def test_a_copy_of_a_record_is_skipped_also_after_its_ledger_entry_has_expired(copy):

@@ -7,9 +7,12 @@ import pytest
 
 import crewlet
 from crewlet.agents import session
+from crewlet.domains.parts import Access
+from crewlet.domains.tracker.arguments import Create
+from crewlet.domains.tracker.operations import create
 from crewlet.errors import StoreUnavailable
 from tests.api.served import client, token
-from tests.wakes.scene import in_scene
+from tests.wakes.scene import ROOT, in_scene
 
 
 async def send(scene, *handles):
@@ -76,6 +79,18 @@ def test_a_turn_that_dies_after_filing_an_item_leaves_one(step, monkeypatch):
 
     monkeypatch.setattr(session, "reached", reached)
     in_scene(test, handler)
+
+
+def test_writers_on_three_nodes_that_rest_on_one_item_all_finish():
+    async def test(scene):
+        await scene.new()
+        args = Create(title="Waits", blocked_by=("ENG-1",))
+        nodes = [operated.node for operated in scene.nodes] * 4
+        callers = (Access(service=node.state_logs, company=node.company, by=ROOT) for node in nodes)
+        await asyncio.gather(*(create(access, args) for access in callers))
+        assert len((await scene.item()).blocks) == 12
+
+    in_scene(test, nodes=("n1", "n2", "n3"))
 
 
 def test_names_are_checked_against_the_company():

@@ -140,7 +140,7 @@ class Copy:
         known = facts.ledger if verdict == "copy" else None
         if apply.is_retained(record, verdict, facts):
             self.retained += ((mark, entry),)
-        elif verdict not in ("halt", "foreign"):
+        elif verdict not in ("halt", "foreign", "raced"):
             if verdict == "apply":
                 known = self.ledger[record.op] = self._effect(record, own, mark, entry.at_us)
             for path in record.bases:
