@@ -207,10 +207,10 @@ class Fleet:
             owners[row.seat] = "" if row.released else row.node
         return owners
 
-    async def leader(self) -> Server | None:
-        """The leader of the leases' stream; None while it has none."""
+    async def leader(self, stream: str = LOG) -> Server | None:
+        """The leader of a stream, by default that of the leases; None while it has none."""
         try:
-            info = await self.client.jetstream(timeout=3).stream_info(LOG)
+            info = await self.client.jetstream(timeout=3).stream_info(stream)
         except (NatsError, TimeoutError):
             return None
         name = info.cluster.leader if info.cluster else ""

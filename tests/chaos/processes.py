@@ -22,11 +22,14 @@ REPOSITORY = Path(__file__).parents[2]
 
 
 class Life(Struct):
-    """One process of a node. Times are CLOCK_MONOTONIC; `failpoint` is the one set at its start."""
+    """One process of a node. Times are CLOCK_MONOTONIC; `failpoint` is the one set at its start.
+
+    Its output begins at the offset `log_from` of the node's log."""
 
     incarnation: str
     began: float
     failpoint: str = ""
+    log_from: int = 0
     ended: float = 0.0
     code: int | None = None
 
@@ -57,6 +60,7 @@ class NodeProcess:
         self.log = folder / "node.log"
         self.lives: list[Life] = []
         self.process: subprocess.Popen[bytes] | None = None
+        self.quiet = True
         self._company = company
         self._read_to = 0
         self._lines: list[dict[str, Any]] = []
@@ -64,11 +68,13 @@ class NodeProcess:
         self.settings = folder / "node.yaml"
         self._urls = urls
 
-    def configure(self, *, replicas: int = 1, more: str = "", lease: str = "") -> None:
+    def configure(
+        self, *, replicas: int = 1, more: str = "", lease: str = "", roles: str = "seats"
+    ) -> None:
         lease = lease or "{ttl_s: 3, renew_s: 1, margin_s: 0.5}"
         self.settings.write_text(
             f"stream: {{type: nats, url: '{','.join(self._urls)}', replicas: {replicas}}}\n"
-            f"node: {{id: {self.name}, roles: [seats]}}\n"
+            f"node: {{id: {self.name}, roles: [{roles}]}}\n"
             f"lease: {lease}\ndrain_timeout_s: 10\n{more}"
         )
 
@@ -87,8 +93,9 @@ class NodeProcess:
         command = [sys.executable, "-m", "crewlet", "up", str(self._company)]
         command += ["--node", str(self.settings), "--data", str(self.data), "--port", "0"]
         with self.log.open("ab") as log:
+            life.log_from = log.tell()
             self.process = subprocess.Popen(
-                [*command, "--quiet"],
+                [*command, "--quiet"] if self.quiet else command,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
