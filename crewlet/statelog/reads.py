@@ -117,6 +117,8 @@ def unfit(freshness: Freshness, health: Health) -> Refuse | None:
         return Refuse("below_floor", f"this copy ends at {health.position}")
     if health.wrong_stream:
         return Refuse("wrong_stream", health.wrong_stream)
+    if health.truncated and _needs_later_records(freshness, health.position):
+        return Refuse("wrong_stream", health.truncated)
     frozen = health.halted or health.stalled
     if health.closed:
         return Refuse("stalled", frozen or health.problem or "its file is not open")
@@ -127,6 +129,14 @@ def unfit(freshness: Freshness, health: Health) -> Refuse | None:
     if health.scope_unknown:
         return Refuse("deferred_scope_unknown")
     return None
+
+
+def _needs_later_records(freshness: Freshness, position: Position) -> bool:
+    """Whether a read must include writes that a restored log may have lost.
+
+    Barriers do not count: in a restored log they take the sequences of the lost records."""
+    floor = freshness.min_position
+    return freshness.level == "linearizable" or (floor is not None and floor.mark > position.mark)
 
 
 def too_stale(freshness: Freshness, lag: Lag | None) -> Refuse | None:

@@ -13,8 +13,8 @@ from crewlet.statelog.surfaces import SURFACES
 class CopyStatus(Struct, frozen=True, kw_only=True):
     """`refusal` is the code that a default read would get, and `detail` its detail.
 
-    `truncated` says why writes are refused although reads are not. `lag` is in records, None if
-    unknown. `ceiling` is the size at which ordinary appends stop, 0 if unknown."""
+    `truncated` says why writes are refused although stale reads are not. `lag` is in records, None
+    if unknown. `ceiling` is the size at which ordinary appends stop, 0 if unknown."""
 
     domain: str
     refusal: str = ""

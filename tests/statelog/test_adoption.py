@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from crewlet import topics
 from crewlet.errors import NodeRefused
 from crewlet.statelog import applier
 from crewlet.statelog.refusals import ReadRefused
@@ -212,7 +213,7 @@ async def test_wrong_stream_clears_when_the_right_log_is_back(fleet):
 
 @pytest.mark.parametrize("winner", ["ahead", "behind"])
 @with_keepers
-async def test_writes_beside_a_peer_that_is_ahead_of_the_log_are_refused(fleet, winner):
+async def test_writes_and_fresh_reads_beside_a_peer_ahead_of_the_log_are_refused(fleet, winner):
     ahead, behind = await fleet.nodes("ab")
     await ahead.add(2)
     copy = fleet.broker.logs.copy(STREAM)
@@ -223,10 +224,15 @@ async def test_writes_beside_a_peer_that_is_ahead_of_the_log_are_refused(fleet, 
     behind = await fleet.restart(behind)
     await beats()
     await refused("log_truncated", behind.write(SET, "a", 9))
-    for _ in range(5):  # the barriers take the log past the other copy
-        assert await behind.get("a") == 2
+    for _ in range(5):  # barriers take the log past the other copy
+        await behind.link.append(STREAM, topics.state_barrier(NAME), b"{}")
     await beats()
     await refused("log_truncated", behind.write(SET, "a", 9))
+    assert await behind.get("a", "stale") == 2
+    assert await behind.get("a", "session", min_position=behind.replica.checkpoint.position) == 2
+    lost = ahead.replica.checkpoint.position
+    await refused("wrong_stream", behind.get("a", "session", min_position=lost))
+    await refused("wrong_stream", behind.get("a", "linearizable"))
     await {"ahead": ahead, "behind": behind}[winner].re_anchor()
     await beats(2)
     await assert_same(ahead, behind, value=5 if winner == "ahead" else 2)
