@@ -6,6 +6,7 @@ import pytest
 
 from crewlet.errors import StoreUnavailable
 from crewlet.statelog.retention.rows import RETENTION, Hold, LastBackup, now_us
+from crewlet.statelog.retention.trimmer import Trimmer
 from crewlet.statelog.trim import NodePosition
 from crewlet.testing.statelog.registers import MULTIPLY, NAME, OLD_REGISTERS, SET
 from tests.statelog.kept import DAY_S, beats, with_keepers
@@ -26,6 +27,17 @@ async def test_a_stopped_node_holds_the_floor_until_it_is_evicted(fleet):
     await a.replica.evict("b")
     floor = await fleet.trim()
     assert (floor.seq, floor.term, fleet.first) == (8, "node a", 8)
+
+
+@with_keepers
+async def test_a_singleton_that_never_lasts_a_minute_still_trims(fleet):
+    a = await fleet.node("a")
+    await a.add(3)
+    await beats()
+    trimmer = Trimmer(fleet.client.logs, fleet.rows, fleet.clock, min_age_days=0)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(trimmer.run(lambda: {NAME: STREAM}), 10)
+    assert fleet.first == 3
 
 
 @with_keepers

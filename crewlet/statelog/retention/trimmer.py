@@ -19,6 +19,9 @@ from crewlet.statelog.trim import Floor, NodePosition, Term
 
 DAY_S: Final = 86_400
 
+FIRST_PASS_S: Final = 5.0
+"""Short, or a singleton that restarts more than once a minute would never trim."""
+
 Cursor: TypeAlias = Callable[[str], Awaitable[Mark | None]]
 """Reads a domain's wake cursor; None if the domain has no wakes."""
 
@@ -47,13 +50,14 @@ class Trimmer:
 
     async def run(self, streams: Callable[[], Mapping[str, str]]) -> None:
         """Trim the streams, given by domain, every minute until cancelled."""
+        await asyncio.sleep(FIRST_PASS_S)
         while True:
-            await asyncio.sleep(trim.TRIM_S)
             for domain, stream in streams().items():
                 try:
                     await self.trim(domain, stream)
                 except (CrewletError, BrokerError) as error:
                     log.warning("trim_failed", domain=domain, error=str(error))
+            await asyncio.sleep(trim.TRIM_S)
 
     async def trim(self, domain: str, stream: str) -> Floor:
         """One pass over one log. Returns the floor that is published afterwards."""

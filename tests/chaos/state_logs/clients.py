@@ -38,7 +38,7 @@ PAUSE_S = 0.3
 SETTLE_S = 240.0
 
 REJECTIONS = ("version_mismatch", "taken")
-NOT_RUN = ("not_sent", "too_many", "store")
+NOT_RUN = ("not_sent", "too_many", "store_unavailable")
 """Answers of the listener to a request that it did not pass on."""
 
 
