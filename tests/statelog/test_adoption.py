@@ -162,7 +162,7 @@ async def replace_log(fleet, how, copy):
     if how == "recreated":
         await fleet.client.logs.ensure(fleet.members[0].replica.spec)
     for _ in range(9 if how == "written past" else 0):
-        await fleet.client.logs.append(STREAM, f"crewlet.{NAME}.register.x", b"{}")
+        await fleet.client.logs.append(STREAM, topics.state_record(NAME, "register", "x"), b"{}")
 
 
 @pytest.mark.certifies(261, 268)
