@@ -21,7 +21,7 @@ PYTEST := $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m 'not long' \
 	--certified=.certified.json
 
 .DEFAULT_GOAL := help
-.PHONY: help up fleet test lint types imports tests thespian simulate certified mutants golden long chaos bench screenshot clean
+.PHONY: help up fleet test lint types imports tests thespian simulate certified mutants golden long chaos chaos-logs bench screenshot clean
 
 help:
 	@echo "make up         install into $(VENV) and run the demo company (Ctrl-C stops it)"
@@ -32,6 +32,7 @@ help:
 	@echo "make golden     rewrite the expected digest texts; review the diff"
 	@echo "make bench      run the benchmarks, with their baselines and other systems"
 	@echo "make chaos      run a real fleet under kills and network faults for 40 minutes"
+	@echo "make chaos-logs run the tracker and the pages on a real fleet under faults for 10 minutes"
 	@echo "make long       run the slow tests, a long simulation and the mutants"
 	@echo "make screenshot redraw docs/dashboard.png from the demo company (needs chromium)"
 	@echo "make clean      remove $(VENV), caches and build output"
@@ -112,6 +113,12 @@ chaos: $(STAMP)
 		--messages 100000 --kills 200 --stops 100 --partitions 50 --broker-kills 20 \
 		--broker-stops 10 --moves 40 --rolls 20 --applies $(APPLIES) --full-disks $(FULL_DISKS) \
 		--broker-cuts $(if $(filter 3,$(SERVERS)),20,0) $(if $(KEEP),--keep $(KEEP))
+
+# You can set MINUTES, SEED and KEEP. PLANT=no-barrier or PLANT=no-ledger must fail the run.
+chaos-logs: MINUTES = 10
+chaos-logs: $(STAMP)
+	$(BIN)/python -m tests.chaos.state_logs --minutes $(MINUTES) --seed $(SEED) \
+		$(if $(PLANT),--plant $(PLANT)) $(if $(KEEP),--keep $(KEEP))
 
 # All benchmarks take about half an hour. The extra `bench` installs the systems to compare with.
 # BENCH selects benchmarks; QUICK=--quick only checks that they run.
