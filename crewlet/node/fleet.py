@@ -44,13 +44,20 @@ _STATE_NAMES: Final = {
 }
 
 
+class Disk(Struct, frozen=True):
+    """The bytes of the file system that holds a node's data folder."""
+
+    free: int
+    total: int
+
+
 class NodeRow(Struct, frozen=True, kw_only=True):
     """One node of the fleet.
 
     `state` is serving, draining, drained, leaving, silent or gone. `seats` counts its seat leases
     and `running` its turns, if known. `revision` is the revision that it runs; `behind` names one
     that it refused, and why. A node acquires nothing while a node of a lower `protocol` is alive;
-    `note` says so."""
+    `note` says so. `heard_s` is the time since this node saw its session renewed."""
 
     id: str
     state: str
@@ -63,6 +70,8 @@ class NodeRow(Struct, frozen=True, kw_only=True):
     behind: str = ""
     protocol: int = FIRST_PROTOCOL
     note: str = ""
+    heard_s: float | None = None
+    disk: Disk | None = None
 
 
 class LeaseRow(Struct, frozen=True, kw_only=True):
@@ -106,6 +115,7 @@ class FleetService:
             silent_note = "the store does not confirm its session: it runs no turns until then"
         seats = len(self._cache.seats_of(lease.node, self._now()))
         running = len(self._node.turns.all_running()) if own else None
+        heard_s = round(self._now() - self._cache.seen_at(lease.node), 1)
         return NodeRow(
             id=lease.node,
             state=self._state(lease, seats),
@@ -118,6 +128,7 @@ class FleetService:
             behind=behind,
             protocol=protocol_of(lease),
             note=silent_note or self._conflict_of(lease.node, protocol_of(lease)) or behind,
+            heard_s=None if lease.released else heard_s,
         )
 
     def protocol_conflict(self) -> str:

@@ -32,6 +32,7 @@ from crewlet.a2a.service import A2AService
 from crewlet.broker import open_broker
 from crewlet.broker.health import Supervising, Trouble, trouble_of
 from crewlet.broker.port import CompanyBroker
+from crewlet.broker.server.space import disk_usage
 from crewlet.company import Company, NodeSettings, checked_settings, load_company
 from crewlet.coordination.leases import BucketLeases
 from crewlet.coordination.protocol import refuse_older_nodes
@@ -48,7 +49,7 @@ from crewlet.node.alarms import NodeAlarms
 from crewlet.node.api import NodeApi
 from crewlet.node.current_company import CurrentCompany
 from crewlet.node.data_folder import DataFolder
-from crewlet.node.fleet import FleetService
+from crewlet.node.fleet import Disk, FleetService
 from crewlet.node.fleet_spec import FleetSpecBuilder, has_data, singletons_of
 from crewlet.node.history import start_history
 from crewlet.node.ingress import WebhookEdge, check_storage
@@ -512,6 +513,11 @@ class Node:
     @property
     def _timing(self) -> Timing:
         return self.settings.lease
+
+    def disk(self) -> Disk | None:
+        """Measure the data folder's file system. None without a folder, or if it does not tell."""
+        total, _, free = disk_usage(self._folder.path) if self._folder is not None else (0, 0, 0)
+        return Disk(free, total) if total else None
 
     @property
     def _seal(self) -> str:

@@ -347,6 +347,10 @@ def test_a_fleet_moves_drains_and_names_a_silent_node(open_tab, tmp_path):
         until(lambda: [row["seats"] for row in near.call("node.ls")] == [1, 1], 60)
         tab = open_tab(near)
         main = tab.go("/fleet")
+        for name in ("near", "far"):
+            row = main.get_by_role("row", name=name)
+            assert "iB of " in row.locator("[data-label='Disk free']").inner_text()
+            assert row.locator("[data-label='Last heard']").inner_text().endswith(("now", " ago"))
         button(main, "Drain far").click()
         confirm(tab, "Drain")
         main.get_by_text("drained").wait_for()

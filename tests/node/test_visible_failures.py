@@ -212,7 +212,9 @@ def test_listings_show_what_other_nodes_are_doing():
         await asyncio.sleep(1)
         assert (await seats(one))[handle]["state"].startswith("working")
         assert (await one.one("top"))["busiest"][0]["state"].startswith("working")
-        assert [row["running"] for row in await one.ask("node.ls")] == [0, 1]
+        nodes = await one.ask("node.ls")
+        assert [row["running"] for row in nodes] == [0, 1]
+        assert all(0 <= row["heard_s"] < one.node.settings.lease.ttl_s for row in nodes)
         await two.dispatcher.stop()
         assert (await seats(one))[handle]["state"] == "on n2"
 

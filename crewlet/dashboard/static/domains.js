@@ -137,7 +137,8 @@ export function useWrite(domain) {
     if (!open.current.has(call)) open.current.set(call, newOpId());
     const headers = version ? { "If-Match": `"${version}"` } : {};
     try {
-      const answer = await request(method, path, { ...body, op_id: open.current.get(call) }, headers);
+      const sent = { ...body, op_id: open.current.get(call) };
+      const answer = await request(method, path, sent, headers);
       if (answer.position) {
         for (const floors of [written, seen]) raise(floors, domain, parsed(answer.position));
       }

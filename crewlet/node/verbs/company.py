@@ -100,6 +100,7 @@ class CompanyVerbs:
             "note": str(node.trouble() or node.fleet.protocol_conflict()),
             "running": [msgspec.to_builtins(turn) for turn in node.turns.all_running()],
             "refused_webhooks": msgspec.to_builtins(node.edge.refusals.rows()),
+            "disk": msgspec.to_builtins(node.disk()),
             **{name: msgspec.to_builtins(rows) for name, rows in chats.items() if rows},
             **({"domains": domains} if domains else {}),
         }

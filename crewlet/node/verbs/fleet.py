@@ -10,7 +10,7 @@ from msgspec import Struct, structs
 
 from actors.admin import Caller
 from actors.node import ROUTER
-from crewlet.node.fleet import NodeRow
+from crewlet.node.fleet import Disk, NodeRow
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows, the_node
 from crewlet.node.verbs.peers import ask_peer
 
@@ -30,6 +30,7 @@ class Labels(Struct, frozen=True, forbid_unknown_fields=True):
 
 class _Status(Struct, frozen=True):
     running: list[object]
+    disk: Disk | None = None
 
 
 class FleetVerbs:
@@ -53,15 +54,17 @@ class FleetVerbs:
 
     async def nodes(self, _: Nothing, caller: Caller) -> Rows:
         rows = await self._node.fleet.nodes()
-        for row in await asyncio.gather(*(self._with_running(row, caller) for row in rows)):
+        for row in await asyncio.gather(*(self._with_status(row, caller) for row in rows)):
             yield row
 
-    async def _with_running(self, row: NodeRow, caller: Caller) -> NodeRow:
-        """Ask another live node how many turns it runs."""
-        if row.running is not None or row.state in ("silent", "gone"):
+    async def _with_status(self, row: NodeRow, caller: Caller) -> NodeRow:
+        """Ask another live node how many turns it runs and how full its disk is."""
+        if row.id == self._node.node_id:
+            return structs.replace(row, disk=self._node.disk())
+        if row.state in ("silent", "gone"):
             return row
         for status in await ask_peer(self._node, row.id, "status", Nothing(), caller, _Status):
-            return structs.replace(row, running=len(status.running))
+            return structs.replace(row, running=len(status.running), disk=status.disk)
         return row
 
     async def leases(self, _: Nothing, caller: Caller) -> Rows:

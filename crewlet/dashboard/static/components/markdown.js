@@ -52,7 +52,8 @@ function span(found, context) {
   if (mark) return emphasis(mark, inline(found.groups.starred ?? found.groups.barred, inner));
   if (context.inLink) return found[0];
   if (page) return context.pageLink?.(page.replace(/\\$/, ""), label) ?? found[0];
-  if (key) return context.projects.includes(project) ? h("a", { href: href("work", key) }, key) : key;
+  if (key && !context.projects.includes(project)) return key;
+  if (key) return h("a", { href: href("work", key) }, key);
   if (angled ?? bare) return h(Link, { url: angled ?? bare });
   if (url.startsWith("#") && context.pageLink) return context.pageLink(url, text);
   if (!/^https?:\/\//i.test(url)) return found[0];
@@ -155,8 +156,8 @@ function table(lines, at, context) {
   if (!startsTable(lines, at)) return null;
   const end = endOf(lines, at + 2, (line) => line.includes("|"));
   const right = cellsOf(lines[at + 1]).map((mark) => (/^-+:$/.test(mark) ? "number" : null));
-  const row = (tag) => (line) =>
-    h("tr", null, cellsOf(line).map((cell, n) => h(tag, { class: right[n] }, inline(cell, context))));
+  const cell = (tag) => (text, n) => h(tag, { class: right[n] }, inline(text, context));
+  const row = (tag) => (line) => h("tr", null, cellsOf(line).map(cell(tag)));
   const element = html`<div class="wide" tabindex="0">
     <table>
       <thead>${row("th")(lines[at])}</thead>
@@ -168,7 +169,8 @@ function table(lines, at, context) {
 
 function paragraph(lines, at, context) {
   const starts = (line) => [FENCE, HEADING, QUOTE, BULLET, RULE].some((one) => one.test(line));
-  const end = endOf(lines, at + 1, (line, n) => line.trim() && !starts(line) && !startsTable(lines, n));
+  const goesOn = (line, n) => line.trim() && !starts(line) && !startsTable(lines, n);
+  const end = endOf(lines, at + 1, goesOn);
   return [h("p", { dir: "auto" }, inline(lines.slice(at, end).join("\n"), context)), end];
 }
 

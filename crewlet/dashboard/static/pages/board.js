@@ -12,7 +12,8 @@ import { DomainPage, SearchNotes } from "./parts/served.js";
 import { NewItem } from "./parts/work-forms.js";
 import { Due, ItemLink, Priority, STATES, commas, isOpen } from "./parts/work.js";
 
-const FILTERS = ["project", "assignee", "label", "text", "blocked", "unassigned", "asked_of", "parent"];
+const FROM_LINKS = ["unassigned", "parent"];
+const FILTERS = ["project", "assignee", "asked_of", "label", "text", "blocked", ...FROM_LINKS];
 const TABS = { items: "Items", seats: "Who carries what" };
 const FIRST_CARDS = { open: 25, closed: 10 };
 const MORE_CARDS = 100;
@@ -54,7 +55,9 @@ function Column({ column: { state, rows, more }, total, showMore }) {
       ${rows.map((item) => html`<${ItemCard} key=${item.key} item=${item} />`)}
     </ul>
     ${more &&
-    html`<button type="button" aria-label="Show more: ${name}" onClick=${showMore}>Show more</button>`}
+    html`<button type="button" aria-label="Show more: ${name}" onClick=${showMore}>
+      Show more
+    </button>`}
   </section>`;
 }
 
@@ -110,7 +113,8 @@ function Seats({ seats, project }) {
       return filter ? html`<a href=${href("work", filter(seat))}>${text}</a>` : text;
     },
   });
-  const name = (seat) => html`<a href=${href("work", of(seat))}>${seat.assignee ?? "unassigned"}</a>`;
+  const name = (seat) =>
+    html`<a href=${href("work", of(seat))}>${seat.assignee ?? "unassigned"}</a>`;
   const columns = [
     { title: "Seat", cell: name },
     ...["todo", "doing", "review"].map((state) => count(STATES.get(state), state)),
@@ -147,15 +151,17 @@ async function readBoard(read, filter, counts, states) {
 
 function Controls({ projects, seats, bySeat }) {
   const handles = seats.map((seat) => seat.assignee).filter(Boolean);
+  const asked = seats.filter((seat) => seat.asked).map((seat) => seat.assignee);
   return html`<${Tabs} tabs=${TABS} />
     <${Filters}>
       <${SelectFilter} name="project" label="Project" options=${projects} />
       ${!bySeat &&
       html`<${SelectFilter} name="assignee" label="Assignee" options=${handles} />
+        <${SelectFilter} name="asked_of" label="Open question to" options=${asked} any="–" />
         <${TextFilter} name="label" label="Label" />
         <${TextFilter} name="text" label="Text" placeholder="Words of title or body" />
         <${CheckFilter} name="blocked" label="Blocked" />
-        <${Chips} names=${["unassigned", "asked_of", "parent"]} />`}
+        <${Chips} names=${FROM_LINKS} />`}
     <//>`;
 }
 

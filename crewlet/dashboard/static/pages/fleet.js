@@ -2,10 +2,12 @@
 
 import { useGet } from "../api.js";
 import { ActButton, Badge, Card, Loaded, Page, Prose, Table } from "../components.js";
-import { counted, number } from "../format.js";
+import { bytes, counted, duration, number } from "../format.js";
 import { html } from "../lib.js";
 import { coverage } from "../live.js";
 import { href } from "../router.js";
+
+const NEARLY_FULL = 0.1;
 
 const TONES = new Map(Object.entries({ serving: "good", silent: "bad", gone: "" }));
 
@@ -28,6 +30,18 @@ function Record({ part }) {
   if (!part) return "–";
   if (part.answered && !part.error) return "answers";
   return html`<${Badge} tone="warn">${part.answered ? "has gaps" : "no answer"}<//>`;
+}
+
+function Disk({ disk }) {
+  if (!disk) return "–";
+  const text = `${bytes(disk.free)} of ${bytes(disk.total)}`;
+  if (disk.free > disk.total * NEARLY_FULL) return text;
+  return html`<${Badge} tone="warn">only ${text}<//>`;
+}
+
+function heard({ heard_s }) {
+  if (heard_s == null) return "–";
+  return heard_s < 1 ? "now" : `${duration(Math.round(heard_s))} ago`;
 }
 
 function notesOf(node) {
@@ -53,6 +67,8 @@ function columns(nodes, covered) {
     { title: "Turns now", cell: (node) => number(node.running), number: true },
     { title: "Revision", cell: (node) => number(node.revision), number: true, class: "gap" },
     { title: "History", cell: (node) => html`<${Record} part=${partOf(node)} />` },
+    { title: "Disk free", cell: (node) => html`<${Disk} disk=${node.disk} />`, class: "nowrap" },
+    { title: "Last heard", cell: heard, class: "nowrap" },
     { title: "Roles", cell: (node) => node.roles.join(", ") || "all", minor: true },
     nodes.some(notesOf) && { title: "Note", cell: (node) => html`<${Prose} text=${notesOf(node)} />` },
     {

@@ -10,6 +10,7 @@ import { href } from "../router.js";
 import { IdLink } from "./parts/bits.js";
 import { linkByTitle } from "./parts/page-links.js";
 import { Author, DomainPage } from "./parts/served.js";
+import { Outcome } from "./parts/turns-table.js";
 import { Answer, ChangeItem, NewComment } from "./parts/work-forms.js";
 import { Due, ItemLink, Priority, State, commas } from "./parts/work.js";
 
@@ -21,6 +22,10 @@ const LISTS = ["labels", "followers", "references", "blocked_by"];
 function Text({ text, below }) {
   const pageLink = domains.use().pages && linkByTitle;
   return html`<${Markdown} text=${text} pageLink=${pageLink} below=${below} />`;
+}
+
+function bold(text) {
+  return html`<b>${text}</b>`;
 }
 
 function Comment({ comment, children }) {
@@ -35,7 +40,7 @@ function Comment({ comment, children }) {
       <//>`}
     </p>
     ${comment.text !== choice && html`<${Text} text=${comment.text} />`}
-    ${options && html`<p class="muted">Options: ${commas(options.map((one) => html`<b>${one}</b>`))}</p>`}
+    ${options && html`<p class="muted">Options: ${commas(options.map(bold))}</p>`}
     ${choice && html`<p>Chose <b>${choice}</b></p>`} ${children}
   </li>`;
 }
@@ -44,7 +49,8 @@ function Questions({ questions, answer }) {
   if (!questions.length) return null;
   const entry = (question) => html`<${Comment} key=${question.number} comment=${question}>
     ${answer &&
-    html`<button type="button" aria-label="Answer #${question.number}" onClick=${() => answer(question)}>
+    html`<button type="button" aria-label="Answer #${question.number}"
+      onClick=${() => answer(question)}>
       Answer
     </button>`}
   <//>`;
@@ -55,14 +61,18 @@ function Questions({ questions, answer }) {
 
 function Comments({ item, comments, showEarlier, operator }) {
   const earlier = item.comment_count - comments.length;
+  const open = new Set(item.questions.map((question) => question.comment));
+  const others = comments.filter((comment) => !open.has(comment.number));
   return html`<${Card} title="Comments">
     ${earlier > 0 &&
-    html`<button type="button" onClick=${showEarlier}>Show earlier ones (${number(earlier)})</button>`}
-    ${comments.length
+    html`<button type="button" onClick=${showEarlier}>
+      Show earlier ones (${number(earlier)})
+    </button>`}
+    ${others.length
       ? html`<ol class="plain">
-          ${comments.map((comment) => html`<${Comment} key=${comment.number} comment=${comment} />`)}
+          ${others.map((one) => html`<${Comment} key=${one.number} comment=${one} />`)}
         </ol>`
-      : html`<p class="muted">No comments yet.</p>`}
+      : html`<p class="muted">${comments.length ? "No other comments." : "No comments yet."}</p>`}
     ${operator && html`<${NewComment} item=${item} />`}
   <//>`;
 }
@@ -71,7 +81,7 @@ function Turns({ item: { key, turns, cost } }) {
   const columns = [
     { title: "Turn", cell: (turn) => html`<${IdLink} to="turns" id=${turn.turn} short />` },
     { title: "Seat", cell: (turn) => html`<${SeatLink} handle=${turn.seat} />` },
-    { title: "Outcome", cell: (turn) => turn.outcome },
+    { title: "Outcome", cell: (turn) => html`<${Outcome} outcome=${turn.outcome} />` },
     { title: "Ended", cell: (turn) => html`<${Time} at=${turn.at} />`, minor: true },
     { title: "Took", cell: (turn) => duration(turn.seconds), number: true, minor: true },
     { title: "Tokens", cell: (turn) => number(turn.tokens), number: true, minor: true },
@@ -83,25 +93,27 @@ function Turns({ item: { key, turns, cost } }) {
   const conversation = html`<a href=${href("conversations", `tracker:${key}`)}>Conversation</a>`;
   return html`<${Card} title="Turns" actions=${conversation}>
     <p class="muted">
-      ${counted(cost.turns, "turn")}, ${duration(cost.seconds)}, ${counted(cost.tokens, "token")},${" "}
-      <b>${money(cost.cost_usd)}</b>${turns.length < cost.turns && `; the latest ${turns.length}:`}
+      ${counted(cost.turns, "turn")}, ${duration(cost.seconds)},${" "}
+      ${counted(cost.tokens, "token")}, <b>${money(cost.cost_usd)}</b>
+      ${turns.length < cost.turns && `; the latest ${turns.length}:`}
     </p>
-    <${Table} label="Turns" columns=${columns} rows=${turns.toReversed()} rowKey=${(one) => one.turn} />
+    <${Table} label="Turns" columns=${columns} rows=${turns.toReversed()}
+      rowKey=${(one) => one.turn} />
   <//>`;
 }
 
 function whatChanged({ field, old, new: now }) {
-  const value = (text) => html`<b>${text}</b>`;
   const name = field.replace("_", " ");
   if (field === "created") return "filed it";
   if (field === "comment") return `wrote comment #${now}`;
   if (field === "body") return "edited the description";
   if (LISTS.includes(field)) {
-    const parts = [now && ["added ", value(now)], old && ["removed ", value(old)]];
+    const parts = [now && ["added ", bold(now)], old && ["removed ", bold(old)]];
     return [commas(parts.filter(Boolean)), ` (${name})`];
   }
-  if (!now) return [`cleared the ${name}, which was `, value(old)];
-  return old ? [`changed ${name} from `, value(old), " to ", value(now)] : [`set ${name} to `, value(now)];
+  if (!now) return [`cleared the ${name}, which was `, bold(old)];
+  if (!old) return [`set ${name} to `, bold(now)];
+  return [`changed ${name} from `, bold(old), " to ", bold(now)];
 }
 
 function History({ item, all, showMore }) {
@@ -180,7 +192,8 @@ export default function Item({ params: { key } }) {
   const [wanted, setWanted] = useState({ comments: COMMENTS, changes: 0 });
   const [dialog, setDialog] = useState(null);
   const operator = useOperator();
-  const result = useReading("tracker", key, (read) => readItem(read, key, wanted), { variant: wanted });
+  const load = (read) => readItem(read, key, wanted);
+  const result = useReading("tracker", key, load, { variant: wanted });
   const item = result.data?.item;
   const more = (name, count) => () => setWanted({ ...wanted, [name]: wanted[name] + count });
   const close = () => setDialog(null);

@@ -68,7 +68,8 @@ function Text({ page, section }) {
 }
 
 function Revisions({ page: { id }, revisions, showMore }) {
-  const text = ({ version }) => html`<a href=${href("pages", id, { version })}>Version ${version}</a>`;
+  const text = ({ version }) =>
+    html`<a href=${href("pages", id, { version })}>Version ${version}</a>`;
   const diff = ({ version }) =>
     html`<a href=${href("pages", id, { tab: "diff", old: version - 1, new: version })}
       aria-label="Changes of version ${version}">Changes</a>`;
@@ -119,8 +120,10 @@ function Controls({ id, tab, latest }) {
 }
 
 function Above({ page }) {
-  const step = ({ id, page: address }) => html` / <a href=${href("pages", id)}>${titleOf(address)}</a>`;
-  return html`<a href=${href("pages", { space: page.space })}>${page.space}</a>${page.above.map(step)}`;
+  const step = ({ id, page: address }) =>
+    html` / <a href=${href("pages", id)}>${titleOf(address)}</a>`;
+  const { space, above } = page;
+  return html`<a href=${href("pages", { space })}>${space}</a>${above.map(step)}`;
 }
 
 async function readPage(read, id, tab, query, count) {
@@ -157,7 +160,8 @@ export default function OnePage({ params: { id }, query: { section, ...query } }
         This page is in the trash. <code>crewlet page restore ${page.id}</code> brings it back.
       </p>`}
       ${tab === "text" && html`<${Text} page=${page} section=${section} />`}
-      ${revisions && html`<${Revisions} page=${page} revisions=${revisions} showMore=${showMore} />`}
+      ${revisions &&
+      html`<${Revisions} page=${page} revisions=${revisions} showMore=${showMore} />`}
       ${diff && html`<${Diff} diff=${diff} />`}
     `}
   <//>`;

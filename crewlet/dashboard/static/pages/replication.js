@@ -10,7 +10,9 @@ import { TurnOn } from "./parts/served.js";
 
 const NEARLY_FULL = 0.8;
 
-const TONES = new Map(Object.entries({ ok: "good", evicted: "", maintenance: "warn", seal: "warn" }));
+const TONES = new Map(
+  Object.entries({ ok: "good", evicted: "", maintenance: "warn", seal: "warn" }),
+);
 
 const TERMS = [
   [/^min_age$/, "The log keeps records that are younger than `retention.min_age_days`."],
@@ -24,7 +26,7 @@ const TERMS = [
 function advice({ node, state }) {
   if (state === "silent") return `Start it, or run \`crewlet retention evict ${node}\`.`;
   if (state === "evicted") return `\`crewlet retention readmit ${node}\` lets it back in.`;
-  if (state === "below_floor") return "It needs trimmed records, and will adopt another node's copy.";
+  if (state === "below_floor") return "It needs trimmed records, and will adopt a copy.";
   if (state === "wrong_stream") return "The broker's log is not the one that its copy came from.";
   return "";
 }
@@ -36,20 +38,24 @@ function noteOf(copy) {
 
 function Lag({ records }) {
   if (records === 0) return "none";
-  return html`<${Badge} tone="warn">${records == null ? "unknown" : counted(records, "record")}<//>`;
+  const text = records == null ? "unknown" : counted(records, "record");
+  return html`<${Badge} tone="warn">${text}<//>`;
 }
 
 function columns(copies) {
+  const note = (copy) => html`<${Prose} text=${noteOf(copy)} />`;
+  const position = (copy) => html`<span class="mono">${token(copy.position)}</span>`;
   return [
-    { title: "Node", cell: (copy) => html`<b>${copy.node}</b>` },
+    { title: "Node", width: "12%", cell: (copy) => html`<b>${copy.node}</b>` },
     {
       title: "State",
+      width: "9rem",
       cell: ({ state }) => html`<${Badge} tone=${TONES.get(state) ?? "bad"}>${state}<//>`,
     },
-    { title: "Position", cell: (copy) => html`<span class="mono">${token(copy.position)}</span>` },
-    { title: "Lag", cell: (copy) => html`<${Lag} records=${copy.lag} />` },
+    { title: "Position", width: "17rem", cell: position },
+    { title: "Lag", width: "8rem", cell: (copy) => html`<${Lag} records=${copy.lag} />` },
     { title: "Reported", cell: (copy) => html`<${Time} at=${copy.reported_at} ago />` },
-    copies.some(noteOf) && { title: "Note", cell: (copy) => html`<${Prose} text=${noteOf(copy)} />` },
+    copies.some(noteOf) && { title: "Note", cell: note },
   ];
 }
 
@@ -57,12 +63,13 @@ function Log({ log }) {
   const share = log.bytes / log.capacity;
   const size = html`${bytes(log.bytes)} of ${bytes(log.capacity)}
     <${Share} share=${share} tone=${share > NEARLY_FULL ? "bad" : ""} />`;
-  const records = log.last < log.first || !log.last ? "none" : `${number(log.first)} to ${number(log.last)}`;
+  const empty = !log.last || log.last < log.first;
+  const records = empty ? "none" : `${number(log.first)} to ${number(log.last)}`;
   const facts = [
     ["Size", log.capacity == null ? "unknown" : size],
-    ["Records", log.last == null ? "unknown" : records],
+    ["Records and barriers", log.last == null ? "unknown" : records],
     ["Floor", log.floor == null ? "unknown" : number(log.floor)],
-    ["Held by", log.held_by],
+    ["Held by", log.held_by || (log.floor != null && "no trim has run yet") || null],
     ["Last backup", log.last_backup_at ? html`<${Time} at=${log.last_backup_at} ago />` : "none"],
   ];
   const term = TERMS.find(([pattern]) => pattern.test(log.held_by))?.[1];
@@ -71,7 +78,9 @@ function Log({ log }) {
     ${log.error && html`<p class="banner bad" role="alert"><${Prose} text=${log.error} /></p>`}
     ${log.note && html`<p class="banner warn" role="status">${log.note}</p>`}
     ${log.blocked &&
-    html`<p class="banner warn">The floor cannot rise: the trim cannot read <b>${log.held_by}</b>.</p>`}
+    html`<p class="banner warn">
+      The floor cannot rise: the trim cannot read <b>${log.held_by}</b>.
+    </p>`}
     <${Facts} items=${facts} />
     ${term && !log.blocked && html`<p class="muted"><${Prose} text=${term} /></p>`}
     <${Table} label="Copies of ${log.log}" columns=${columns(log.nodes)} rows=${log.nodes}

@@ -30,7 +30,8 @@ function Tree({ title, pages, more, showMore }) {
   const isOpen = (id) => chosen[id] ?? pages.length <= OPEN_UP_TO;
   const toggle = ({ id, title: name }) =>
     html`<button type="button" class="twisty" aria-expanded=${isOpen(id)}
-      aria-label="Pages below ${name}" onClick=${() => setChosen({ ...chosen, [id]: !isOpen(id) })} />`;
+      aria-label="Pages below ${name}"
+      onClick=${() => setChosen({ ...chosen, [id]: !isOpen(id) })} />`;
   const name = ({ page, depth, branch }) => html`<div class="step" style=${{ "--depth": depth }}>
     ${branch ? toggle(page) : html`<span class="twisty" />`}
     <span class="label">
@@ -41,7 +42,7 @@ function Tree({ title, pages, more, showMore }) {
   const minor = (heading, width, cell) => ({ title: heading, width, cell, minor: true });
   const columns = [
     { title: "Page", cell: name },
-    minor("Owner", "9rem", ({ page }) => page.owner),
+    pages.some((page) => page.owner) && minor("Owner", "9rem", ({ page }) => page.owner),
     minor("Changed by", "9rem", ({ page }) => page.by),
     minor("Changed", "9rem", ({ page }) => html`<${Time} at=${page.edited} />`),
   ];
@@ -70,7 +71,8 @@ function Hits({ found: { hits, matched, indexing }, text }) {
     <p dir="auto">${marked(snippet, text)}</p>
   </li>`;
   const title = hits.length === HITS ? `The best ${HITS} pages` : counted(hits.length, "page");
-  return html`<${SearchNotes} indexing=${indexing} partial=${hits.length > 0 && matched === "some"} />
+  const partial = hits.length > 0 && matched === "some";
+  return html`<${SearchNotes} indexing=${indexing} partial=${partial} />
     ${hits.length
       ? html`<${Card} title=${title}><ol class="plain hits">${hits.map(hit)}</ol><//>`
       : html`<${Card}><${Empty} title="No pages match">Try fewer or other words.<//><//>`}`;
@@ -121,7 +123,8 @@ export default function Spaces({ query }) {
     }
     return [...groupBy(found.rows, (page) => page.space)].map(
       ([space, pages], index, all) => html`<${Tree} key=${space} title=${space} pages=${pages}
-        more=${found.more && index === all.length - 1} showMore=${() => setCount(count + PAGES)} />`,
+        more=${found.more && index === all.length - 1}
+        showMore=${() => setCount(count + PAGES)} />`,
     );
   }
   return html`<${DomainPage} domain="pages" title="Pages" controls=${controls} of=${result}>

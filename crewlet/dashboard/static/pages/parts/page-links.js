@@ -22,7 +22,8 @@ function addressOf(name, own) {
 export function linkByTitle(target, label, space) {
   const [name, section] = split(target);
   if (!name) return label || target;
-  return html`<a href=${href("pages", { ...addressOf(name, space), section })}>${label || target}</a>`;
+  const link = href("pages", { ...addressOf(name, space), section });
+  return html`<a href=${link}>${label || target}</a>`;
 }
 
 /** Return the renderer of a page's links. The node has resolved `page.links` through renames. */

@@ -22,7 +22,8 @@ export function TurnOn({ domain }) {
 
 function Lag({ answers }) {
   if (answers.some((answer) => !answer.lag)) return html`<${Badge} tone="warn">lag unknown<//>`;
-  const { records, seconds } = answers.map(({ lag }) => lag).sort((a, b) => b.records - a.records)[0];
+  const lags = answers.map(({ lag }) => lag);
+  const [{ records, seconds }] = lags.sort((a, b) => b.records - a.records);
   if (!records) return html`<span>no lag</span>`;
   const time = seconds ? `, ${duration(seconds)}` : "";
   return html`<${Badge} tone="warn">${counted(records, "record")} behind${time}<//>`;
@@ -74,7 +75,7 @@ function Refusal({ of: { error, reload, at } }) {
     <div>
       ${hint && html`<strong>The node refused this read: <code>${error.code}</code></strong>`}
       <p><${Prose} text=${hint ? detail : error.message} /></p>
-      ${hint && html`<p><${Prose} text=${hint} /> <a href="#/replication">See the replication</a></p>`}
+      ${hint && html`<p><${Prose} text=${hint} /> <a href="#/replication">Replication</a></p>`}
       ${age}
     </div>
     <button type="button" onClick=${reload}>Try again</button>
@@ -101,7 +102,8 @@ export function DomainPage({ domain, of, controls, children, ...head }) {
 export function SearchNotes({ indexing, partial }) {
   return html`${indexing &&
     html`<p class="banner" role="status">The search index is catching up: it may miss changes.</p>`}
-    ${partial && html`<p class="banner" role="status">Nothing has all the words. These have some.</p>`}`;
+    ${partial &&
+    html`<p class="banner" role="status">Nothing has all the words. These have some.</p>`}`;
 }
 
 /** The author of a change, and the turn that made it. */

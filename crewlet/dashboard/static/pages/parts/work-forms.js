@@ -101,14 +101,19 @@ export function Answer({ item, question, onClose }) {
     notify(`Answered ${question.by}`);
   }
   const option = (choice) =>
-    html`<label class="check"><input type="radio" name="choice" value=${choice} />${choice}</label>`;
-  return html`<${Confirm} title="Answer ${question.by}" label="Answer" run=${run} onClose=${onClose}>
+    html`<label class="check">
+      <input type="radio" name="choice" value=${choice} />${choice}
+    </label>`;
+  const title = `Answer ${question.by}`;
+  return html`<${Confirm} title=${title} label="Answer" run=${run} onClose=${onClose}>
     <div class="question"><${Markdown} text=${question.text} /></div>
     ${question.options &&
     html`<div class="options" role="radiogroup" aria-label="Options">
       ${question.options.map(option)}
     </div>`}
-    <${Field} label="Your answer"><textarea name="text" rows="3" required=${!question.options} /><//>
+    <${Field} label="Your answer">
+      <textarea name="text" rows="3" required=${!question.options} />
+    <//>
   <//>`;
 }
 

@@ -4,9 +4,13 @@ import { Badge } from "../../components.js";
 import { html } from "../../lib.js";
 import { href } from "../../router.js";
 
-export const STATES = new Map(
-  Object.entries({ todo: "To do", doing: "Doing", review: "Review", done: "Done", dropped: "Dropped" }),
-);
+export const STATES = new Map([
+  ["todo", "To do"],
+  ["doing", "Doing"],
+  ["review", "Review"],
+  ["done", "Done"],
+  ["dropped", "Dropped"],
+]);
 const STATE_TONES = new Map(Object.entries({ doing: "info", review: "warn", done: "good" }));
 const PRIORITY_TONES = new Map(Object.entries({ urgent: "bad", high: "warn" }));
 
