@@ -147,7 +147,7 @@ def _plan_text(plan: Mapping[str, Any]) -> str:
     lines = {
         "reason": plan["reason"],
         "kept": kept if plan["keeps_until"] else f"NOTHING: the copy of {plan['node']} is empty",
-        "given up": given_up + plan["trimmed"] * ", and the trimmed records before them",
+        "given up": given_up + plan["trimmed"] * ", and all other changes that this copy lacks",
         "replaced": [
             {copy["node"]: f"its copy up to {token(copy['position'])}"} for copy in plan["copies"]
         ]

@@ -177,6 +177,7 @@ async def test_another_log_is_refused_until_one_node_is_re_anchored(fleet, how):
     await beats()
     await refused("wrong_stream", a.get("a", "consistent_prefix"))
     await refused("wrong_stream", b.write(SET, "a", 1))
+    assert f"crewlet retention re-anchor {NAME}" in b.keeper.position().error
     fleet.broker.down = True
     await a.stop()
     assert a.file.db.execute("SELECT wrong_stream FROM log_checkpoint").get

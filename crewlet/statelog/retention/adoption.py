@@ -41,7 +41,6 @@ class Adoption:
         swap: Callable[[Path], Awaitable[None]],
     ) -> None:
         self.state = ""
-        self.no_copy = False
         self._replica, self._broker, self._scratch = replica, broker, scratch
         self._clock, self._swap = clock, swap
         self._rows = RetentionRows(broker.store)
@@ -53,7 +52,7 @@ class Adoption:
         before = self.state
         try:
             if await self._attempt():
-                self.state, self.no_copy = "", False
+                self.state = ""
                 return True
         except FAILURES as error:
             self.state = f"the adoption failed: {error}"
@@ -71,7 +70,6 @@ class Adoption:
     async def _attempt(self) -> bool:
         offers = await self.offers()
         readable = [offer for offer in offers if offer.version <= self._replica.domain.version]
-        self.no_copy = not offers
         if not offers:
             self.state = (
                 "no other node offers a copy; start a node that has one, bring back a backup with "

@@ -102,6 +102,11 @@ class LogKeeper:
             finding, error = "other_record", health.wrong_stream
         if self.verdict.action == "adopt" and self.adoption.state:
             error = f"{error}; {self.adoption.state}"
+        elif self.verdict.action == "wrong_stream":
+            error += (
+                "; bring the right broker back, or run "
+                f"`crewlet retention re-anchor {self._domain}` on the node with the newest copy"
+            )
         return NodePosition(
             node=self.replica.node_id,
             identity=at.identity,
