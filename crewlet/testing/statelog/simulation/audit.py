@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -199,7 +200,7 @@ class Audit:
         for op_id, attempts in self.attempts.items():
             op, outcomes = self.truth.operations[op_id], [one.outcome for one in attempts]
             closed = outcomes[-1] in ("rejected", "unchanged") or set(outcomes) == {"refused"}
-            if closed and op_id in self.truth.effects and not attempts[0].began < fork_s < 1e9:
+            if closed and op_id in self.truth.effects and not attempts[0].began < fork_s < math.inf:
                 self._fail("refused", f"{op_id} took effect, but was answered {outcomes}")
             if op.command is not EVICT:
                 calls += _calls(op, [one for one in attempts if one.began < fork_s], fork_s)
@@ -213,12 +214,12 @@ def _calls(op: Operation, attempts: list[Attempt], fork_s: float) -> list[Call]:
     action: Any = {"bump": "add", "purge": "set"}.get(name, name)
     value = args.new if isinstance(args, Swap) else None if name == "purge" else args.value
     expected = args.old if isinstance(args, Swap) else None
-    calls = []
+    calls: list[Call] = []
     for one in attempts:
         outcome = "unknown" if one.ended >= fork_s else _OUTCOMES.get(one.outcome, "refused")
         if one.ended < fork_s and one.outcome in ("rejected", "unchanged"):
             calls.clear()  # `finish` has checked that no earlier attempt took effect
-            outcome = {"swap": "rejected", "set": "done"}.get(name, "refused")  # type: ignore[assignment]
+            outcome = "rejected" if name == "swap" else "done" if name == "set" else "refused"
             action = "read" if name == "set" else action
         calls.append(
             Call(

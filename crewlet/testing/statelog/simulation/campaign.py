@@ -23,7 +23,7 @@ def _named(prefix: str, names: str) -> list[str]:
 _SHARED: Final = (
     *(f"fault.{kind}" for kind in (*CHANCES, *FAULTS)),
     *_named("fault", "disk_error stale_log_read stale_store_read"),
-    *_named("record", "applied rejected void copy raced expired evicted deleted"),
+    *_named("record", "applied rejected void copy raced expired evicted deleted overtaken"),
     *_named("write", "applied unchanged rejected pending unknown too_old"),
     *_named("write.refused", "behind deferred deleted evicted below_floor floor_unknown"),
     *_named("write.refused", "log_truncated wrong_stream"),
@@ -40,7 +40,7 @@ EXPECTED: Final[dict[Profile, tuple[str, ...]]] = {
     "statelog": (*_SHARED, "wakes.first", "wakes.again", "broker.request"),
     "statelog-core": (
         *_SHARED,
-        *_named("record", "abandoned overtaken"),
+        "record.abandoned",
         *_named("conflict", "Resend DecideAfter Refuse"),
         *_named("node", "foreign caught_up retained_again"),
         *_named("node.found", "trimmed recreated past_end other_record re_anchored"),

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 import msgspec
 
+from crewlet.broker.logs import LogError
 from crewlet.broker.memory.state_logs import StoredLog
 from crewlet.coordination.store import Entry
 from crewlet.statelog.retention.rows import Hold
@@ -14,6 +16,7 @@ from crewlet.testing.statelog.registers import NAME, REGISTERS
 from crewlet.testing.statelog.simulation.audit import Audit
 from crewlet.testing.statelog.simulation.callers import Callers
 from crewlet.testing.statelog.simulation.machine import DAY_S, Machine
+from crewlet.testing.statelog.simulation.model import STREAM, decoded
 from crewlet.testing.statelog.simulation.plan import Fault
 from crewlet.testing.statelog.simulation.world import SPEC, World
 
@@ -165,7 +168,11 @@ class Faults:
         if stuck and not done:
             machine = self._random.choice(stuck)
             self._world.runtime.spawn(machine.reanchor(), machine.life)
+            late = self._audit.truth.last_record
             await self._sleep(REANCHOR_S)
+            if late is not None and decoded(late.body).gen < self._audit.truth.head.copy.mark[0]:
+                with suppress(LogError):  # a request from before the re-anchor arrives after it
+                    await machine.logs.append(STREAM, late.subject, late.body)
 
     def kill(self, machine: Machine) -> None:
         if machine.life.alive:

@@ -86,7 +86,9 @@ def in_version_2(command: Command[Any]) -> Command[Any]:
     return replace(command, name=f"{command.name}2", decide=decide)
 
 
-ADD2, BUMP2, PURGE2 = map(in_version_2, (registers.ADD, registers.BUMP, registers.PURGE))
+ADD2: Final = in_version_2(registers.ADD)
+BUMP2: Final = in_version_2(registers.BUMP)
+PURGE2: Final = in_version_2(registers.PURGE)
 NEWER: Final = frozenset(command.name for command in (ADD2, BUMP2, PURGE2))
 
 

@@ -35,7 +35,9 @@ class LoopRuntime:
             work.close()
             return
         task = self._loop.create_task(work)
-        task.add_done_callback(lambda _: task.cancelled() or self._report(task.exception()))
+        task.add_done_callback(
+            lambda _: self._report(None if task.cancelled() else task.exception())
+        )
         life.at_end.append(task.cancel)
 
     async def sleep(self, delay_s: float) -> None:

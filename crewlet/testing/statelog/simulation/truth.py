@@ -45,6 +45,7 @@ class Truth:
         self.by_mark = {self.root.copy.mark: [self.root]}
         self.effects: dict[str, list[Version]] = {}
         self.operations: dict[str, Operation] = {}
+        self.last_record: LogEntry | None = None
         self.fork: Mark | None = None
         self.fork_s = float("inf")
         self._anchor: tuple[Author | None, Version] = (None, self.root)
@@ -83,6 +84,7 @@ class Truth:
         if len(after.copy.ledger) < len(before.copy.ledger):
             self._world.note("ledger.expired")
         self._add(entry, after)
+        self.last_record = entry
         if known == "applied":
             self._check_effect(record, before, after)
             after.op = record.op
