@@ -71,6 +71,12 @@ class Clients:
             await client.step()
             await asyncio.sleep(client.rng.uniform(0, 2 * PAUSE_S))
 
+    async def burst(self, rng: random.Random) -> None:
+        """Have all clients write one object, and return while the writes are under way."""
+        key = rng.choice(list(self.paths))
+        self._tasks += [asyncio.create_task(client.change(key)) for client in self.all]
+        await asyncio.sleep(rng.uniform(0.005, 0.06))
+
     async def finish(self) -> None:
         """Wait until each client has settled its last write."""
         self._ending = True
@@ -86,7 +92,12 @@ class Client:
         self.rng = rng
         self._clients, self._fleet, self._seen = clients, clients.fleet, clients.seen
         self._person = PEOPLE[number]
-        self._node = self._fleet.nodes[number % len(self._fleet.nodes)]
+        self._home = self._fleet.nodes[number % len(self._fleet.nodes)]
+
+    @property
+    def _node(self) -> NodeProcess:
+        """The client's own node, or any node while that one is down."""
+        return self._home if self._fleet.port(self._home) else self.rng.choice(self._fleet.nodes)
 
     async def create_object(self, kind: str, number: int) -> None:
         answer, tag = {}, f"object-{number}"
@@ -102,14 +113,17 @@ class Client:
             self._seen.calls.append(Call(key=key, action="set", value=tag, began=0, ended=0))
 
     async def step(self) -> None:
-        rng, tag = self.rng, f"w{next(self._clients.numbers)}"
-        key, path = rng.choice(list(self._clients.paths.items()))
-        kind, draw = key.split()[0], rng.random()
+        key, draw = self.rng.choice(list(self._clients.paths)), self.rng.random()
         if draw < 0.55:
-            await self.read(key, rng.choice(LEVELS))
+            await self.read(key, self.rng.choice(LEVELS))
         elif draw < 0.65:
-            await self._create(tag)
-        elif kind == "assignee":
+            await self._create(f"w{next(self._clients.numbers)}")
+        else:
+            await self.change(key)
+
+    async def change(self, key: str) -> None:
+        rng, tag, (kind, path) = self.rng, f"w{next(self._clients.numbers)}", key.split()
+        if kind == "assignee":
             await self._take(key, path, release=rng.random() < 0.4)
         elif kind == "comments":
             add = Call(key=key, action="add", value=1, began=0)

@@ -69,6 +69,7 @@ class Faults:
         fleet, node = self._fleet, self._fleet.nodes[number]
         await until(lambda: fleet.port(node), WAIT_S, f"{node.name} listens")
         self._note(kind, node.name)
+        await self._clients.burst(self._nodes_rng)
         if kind == "node kill":
             await fleet.take_down(node)
             await asyncio.sleep(length_s)
@@ -137,6 +138,7 @@ class Faults:
             leader = await fleet.leader(stream)
             server = leader or rng.choice(fleet.servers)
             self._note(kind, f"{server.name}, the leader of {stream}" if leader else server.name)
+            await self._clients.burst(rng)
             if kind == "server kill":
                 await server.kill()
                 await asyncio.sleep(length_s)
