@@ -163,6 +163,8 @@ NAMES: Final = {
     "actors.setbacks": {"Setbacks": "AcquireBackoff"},
     "actors.simulation.checkers": {"Brakes": "HeldSeats"},
     "actors.simulation.checkers.brakes": {"Brakes": "HeldSeats"},
+    "actors.simulation.faults": {"told": "format_decision"},
+    "actors.simulation.history": {"told": "format_record"},
     "actors.simulation.host": {"Office": "BrokerSession", "WatchWeather": "WatchFaults"},
     "actors.simulation.links": {"LinkedBroker": "SimulatedBroker"},
     "actors.simulation.site": {"Posting": "WorkloadMessage", "Site": "Environment"},

@@ -107,13 +107,13 @@ class Partition(Struct, frozen=True):
     @property
     def headroom(self) -> int | None:
         """The fewest deliveries that any of the messages has left; None if no count is known."""
-        stated = [h for letter in self.letters if (h := letter.headroom) is not None]
+        stated = [h for message in self.letters if (h := message.headroom) is not None]
         return min(stated) if stated else None
 
     @property
     def attempt(self) -> int:
         """The highest delivery count among the messages; 1 on a first try."""
-        return max((letter.delivery.count or 1 for letter in self.letters), default=1)
+        return max((message.delivery.count or 1 for message in self.letters), default=1)
 
 
 def headroom(count: int | None) -> int | None:

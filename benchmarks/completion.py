@@ -52,10 +52,10 @@ async def measure(
     report: Report, *, sync: Sync | None, at_once: int, rounds: int, count: int
 ) -> None:
     async with open_place(sync) as place:
-        wire = NatsConnection(place.address)
-        await wire.open(10.0)
+        connection = NatsConnection(place.address)
+        await connection.open(10.0)
         try:
-            forms = await _forms(place, Api(wire))
+            forms = await _forms(place, Api(connection))
             rates: dict[str, list[float]] = {form: [] for form in forms}
             for turn in range(rounds):
                 order = list(forms)
@@ -63,7 +63,7 @@ async def measure(
                 for form in order[shift:] + order[:shift]:
                     rates[form].append(await _rate(forms[form], count, at_once))
         finally:
-            await wire.close()
+            await connection.close()
     for form, measured in rates.items():
         ratios = [mine / limit for mine, limit in zip(measured, rates[LIMIT], strict=True)]
         report.add(
@@ -133,4 +133,4 @@ async def _batch(api: Api, keys: list[str], fence: Fence) -> None:
         if at == len(messages):
             await api.ask(subject, body, headers=headers | {COMMIT: "1"})
         else:
-            api.wire.send(subject, body, headers=headers)
+            api.connection.send(subject, body, headers=headers)

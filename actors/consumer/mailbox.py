@@ -123,13 +123,13 @@ class MailboxConsumer:
     def fetched(self, deliveries: tuple[Delivery, ...], now: float) -> None:
         """Decode the fetched deliveries. One that cannot be decoded is logged and dropped."""
         assert self.plan.consumed is not None
-        letters: list[ReceivedMessage] = []
+        messages: list[ReceivedMessage] = []
         spoiled: list[Delivery] = []
         policy = self.plan.consumed.retry()
         backoff = self.plan.consumed.backoff if policy is None else policy.backoff
         for delivery in deliveries:
             try:
-                letters.append(self.plan.consumed.read(delivery))
+                messages.append(self.plan.consumed.read(delivery))
             except ValueError as error:
                 spoiled.append(delivery)
                 log.error(
@@ -138,7 +138,7 @@ class MailboxConsumer:
                     position=delivery.position,
                     error=str(error)[:200],
                 )
-        self.step(signals.Pulled(tuple(letters), now, self.options(), tuple(spoiled), backoff))
+        self.step(signals.Pulled(tuple(messages), now, self.options(), tuple(spoiled), backoff))
         if self.machine.state is State.COLLECTING:
             reached("mid_batch_linger")
 

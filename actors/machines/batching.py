@@ -68,13 +68,13 @@ class BatchCollector:
         self._asked = 1 if self._probing else self._cap
         return Pull(self._asked, IDLE_WAIT_S)
 
-    def add(self, letters: Sequence[ReceivedMessage], now: float, options: BatchOptions) -> None:
+    def add(self, messages: Sequence[ReceivedMessage], now: float, options: BatchOptions) -> None:
         """Add the result of a pull. The first message fixes the cap and the linger deadline."""
         if not self._messages:
             self._cap = options.cap
             self._deadline = now + options.window_s
-            self._full = len(letters) >= self._asked
-        self._messages.extend(letters)
+            self._full = len(messages) >= self._asked
+        self._messages.extend(messages)
 
     def next_pull(self, now: float) -> Pull | None:
         """Return the next pull for this batch, or None if the batch is complete.

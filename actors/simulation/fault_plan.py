@@ -55,7 +55,7 @@ class Decision(Struct, frozen=True, array_like=True):
     text: str = ""
 
 
-def told(decision: Decision) -> str:
+def format_decision(decision: Decision) -> str:
     """Format a decision as one line: time, kind, node and length."""
     node = f"n{decision.node + 1}" if decision.node >= 0 else ""
     length = f"for {decision.length_s:g} s" if decision.length_s else ""

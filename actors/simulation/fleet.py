@@ -109,7 +109,7 @@ class Fleet:
         process.shuffle = knobs.shuffle
         host.process, host.runtime, host.leaving = process, None, False
         host.clock = ProcessClock(process, chance.uniform(-knobs.skew_s, knobs.skew_s))
-        host.wire = SimulatedConnection(self.world, process, host.line)
+        host.connection = SimulatedConnection(self.world, process, host.line)
         host.office = self.site.join(host)
         self.history.add("fault", node=host.name, inc=host.inc, code="boot")
         process.bring(self._begin, host, process)
@@ -131,7 +131,7 @@ class Fleet:
         process = host.process
         if process is None or not process.alive:
             return
-        host.wire.hold_back(self.chance.randint(0, self.plan.knobs.hold_back))
+        host.connection.hold_back(self.chance.randint(0, self.plan.knobs.hold_back))
         self.history.add("fault", node=host.name, inc=host.inc, code="crash", key=why)
         self._end(host, process)
         self.world.call_later(restart_s, self.boot, host)
@@ -140,11 +140,11 @@ class Fleet:
         process.kill()
         host.runtime = None
         host.points.clear()
-        office, wire = host.office, host.wire
+        office, connection = host.office, host.connection
         reached = host.line.up and not host.line.mute
         notices_s = host.line.latency() if reached else BROKER_NOTICES_S * self.chance.random()
         self.world.call_later(notices_s, office.gone)
-        wire.close()
+        connection.close()
         self._look_for_faults(process)
 
     def _look_for_faults(self, process: Process) -> None:
@@ -158,7 +158,7 @@ class Fleet:
         if process is None or not process.alive or process.stopped:
             return
         process.stop_after(calls)
-        host.wire.hold_back(self.chance.randint(0, self.plan.knobs.hold_back))
+        host.connection.hold_back(self.chance.randint(0, self.plan.knobs.hold_back))
         self.history.add("fault", node=host.name, inc=host.inc, code="pause", sent=length_s)
         self.world.call_later(length_s, self.resume, host, process)
 
@@ -167,7 +167,7 @@ class Fleet:
             self.history.add("fault", node=host.name, inc=host.inc, code="resume")
             process.resume()
             if host.process is process:
-                host.wire.let_go()
+                host.connection.let_go()
 
     def mend(self, host: Host) -> None:
         """The node's link works again."""

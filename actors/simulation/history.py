@@ -137,7 +137,7 @@ def named(record: Record) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value or name == "t"}
 
 
-def told(record: Record) -> str:
+def format_record(record: Record) -> str:
     """Format a record as one line: time, kind and the non-empty fields."""
     words = [
         f"{name}={value:g}" if isinstance(value, float) else f"{name}={value}"

@@ -54,7 +54,7 @@ class Host:
         self.inc = 0
         self.process: Process | None = None
         self.clock: ProcessClock
-        self.wire: SimulatedConnection
+        self.connection: SimulatedConnection
         self.office: BrokerSession
         self.broker: SimulatedBroker
         self.runtime: SeatRuntime | None = None

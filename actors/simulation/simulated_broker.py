@@ -62,7 +62,7 @@ class SimulatedBroker:
         self.log = SimulatedLog(host, storage)
         self._leased = _RecordedMailboxes(self.log, host, storage)
         self._host = host
-        self._wire = host.wire
+        self._connection = host.connection
         self._note = host.noter()
         self._client = client
         self._storage = storage
@@ -75,19 +75,19 @@ class SimulatedBroker:
     # -- requests -------------------------------------------------------------------------
 
     async def ensure(self, mailbox: Mailbox) -> bool:
-        return await self._wire.ask(partial(self._client.ensure, mailbox), late)
+        return await self._connection.ask(partial(self._client.ensure, mailbox), late)
 
     async def list(self, pattern: str) -> Sequence[MailboxState]:
-        return await self._wire.ask(partial(self._client.list, pattern), late)
+        return await self._connection.ask(partial(self._client.list, pattern), late)
 
     async def delete(self, mailbox: Mailbox) -> bool:
-        return await self._wire.ask(partial(self._client.delete, mailbox), late)
+        return await self._connection.ask(partial(self._client.delete, mailbox), late)
 
     async def publish(
         self, topic: str, body: bytes, *, message_id: str, within_s: float = PUBLISH_S
     ) -> Receipt:
         serve = partial(self._client.publish, topic, body, message_id=message_id)
-        return await self._wire.ask(serve, late, within_s)
+        return await self._connection.ask(serve, late, within_s)
 
     # -- attachments ----------------------------------------------------------------------
 

@@ -38,7 +38,7 @@ class SimulatedLog:
         self.on_message: Callable[[str], None] = lambda topic: None
         self.is_open: Callable[[Mailbox], bool] = lambda mailbox: False
         self._host = host
-        self._wire = host.wire
+        self._connection = host.connection
         self._inc = host.inc
         self._note = host.noter()
         self._storage = storage
@@ -53,27 +53,27 @@ class SimulatedLog:
 
     def _announce(self, topic: str, position: int) -> None:
         """At the broker's end."""
-        if self._behind or not self._wire.open:
+        if self._behind or not self._connection.open:
             return
         if late_s := self._host.watch.late_s:
-            delay_s = late_s * self._wire.line.random.random()
-            self._wire.world.call_later(delay_s, self._send, {topic: position})
+            delay_s = late_s * self._connection.line.random.random()
+            self._connection.world.call_later(delay_s, self._send, {topic: position})
         else:
             self._send({topic: position})
 
     def _send(self, positions: Mapping[str, int]) -> None:
-        self._wire.back(self._on_announced, positions, lost=self._missed)
+        self._connection.back(self._on_announced, positions, lost=self._missed)
 
     def _missed(self) -> None:
-        if not self._behind and self._wire.open:
+        if not self._behind and self._connection.open:
             self._behind = True
-            self._wire.world.call_later(HEARTBEAT_S, self.catch_up)
+            self._connection.world.call_later(HEARTBEAT_S, self.catch_up)
 
     def catch_up(self) -> None:
         """At the broker's end: announce what the process has missed."""
         if self._behind:
             self._behind = False
-            self._wire.back(self._on_caught_up, dict(self._storage.latest), lost=self._missed)
+            self._connection.back(self._on_caught_up, dict(self._storage.latest), lost=self._missed)
 
     def _on_caught_up(self, positions: Mapping[str, int]) -> None:
         if self._on_announced(positions):
@@ -92,7 +92,7 @@ class SimulatedLog:
     @property
     def connected(self) -> bool:
         """The client does not notice a cut in one direction."""
-        return self._wire.line.up or self._wire.line.down
+        return self._connection.line.up or self._connection.line.down
 
     def announced(self, mailbox: Mailbox) -> int:
         return self._latest.get(mailbox.topic, 0)
@@ -100,7 +100,7 @@ class SimulatedLog:
     async def exists(self, mailbox: Mailbox) -> bool:
         """Asks once: the simulation deletes no mailbox that a seat has attached."""
         if mailbox not in self._existing:
-            if not await self._wire.ask(partial(self._storage.log.exists, mailbox), late):
+            if not await self._connection.ask(partial(self._storage.log.exists, mailbox), late):
                 return False
             self._existing.add(mailbox)
         return True
@@ -109,7 +109,7 @@ class SimulatedLog:
         opening = not self.is_open(mailbox)
         if opening:
             await self.failpoint("before_reclaim")
-        state = await self._wire.ask(partial(self._storage.state, mailbox), late)
+        state = await self._connection.ask(partial(self._storage.state, mailbox), late)
         if opening and (seat := self._storage.seat_of(mailbox)):
             self._note("reclaim", seat=seat, pos=state.messages)
         return state
@@ -118,17 +118,17 @@ class SimulatedLog:
         self, mailbox: Mailbox, after: int, most: int, *, leader: bool, wait_s: float
     ) -> Sequence[StoredMessage]:
         read = partial(self._storage.read, mailbox, after, most, leader)
-        return await self._wire.ask(read, late, wait_s, read=True)
+        return await self._connection.ask(read, late, wait_s, read=True)
 
     async def remove(self, mailbox: Mailbox, removal: Removal) -> None:
-        line = self._wire.line
+        line = self._connection.line
         if line.ack_delay_s:
             await asyncio.sleep(line.random.random() * line.ack_delay_s)
         remove = partial(self._storage.remove, mailbox, removal, self._host.name, self._inc)
-        await self._wire.ask(remove, late)
+        await self._connection.ask(remove, late)
 
     async def load_attempts(self, mailbox: Mailbox) -> Sequence[Attempts]:
-        record = await self._wire.ask(partial(self._storage.log.load_attempts, mailbox), late)
+        record = await self._connection.ask(partial(self._storage.log.load_attempts, mailbox), late)
         await self.failpoint("after_reclaim")
         seat = self._storage.seat_of(mailbox)
         for one in record if seat else ():
@@ -139,20 +139,20 @@ class SimulatedLog:
         return record
 
     async def save_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
-        save = partial(self._store_attempts, mailbox, record, self._wire.world.now)
-        await self._wire.ask(save, late, SAVE_S, lost=partial(self._attempts_lost, mailbox))
+        save = partial(self._store_attempts, mailbox, record, self._connection.world.now)
+        await self._connection.ask(save, late, SAVE_S, lost=partial(self._attempts_lost, mailbox))
 
     def send_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
         if not self.connected:
             self._attempts_lost(mailbox)
             return
-        sent = self._wire.world.now
+        sent = self._connection.world.now
 
         def store() -> None:
             with contextlib.suppress(Unavailable):
                 run_at_once(self._store_attempts(mailbox, record, sent))
 
-        self._wire.send(store, lost=partial(self._attempts_lost, mailbox))
+        self._connection.send(store, lost=partial(self._attempts_lost, mailbox))
 
     async def _store_attempts(
         self, mailbox: Mailbox, record: Sequence[Attempts], sent: float
@@ -172,7 +172,7 @@ class SimulatedLog:
             self._add("dlq", delivery.mailbox, msg=delivery.message_id, seq=delivery.position,
                       dc=delivery.count or 0)  # fmt: skip
 
-        await self._wire.ask(store, late)
+        await self._connection.ask(store, late)
         await self.failpoint("after_dlq")
 
     # -- helpers --------------------------------------------------------------------------
@@ -180,7 +180,7 @@ class SimulatedLog:
     async def failpoint(self, name: str) -> None:
         """Never returns if the process is killed here."""
         if self._host.point(name):
-            await self._wire.process.create_future()
+            await self._connection.process.create_future()
 
     def _add(self, kind: str, mailbox: Mailbox, **fields: object) -> None:
         """Record what happened at the broker's end, also if the process is dead by now."""

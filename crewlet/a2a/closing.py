@@ -54,6 +54,6 @@ class ChannelCloser:
         await self._channels.advance(channel.id, Announced())
 
 
-def told(error: BrokerError | CrewletError) -> str:
+def format_error(error: BrokerError | CrewletError) -> str:
     """Format an error for the log."""
     return f"{type(error).__name__}: {error}"

@@ -19,7 +19,7 @@ from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError, Clock
 from crewlet import topics
 from crewlet.a2a.channel import ChannelReply, Owed
-from crewlet.a2a.closing import told
+from crewlet.a2a.closing import format_error
 from crewlet.a2a.events import request_id
 from crewlet.a2a.maintenance_rules import LATE_S, LATE_TRIES, SWEEP_S, Facts, GiveUp, due
 from crewlet.a2a.replies import ReplyOutbox
@@ -129,7 +129,7 @@ class ChannelMaintenance:
         try:
             await sweep
         except (BrokerError, CrewletError) as error:
-            log.warning("channels_not_swept", error=told(error))
+            log.warning("channels_not_swept", error=format_error(error))
 
     async def look(self, lease: SeatLease, only: Sequence[str] | None = None) -> None:
         """Sweep all channels, or `only` these. A failure on one does not block the others."""
@@ -147,7 +147,7 @@ class ChannelMaintenance:
                     return  # another node may be the singleton by now
                 await self._maintain(one, facts)
             except (BrokerError, CrewletError) as error:
-                log.warning("channel_not_swept", channel=one.channel.id, error=told(error))
+                log.warning("channel_not_swept", channel=one.channel.id, error=format_error(error))
 
     async def _maintain(self, stored: StoredChannel, facts: Facts) -> None:
         channel = stored.channel
@@ -198,7 +198,7 @@ class ChannelMaintenance:
         try:
             return await self._broker.store.watch(CHANNELS, "", on_entry)
         except StoreUnavailable as error:
-            log.warning("channels_not_watched", error=told(error))
+            log.warning("channels_not_watched", error=format_error(error))
             return None
 
     # -- dead letters -----------------------------------------------------------------
@@ -218,7 +218,7 @@ class ChannelMaintenance:
         try:
             return await self._broker.subscribe(topics.DEAD_LETTERS, on_dead_letter)
         except BrokerError as error:
-            log.warning("dead_letters_not_subscribed", error=told(error))
+            log.warning("dead_letters_not_subscribed", error=format_error(error))
             return None
 
 

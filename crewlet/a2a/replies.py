@@ -11,7 +11,7 @@ from actors.delivery import ReceivedMessage
 from actors.failpoints import reached
 from actors.ports import BrokerError
 from crewlet.a2a.channel import Channel, ChannelReply, Owed, over
-from crewlet.a2a.closing import ChannelCloser, told
+from crewlet.a2a.closing import ChannelCloser, format_error
 from crewlet.a2a.events import request_id
 from crewlet.a2a.store import ChannelStore
 from crewlet.errors import CrewletError, ReplyRefused
@@ -44,7 +44,7 @@ class ReplyOutbox:
 
         A rerun would not help, so the reason only goes into the turn's completion event.
         """
-        asked_on = await self._asked_on(finished.handle, finished.letters)
+        asked_on = await self._asked_on(finished.handle, finished.messages)
         refused = [await self._keep(finished, channel) for channel in asked_on]
         return "; ".join(filter(None, refused))
 
@@ -55,9 +55,9 @@ class ReplyOutbox:
             trace=finished.trace,
             by=finished.handle,
             turn_id=finished.turn_id,
-            work_key=work_key(message.id for message in finished.letters),
+            work_key=work_key(message.id for message in finished.messages),
             epoch=finished.epoch,
-            proof=finished.letters[0].id,
+            proof=finished.messages[0].id,
         )
         try:
             await self._channels.advance(channel_id, Owed(reply))
@@ -67,15 +67,15 @@ class ReplyOutbox:
         reached("after_answer_kept")
         return ""
 
-    async def send(self, handle: str, letters: Sequence[ReceivedMessage]) -> str:
+    async def send(self, handle: str, messages: Sequence[ReceivedMessage]) -> str:
         """Send the stored answers. The question's next delivery or the sweep retries a failure."""
         try:
             sent = [
-                await self._send(handle, channel, [message.id for message in letters])
-                for channel in await self._asked_on(handle, letters)
+                await self._send(handle, channel, [message.id for message in messages])
+                for channel in await self._asked_on(handle, messages)
             ]
         except (BrokerError, CrewletError) as error:
-            log.warning("answer_not_sent", seat=handle, error=told(error))
+            log.warning("answer_not_sent", seat=handle, error=format_error(error))
             return ""
         return "; ".join(filter(None, sent))
 
@@ -97,12 +97,12 @@ class ReplyOutbox:
         elif channel.state == "closed":
             await self._closing.announce(channel)
 
-    async def _asked_on(self, handle: str, letters: Sequence[ReceivedMessage]) -> Sequence[str]:
+    async def _asked_on(self, handle: str, messages: Sequence[ReceivedMessage]) -> Sequence[str]:
         """The channels that these messages ask the seat to answer on.
 
         A message counts if it is a question, or the end of a run that a question started.
         """
-        events = [event_of(message) for message in letters]
+        events = [event_of(message) for message in messages]
         found = [e.value("channel_id", str, "") for e in events if e.type == types.A2A_REQUEST]
         ends = [e for e in events if e.type in (types.RUN_COMPLETED, types.RUN_FAILED)]
         worked = {id for e in ends for id in e.value("triggers", tuple[str, ...], ())}

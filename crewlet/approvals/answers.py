@@ -47,7 +47,7 @@ class TakeVerdicts:
 
     async def __call__(self, work: PendingTurn) -> Defer | None:
         handle = work.seat.handle
-        for message in work.letters:
+        for message in work.messages:
             waiting = [run for run in self._runs.of(handle) if run.request and not run.over]
             if not waiting:
                 break

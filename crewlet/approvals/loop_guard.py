@@ -105,7 +105,7 @@ class LoopGuard:
 
     async def __call__(self, work: PendingTurn) -> Defer | Nak | None:
         company = self._company()
-        wakes = {one.id: wake_of(event_of(one), company) for one in work.letters}
+        wakes = {one.id: wake_of(event_of(one), company) for one in work.messages}
         # The notice of one held seat would otherwise have all other followers held too.
         work.finish([id for id, wake in wakes.items() if wake.is_notice])
         wakes = {id: wake for id, wake in wakes.items() if wake.conversation and not wake.is_notice}
@@ -147,7 +147,7 @@ class LoopGuard:
         self, work: PendingTurn, run: Run | None, conversation: str, wakes: dict[str, Wake]
     ) -> Nak | None:
         """Move the messages into the run. A person's act ends the run, and queues behind them."""
-        events = [event_of(one) for one in work.letters if one.id in wakes]
+        events = [event_of(one) for one in work.messages if one.id in wakes]
         held = tuple(encode(event).decode() for event in events)
         run = run or await self._ask(work, conversation, events[-1])
         assert run.request is not None

@@ -91,7 +91,7 @@ class EmbeddedBroker(JetStreamBroker):
         message, so a long backlog would otherwise use up the reserve."""
         if topic.startswith(_EVENTS):
             if self._server.space.scarce:
-                self._wire.check_live()
+                self._connection.check_live()
                 if not self._dropped_events:
                     log.error("event_history_suspended", note="the broker's disk is almost full")
                 self._dropped_events += 1
@@ -174,7 +174,7 @@ class LeafBroker(EmbeddedBroker):
     async def _provision(self) -> None:
         """Raises Unavailable, which is retried, until the leaf has a link to a member."""
         self._link.start()
-        if not self._wire.connected:
+        if not self._connection.connected:
             reason = self._link.trouble or "none answered yet"
             raise Unavailable(f"the leaf has no connection to a member: {reason}")
         try:

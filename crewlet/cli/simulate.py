@@ -268,7 +268,7 @@ def _show(
     tasks: list[Task],
     out: Output,
 ) -> None:
-    from actors.simulation.history import told
+    from actors.simulation.history import format_record
 
     if out.format != "table":
         out.one(encode(simulated.row(summary, found, tasks[0])))
@@ -276,7 +276,9 @@ def _show(
     for place, outcome in enumerate(broken):
         task = _task(tasks, outcome.seed)
         if place < SHRUNK:
-            sink.write_text("".join(f"  {told(record)}\n" for record in outcome.last[-20:]))
+            sink.write_text(
+                "".join(f"  {format_record(record)}\n" for record in outcome.last[-20:])
+            )
         for one in (one for one in summary.violations if one.seed == outcome.seed):
             sink.write_text(simulated.sentence(one) + "\n")
         if outcome.seed in found:

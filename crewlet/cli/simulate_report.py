@@ -95,12 +95,12 @@ def again(task: Task) -> str:
 
 def fewest(decisions: Decisions) -> str:
     """Format the shrunk decisions: their count, then one per line."""
-    from actors.simulation.fault_plan import told
+    from actors.simulation.fault_plan import format_decision
 
     if not decisions:
         return "  it needs no fault at all\n"
     are = "is" if len(decisions) == 1 else "are"
-    lines = [f"    {told(one)}\n" for one in decisions]
+    lines = [f"    {format_decision(one)}\n" for one in decisions]
     return f"  {counted(len(decisions), 'decision')} {are} enough:\n" + "".join(lines)
 
 

@@ -113,7 +113,7 @@ class Tracing:
 
     def _turn_ended(self, attempt: Attempt, result: Settlement | BaseException) -> None:
         try:
-            triggers = [event_of(message) for message in attempt.work.letters]
+            triggers = [event_of(message) for message in attempt.work.messages]
             turn, end = attempt.turn, self._end_of(attempt, result)
             text = turn.text if self._content else ""
             agent_id, trace = attempt.work.seat.agent_id, attempt.trace
@@ -133,8 +133,8 @@ class Tracing:
         failures = (ABANDONED, UNAVAILABLE, MISCONFIGURED)
         return TurnEnd(
             at=at,
-            outcome=result.word,
-            failed=isinstance(settled, Nak) or result.word in failures,
+            outcome=result.outcome_name,
+            failed=isinstance(settled, Nak) or result.outcome_name in failures,
             spend=spend,
             answer=(answer or "") if self._content else "",
             reason=reason if self._content else "",

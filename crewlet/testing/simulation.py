@@ -27,7 +27,7 @@ from actors.simulation import fault_plan as faults
 from actors.simulation.checkers import Rules, Violation
 from actors.simulation.fault_plan import PROFILES, Decision, Knobs, Plan, Profile, plan
 from actors.simulation.fleet import Fleet
-from actors.simulation.history import Record, told
+from actors.simulation.history import Record, format_record
 from actors.simulation.run import Outcome, run
 from actors.simulation.shrink import shrink
 from crewlet.commit import commit
@@ -267,7 +267,7 @@ def _compare(seed: int, one: _Played, other: _Played) -> None:
         return
     both = itertools.zip_longest(one.records, other.records)
     here, there = next((pair for pair in both if pair[0] != pair[1]), (None, None))
-    texts = [told(record).strip() if record else "nothing" for record in (here, there)]
+    texts = [format_record(record).strip() if record else "nothing" for record in (here, there)]
     raise Different(
         f"seed {seed} gave two different runs: {texts[0]!r} in one, {texts[1]!r} in the other. "
         "The handler or an invariant depends on the wall clock, its own randomness, "
@@ -376,9 +376,9 @@ def _failure_text(outcome: Outcome, smallest: Plan, about: Sequence[str]) -> str
         [
             f"seed {outcome.seed}, profile {outcome.profile}, crewlet {commit()}: "
             f"{first.invariant} at {first.t:.3f} s, step {first.step}: {first.text}",
-            *(told(record) for record in outcome.last[-SHOWN:]),
+            *(format_record(record) for record in outcome.last[-SHOWN:]),
             "1 decision is enough:" if count == 1 else enough,
-            *(f"  {faults.told(one)}" for one in smallest.decisions),
+            *(f"  {faults.format_decision(one)}" for one in smallest.decisions),
             *about,
         ]
     )

@@ -46,23 +46,23 @@ class Stopped(Struct, frozen=True):
 
 
 class Settlement(Struct, frozen=True):
-    """How the turn's messages are settled, and the outcome name (`word`) for the event log.
+    """How the turn's messages are settled, and the outcome's name for the event log.
 
     `run_id` is set if the turn continues as a long run.
     """
 
     settled: Settled
-    word: str
+    outcome_name: str
     run_id: str = ""
 
     @property
     def stopped(self) -> bool:
-        return self.word == STOPPED
+        return self.outcome_name == STOPPED
 
 
 def resumed_turn_id(work: PendingTurn) -> str:
     """The id of the suspended turn that these messages resume; empty for a new turn."""
-    return next(filter(None, (resumed_turn(event_of(message)) for message in work.letters)), "")
+    return next(filter(None, (resumed_turn(event_of(message)) for message in work.messages)), "")
 
 
 def settlement_of(settled: Settled) -> Settlement:

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.events import Event, Trace
-from crewlet.turns.constituent import Constituent, constituent_of, told_at, whatever_of
+from crewlet.turns.constituent import Constituent, constituent_of, format_time, whatever_of
 
 NOTHING_NEW: Final = "(no new content)"
 SAID_AGAIN: Final = "(no new content: the same is said again below)"
@@ -147,7 +147,7 @@ def _is_repeated(one: Constituent, later: Sequence[Constituent]) -> bool:
 
 def _head(one: Constituent) -> str:
     """One line with sender, time, event type and addressee, even if a name contains line breaks."""
-    line = f"**{_sender(one)}** · {told_at(one)} · {_line(one.event_type)}"
+    line = f"**{_sender(one)}** · {format_time(one)} · {_line(one.event_type)}"
     return f"{line} · {TO_YOU}" if one.addressed else line
 
 

@@ -15,7 +15,7 @@ class CompletedTurn(Struct, frozen=True, kw_only=True):
 
     handle: str
     turn_id: str
-    letters: tuple[ReceivedMessage, ...]
+    messages: tuple[ReceivedMessage, ...]
     answer: str
     trace: Trace
     at: datetime

@@ -38,7 +38,7 @@ class CompletionRecorder:
         after the completion. Returns the outboxes' notes, or None if the result stays unknown.
         Raises Fenced if another node owns the seat.
         """
-        messages, shown_keys = turn.letters, (message_key(one) for one in shown)
+        messages, shown_keys = turn.messages, (message_key(one) for one in shown)
         ids = list(dict.fromkeys((*(message.id for message in messages), *shown_keys)))
 
         def failed(error: Exception) -> None:
@@ -78,5 +78,5 @@ class CompletionRecorder:
 
     async def send(self, turn: CompletedTurn) -> list[str]:
         """Send the stored replies of a recorded turn."""
-        handle, messages = turn.handle, turn.letters
+        handle, messages = turn.handle, turn.messages
         return [await outbox.send(handle, messages) for outbox in self._services.outboxes]

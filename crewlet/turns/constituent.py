@@ -142,7 +142,7 @@ def _readable(fields: Mapping[str, Any]) -> dict[str, Any]:
     return readable
 
 
-def told_at(one: Constituent) -> str:
+def format_time(one: Constituent) -> str:
     """The time of the message according to its source, else the event's timestamp."""
     try:
         return _in_utc(msgspec.convert(one.metadata.get("timestamp"), datetime))

@@ -46,7 +46,7 @@ class GuardEvents:
         self._clock = services.clock
 
     async def announce(self, work: PendingTurn, turn_id: str, guard: Guard, reason: str) -> None:
-        triggers = [event_of(message) for message in work.letters]
+        triggers = [event_of(message) for message in work.messages]
         for trigger in triggers:
             now = self._clock.now()
             skip = trigger_skipped(
@@ -62,7 +62,7 @@ class GuardEvents:
 
     async def breach(self, work: PendingTurn, turn_id: str, guard: Guard, reason: str) -> None:
         """Record only the guard breach of the turn, without skipping its triggers."""
-        triggers = [event_of(message) for message in work.letters]
+        triggers = [event_of(message) for message in work.messages]
         body = TurnGuardBreach(
             turn_id=turn_id,
             agent_id=work.seat.agent_id,

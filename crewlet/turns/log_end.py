@@ -47,6 +47,6 @@ async def end_log(attempt: Attempt, outcome: Outcome | Stopped) -> Settlement | 
         return None
     log.warning("conversation_log_unavailable", seat=attempt.handle, error=str(failure))
     reason = f"the conversation log is unavailable: {failure}"
-    if is_leased(attempt.work.letters[0].delivery):
+    if is_leased(attempt.work.messages[0].delivery):
         return Settlement(FreeDefer(reason, AGAIN_S), "defer")
     return settlement_of(Defer(reason, AGAIN_S))

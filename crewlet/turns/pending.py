@@ -42,18 +42,18 @@ class PendingTurn:
         self.seat = at.seat
         self.handler = at.handler
         self.timeout_s = at.timeout_s
-        self.letters = partition.letters
+        self.messages = partition.letters
         self.trigger: Trigger | None = None
         self._done: list[str] = []
 
     def finish(self, ids: Collection[str]) -> None:
         """Mark these messages as done: they are acked whatever happens to the rest."""
-        self._done += [message.id for message in self.letters if message.id in ids]
-        self.letters = tuple(message for message in self.letters if message.id not in ids)
+        self._done += [message.id for message in self.messages if message.id in ids]
+        self.messages = tuple(message for message in self.messages if message.id not in ids)
 
     def outcome(self, rest: Outcome) -> Outcome | PartialOutcome:
         """The outcome of the whole partition, given that of the remaining messages."""
-        return PartialOutcome(tuple(self._done), rest) if self._done and self.letters else rest
+        return PartialOutcome(tuple(self._done), rest) if self._done and self.messages else rest
 
 
 Step: TypeAlias = Callable[[PendingTurn], Awaitable[Outcome | None]]

@@ -49,7 +49,7 @@ class TurnPipeline:
         for step in self._steps:
             if (outcome := await step(work)) is not None:
                 return work.outcome(outcome)
-            if not work.letters:
+            if not work.messages:
                 return Ack()
         async with self._turns.slot():
             # Check again: the steps and the wait for a slot took time.

@@ -52,7 +52,7 @@ class TurnRunner:
 
     async def run(self, work: PendingTurn) -> Settled:
         turn_id = resumed_turn_id(work) or new_turn_id()
-        trace = event_of(work.letters[0]).trace.child()
+        trace = event_of(work.messages[0]).trace.child()
         try:
             attempt = await self._new_attempt(work, turn_id, trace)
             if (tracing := self._services.tracing) is None:
@@ -69,7 +69,7 @@ class TurnRunner:
     async def _attempt(self, attempt: Attempt) -> Settlement:
         """Record the start of the turn, call the handler and act on its outcome."""
         turns, turn = self._services.turns, attempt.turn
-        key = attempt.work.letters[0].key
+        key = attempt.work.messages[0].key
         running = RunningTurn(
             turn.turn_id,
             attempt.handle,
@@ -97,9 +97,9 @@ class TurnRunner:
     async def _new_attempt(self, work: PendingTurn, turn_id: str, trace: Trace) -> Attempt:
         assert work.trigger is not None, "CoalesceMessages sets the trigger"
         started = self._clock.now()
-        timeout_s = timeout_of(work.letters, work.timeout_s)
+        timeout_s = timeout_of(work.messages, work.timeout_s)
         turn = build_turn(
-            work.letters,
+            work.messages,
             work.trigger,
             seat=work.seat,
             company=self._services.company().name,
@@ -175,7 +175,7 @@ class TurnRunner:
         completion = turn_events.completed(attempt, settlement, self._clock.now())
         self._services.turns.record_outcome(attempt.handle, settlement.settled)
         publishes = [self._queue.record(completion)]
-        if settlement.word == FINISHED and isinstance(settlement.settled, Ack):
+        if settlement.outcome_name == FINISHED and isinstance(settlement.settled, Ack):
             publishes.append(self._reflect(attempt, settlement.settled))
         try:
             await asyncio.gather(*publishes)

@@ -69,7 +69,7 @@ class TurnSettler:
             case Unavailable() | Misconfigured():
                 return await self._unavailable(attempt, outcome)
             case Defer():
-                if attempt.work.letters[0].delivery.is_strict:
+                if attempt.work.messages[0].delivery.is_strict:
                     return Settlement(HandlerDefer(outcome.reason, outcome.retry_after_s), "defer")
                 return settlement_of(outcome)
             case Stopped():
@@ -96,7 +96,7 @@ class TurnSettler:
         handler = attempt.work.handler
         assert handler is not None
         await self._services.outages.over_budget(attempt.handle, handler, outcome)
-        defer = FreeDefer if is_leased(attempt.work.letters[0].delivery) else Defer
+        defer = FreeDefer if is_leased(attempt.work.messages[0].delivery) else Defer
         return Settlement(defer(outcome.reason, 1.0), OVER_BUDGET)
 
     async def _unavailable(
@@ -108,12 +108,15 @@ class TurnSettler:
         """
         handler, outages = attempt.work.handler, self._services.outages
         assert handler is not None
-        first = attempt.work.letters[0]
-        word, blame = MISCONFIGURED, "provider"
+        first = attempt.work.messages[0]
+        outcome_name, blame = MISCONFIGURED, "provider"
         if isinstance(outcome, PostDelayed):
-            word = UNAVAILABLE
+            outcome_name = UNAVAILABLE
         elif isinstance(outcome, Unavailable):
-            word, blame = UNAVAILABLE, outages.classify_failure(attempt.handle, handler, first.id)
+            outcome_name, blame = (
+                UNAVAILABLE,
+                outages.classify_failure(attempt.handle, handler, first.id),
+            )
         if blame == "message":
             await outages.provider_recovered(attempt.handle)
             return settlement_of(nak(f"{CHOKES}: {outcome.reason}"))
@@ -127,15 +130,17 @@ class TurnSettler:
             free=free,
         )
         if blame == "unclear":  # a nak lets the seat's other messages go first
-            return Settlement((FreeNak if free else Nak)(outcome.reason), word)
-        return Settlement((FreeDefer if free else Defer)(outcome.reason, outage.wait_s), word)
+            return Settlement((FreeNak if free else Nak)(outcome.reason), outcome_name)
+        return Settlement(
+            (FreeDefer if free else Defer)(outcome.reason, outage.wait_s), outcome_name
+        )
 
     async def _got_through(self, attempt: Attempt, outcome: Outcome) -> None:
         """End the seat's outage, if any. A nak does not count as a provider success for others."""
-        handler, letters = attempt.work.handler, attempt.work.letters
+        handler, messages = attempt.work.handler, attempt.work.messages
         await self._services.outages.provider_recovered(attempt.handle)
         if handler is not None and not isinstance(outcome, Nak):
-            ids = tuple(message.id for message in letters)
+            ids = tuple(message.id for message in messages)
             self._services.outages.turn_succeeded(attempt.handle, handler, ids)
 
     async def _timed_out(self, attempt: Attempt, outcome: TimedOut) -> Settlement:
@@ -144,7 +149,7 @@ class TurnSettler:
         A scheduled turn also records a guard breach, because no sender would notice the failure.
         """
         work, turn_id = attempt.work, attempt.turn.turn_id
-        if is_scheduled(work.letters):
+        if is_scheduled(work.messages):
             await self._guard_events.breach(work, turn_id, "scheduled_timeout", outcome.reason)
         return settlement_of(Nak(outcome.reason))
 
@@ -231,7 +236,7 @@ class TurnSettler:
         return CompletedTurn(
             handle=work.seat.handle,
             turn_id=turn_id,
-            letters=work.letters,
+            messages=work.messages,
             answer=answer,
             trace=trace,
             at=self._clock.now(),

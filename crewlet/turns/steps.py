@@ -87,12 +87,12 @@ class OfferRunAnswers:
             return Defer(UNRECORDED, retry_after_s=ANSWER_RETRY_S)
         if taken is not None:
             work.finish([taken.id])
-        held = await self._runs.holding(work) if work.letters else ""
+        held = await self._runs.holding(work) if work.messages else ""
         return Defer(f"held: {held}", retry_after_s=ANSWER_RETRY_S) if held else None
 
     async def _offered(self, work: PendingTurn) -> ReceivedMessage | None:
         """The message that a run accepted, if any."""
-        for message in work.letters:
+        for message in work.messages:
             event = event_of(message)
             run = self._runs.asked(work.seat.handle, event, partial(self._writer, event))
             if run is None or _is_near_delivery_limit(message):
@@ -121,7 +121,7 @@ class CoalesceMessages:
         self._clock = clock
 
     async def __call__(self, work: PendingTurn) -> Nak | None:
-        events = [event_of(message) for message in work.letters]
+        events = [event_of(message) for message in work.messages]
         if not events:
             return None
         try:
@@ -138,7 +138,7 @@ class CoalesceMessages:
         The order matters: a completed turn must not rerun because a later publish failed. The
         copies keep their event ids, so the ledger also recognises a redelivered original.
         """
-        handle, (_, *tail) = work.seat.handle, work.letters
+        handle, (_, *tail) = work.seat.handle, work.messages
         log.warning("partition_not_mergeable", seat=handle, key=work.partition.key, error=fault)
         for message in tail:
             try:
@@ -146,7 +146,7 @@ class CoalesceMessages:
             except (BrokerError, CrewletError) as error:
                 return Nak(f"{NOT_TAKEN_APART}: {fault}; {error}"[:500])
         work.finish([message.id for message in tail])
-        work.trigger = coalesce([event_of(work.letters[0])])
+        work.trigger = coalesce([event_of(work.messages[0])])
         return None
 
     async def _requeue(self, handle: str, message: ReceivedMessage) -> None:
@@ -177,9 +177,9 @@ class CoalesceMessages:
 async def drop_duplicates(work: PendingTurn) -> None:
     """Keep only the first message of each id."""
     first: dict[str, ReceivedMessage] = {}
-    for message in work.letters:
+    for message in work.messages:
         first.setdefault(message.id, message)
-    work.letters = tuple(first.values())
+    work.messages = tuple(first.values())
 
 
 class CheckHolds:
@@ -218,11 +218,11 @@ class SkipCompleted:
         self._outboxes = outboxes
 
     async def __call__(self, work: PendingTurn) -> None:
-        keys = {one.id: key for one in work.letters if (key := _source_key(one))}
-        ids = [*(one.id for one in work.letters), *keys.values()]
+        keys = {one.id: key for one in work.messages if (key := _source_key(one))}
+        ids = [*(one.id for one in work.messages), *keys.values()]
         rows = await self._ledger.worked(work.seat.handle, list(dict.fromkeys(ids)))
         worked: list[str] = []
-        for message in work.letters:
+        for message in work.messages:
             row, reason = rows.get(message.id), ALREADY_WORKED
             if row is None:
                 row, reason = rows.get(keys.get(message.id, "")), ANSWERED_IN_THREAD

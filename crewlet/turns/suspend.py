@@ -81,7 +81,7 @@ class TurnSuspender:
             agent_id=work.seat.agent_id,
             partition_key=turn.conversation.partition_key,
             conversation_identity=turn.conversation.conversation_identity,
-            triggers=triggers_of([event_of(message) for message in work.letters]),
+            triggers=triggers_of([event_of(message) for message in work.messages]),
             traceparent=turn.traceparent,
             depth=turn.delegation_depth,
             chain=turn.delegation_chain,

@@ -65,16 +65,17 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         agent_role=seat.handle,
         triggers=tuple(event.id for event in turn.events),
         conversation_key=turn.conversation.conversation_identity,
-        outcome=settlement.word,
+        outcome=settlement.outcome_name,
         answer=outcome.answer if isinstance(outcome, Ack) else None,
         reason=reason,
-        failed=isinstance(outcome, Nak) or settlement.word == ABANDONED,
+        failed=isinstance(outcome, Nak) or settlement.outcome_name == ABANDONED,
         suspended=settlement.run_id or None,
         stopped=settlement.stopped,
         duration_s=(now - attempt.started).total_seconds(),
         work_item=turn.work_item or UNSET,
         spend=UNSET if spend is None else spend,
-        summary=end_in_words(seat.handle, settlement.word, reason) + (used and f" ({used})"),
+        summary=end_in_words(seat.handle, settlement.outcome_name, reason)
+        + (used and f" ({used})"),
     )
     return Event.new(types.AGENT_TURN_COMPLETED, at=now, trace=attempt.trace.child(), body=body)
 

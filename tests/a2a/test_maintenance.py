@@ -75,7 +75,7 @@ class Fixture:
         finished = CompletedTurn(
             handle="qa",
             turn_id=f"turn of {epoch}",
-            letters=(asked(channel),),
+            messages=(asked(channel),),
             answer=text,
             trace=Trace.root(),
             at=self.clock.at,

@@ -49,7 +49,7 @@ def test_an_abandon_drops_verdicts_that_wait_for_a_connection(
                 await client.abandon(attachment)
             proxy.let_go()
             await until(lambda: client.connected)
-            await client._wire.barrier(5.0)
+            await client._connection.barrier(5.0)
 
             async def applied() -> bool:
                 (state,) = await peer.list(shared().topic)
@@ -93,7 +93,7 @@ def test_an_abandon_drops_an_unconfirmed_requeue(tmp_path: Path) -> None:
             await asyncio.wait({settling})
             proxy.let_go()
             await until(lambda: client.connected)
-            await client._wire.barrier(5.0)
+            await client._connection.barrier(5.0)
             successor = await peer.attach(shared(), 2)
             assert await peer.fetch(successor, 5, 0.3) == []
             assert await peer.outstanding(shared()) == {one.position}

@@ -95,7 +95,7 @@ def test_a_refused_subscription_is_named_and_keeps_the_connection(tmp_path):
     async def play():
         config = f"{JETSTREAM}\nmax_subscriptions: {SUBSCRIPTIONS}"
         async with client_at(tmp_path, config) as client:
-            first = client._wire._client
+            first = client._connection._client
             seats = [box(f"seat-{at}") for at in range(SUBSCRIPTIONS + 1)]
             for seat in seats:
                 await client.ensure(seat)
@@ -105,7 +105,7 @@ def test_a_refused_subscription_is_named_and_keeps_the_connection(tmp_path):
                     await client.subscribe(topics.EVENTS, lambda *_: None)
             await send(client, seats[-1], "a")
             assert await work(client, attachments[-1], 1) == ["a"]
-            assert client._wire._client is first and not first.stats["reconnects"]
+            assert client._connection._client is first and not first.stats["reconnects"]
 
     with capture_logs() as logs:
         asyncio.run(play())
@@ -138,7 +138,7 @@ def test_backlogs_stay_below_the_default_max_pending(kind, mailboxes, messages, 
                 for _ in range(messages):
                     await client.publish(mailbox.topic, b"x" * size, message_id="")
             await asyncio.gather(*(drain(client, mailbox) for mailbox in boxes))
-            assert client._wire._client.stats["reconnects"] == 0
+            assert client._connection._client.stats["reconnects"] == 0
 
     asyncio.run(asyncio.wait_for(play(), 100))
 
@@ -234,7 +234,7 @@ def test_other_applications_keep_their_subjects(tmp_path):
             await client.publish("crewlet.orders.seen", b"x", message_id="1")
             for subject in ("orders", "orders.count", "dlq.orders"):
                 with pytest.raises(NoResponders):
-                    await client._wire.request(subject, wait_s=5)
+                    await client._connection.request(subject, wait_s=5)
             theirs = {"name": "THEIRS", "subjects": ["orders.>", "dlq.orders.>"]}
             await client._api.call("STREAM.CREATE.THEIRS", theirs)
             with pytest.raises(BrokerRefused, match="its own account"):

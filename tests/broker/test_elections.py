@@ -33,7 +33,7 @@ def test_an_election_renews_the_pull_and_leaves_a_peers_message_alone(tmp_path: 
             fetch = asyncio.create_task(reader.fetch(pull, 5, 20.0))
             await until(lambda: pull._inbox)
             before = pull._inbox
-            reader._wire.send(ELECTION, b"{}")
+            reader._connection.send(ELECTION, b"{}")
             await until(lambda: pull._inbox != before)
             await send(reader, shared(), "new")
             assert bodies(list(await fetch)) == ["new"]

@@ -39,12 +39,12 @@ def private(path, text):
 
 
 async def logs_in(folder, url, **keys):
-    wire = NatsConnection(address_of(settings_of(folder, url, **keys), "one"))
-    await wire.open(10)
+    connection = NatsConnection(address_of(settings_of(folder, url, **keys), "one"))
+    await connection.open(10)
     try:
-        assert await wire.barrier(5)
+        assert await connection.barrier(5)
     finally:
-        await wire.close()
+        await connection.close()
 
 
 async def carries_messages(folder, url, **keys):
@@ -103,14 +103,19 @@ def test_a_server_that_the_cluster_announced_gets_the_same_credentials(tmp_path)
     async def play():
         async with member(0) as other:
             async with member(1) as known:
-                wire = NatsConnection(dial.Address((known.servers[0].replace("//", "//a:p%2Fw@"),)))
-                await wire.open(10)
-                await until(lambda: wire._client.discovered_servers)
-                assert not any("@" in url.netloc for url in wire._client.servers)
+                connection = NatsConnection(
+                    dial.Address((known.servers[0].replace("//", "//a:p%2Fw@"),))
+                )
+                await connection.open(10)
+                await until(lambda: connection._client.discovered_servers)
+                assert not any("@" in url.netloc for url in connection._client.servers)
             await until(
-                lambda: wire.connected and wire._client.connected_url.geturl() in other.servers
+                lambda: (
+                    connection.connected
+                    and connection._client.connected_url.geturl() in other.servers
+                )
             )
-            await wire.close()
+            await connection.close()
 
     asyncio.run(play())
 

@@ -313,7 +313,7 @@ def test_a_retry_that_the_server_never_read_is_still_redelivered(
             assert pid is not None
             await freeze(pid)  # the server never reads the next write
             client.say([(delivery, Retry(0.2))])
-            client._wire.flush()
+            client._connection.flush()
             await real.restart()
             (again,) = await client.fetch(attachment, 1, 10.0)
             assert (again.body, again.position) == (b"a", delivery.position)
@@ -338,7 +338,7 @@ def test_pulls_that_expire_together_are_renewed_in_one_write(
             fetches = [asyncio.create_task(client.fetch(pull, 5, 30.0)) for pull in pulls]
             await until(lambda: all(pull._number >= 2 for pull in pulls))
             before = sum(pull._number for pull in pulls)
-            transport, writes = client._wire._client._transport, []
+            transport, writes = client._connection._client._transport, []
             plain = transport.writelines
             monkeypatch.setattr(
                 transport, "writelines", lambda data: (writes.append(len(data)), plain(data))

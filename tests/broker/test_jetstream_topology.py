@@ -91,15 +91,15 @@ def test_a_stream_that_would_lose_mail_is_refused_by_name(
     async def play() -> None:
         async with serving(tmp_path) as real:
             client = real.client()
-            await client._wire.open(5)
+            await client._connection.open(5)
             wanted = client._topology.streams()[0]
             await client._api.call(f"STREAM.CREATE.{names.AGENT}", wanted | {field: value})
             before = await _config(client, names.AGENT)
             with pytest.raises(BrokerRefused, match=f"{names.AGENT} has {field}"):
                 await client.start()
-            await client._wire.open(5)
+            await client._connection.open(5)
             assert await _config(client, names.AGENT) == before
-            await client._wire.close()
+            await client._connection.close()
 
     asyncio.run(play())
 

@@ -33,7 +33,7 @@ class _LossyApi(Api):
 
     def __init__(self, real: Api, lose: int, *, sent: bool, then: Then | None = None) -> None:
         self._real = real
-        self._wire = real.wire
+        self._connection = real.connection
         self._lose = lose
         self._sent = sent
         self._then = then
@@ -205,10 +205,12 @@ def test_a_batch_that_lost_a_part_stores_nothing(tmp_path: Path) -> None:
     async def play() -> None:
         async with connected(tmp_path) as client:
             fence = await taken(client.store)
-            client._wire.send(names.keys_of(LEDGER, "a"), b"x", headers={BATCH: "torn", AT: "1"})
+            client._connection.send(
+                names.keys_of(LEDGER, "a"), b"x", headers={BATCH: "torn", AT: "1"}
+            )
             assert await recorded(client.store) == {}
             await client.store.record(LEDGER, rows("ab"), fence)
-            client._wire.send(
+            client._connection.send(
                 names.keys_of(LEDGER, "c"), b"x", headers={BATCH: "torn", AT: "3", COMMIT: "1"}
             )
             assert await recorded(client.store) == rows("ab")

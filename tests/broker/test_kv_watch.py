@@ -40,7 +40,7 @@ def never_older(reported: list[Entry]) -> bool:
 def test_a_closed_watch_leaves_no_consumer(tmp_path: Path) -> None:
     async def play() -> None:
         async with connected(tmp_path) as client:
-            store, listeners = client.store, list(client._wire.on_up)
+            store, listeners = client.store, list(client._connection.on_up)
             await asyncio.gather(*(store.put(LEASES, f"seat.{n}", b"x") for n in range(200)))
             for _ in range(3):
                 reported: list[Entry] = []
@@ -50,7 +50,7 @@ def test_a_closed_watch_leaves_no_consumer(tmp_path: Path) -> None:
                 await watching.close()
                 await watching.close()
                 assert await consumers(client) == 0
-                assert client._wire.on_up == listeners
+                assert client._connection.on_up == listeners
 
     asyncio.run(asyncio.wait_for(play(), 30))
 

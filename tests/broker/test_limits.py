@@ -69,7 +69,7 @@ async def _dead_letter_the_largest(client: JetStreamBroker) -> None:
 
 
 def _reconnects(client: JetStreamBroker) -> int:
-    inner = client._wire._client
+    inner = client._connection._client
     assert inner is not None
     return inner.stats["reconnects"]
 
@@ -89,7 +89,7 @@ def test_the_largest_message_that_is_taken_always_becomes_a_dead_letter(tmp_path
             log = tmp_path / server_files.LOG
             assert _VIOLATION not in log.read_text().lower()
             # Show that an oversized message would have left this line in the log.
-            client._wire._push(client._wire._current(), b"PUB a.b 99999999\r\n")
+            client._connection._push(client._connection._current(), b"PUB a.b 99999999\r\n")
             await until(lambda: _VIOLATION in log.read_text().lower())
             await client.stop()
 
@@ -254,7 +254,7 @@ def test_requests_fail_at_once_without_the_server_and_work_after_its_restart(
             assert time.monotonic() - began < 2.0
             await restarting
             await until(lambda: one.connected and two.connected)
-            assert await one._wire.barrier(5.0)  # the server has the subscriptions again
+            assert await one._connection.barrier(5.0)  # the server has the subscriptions again
             answers = [
                 await two.ask("crewlet.ask.echo", b"%d" % at, wanted=1, within_s=5.0)
                 for at in range(3)

@@ -64,8 +64,10 @@ def test_seats_copies_and_deletion_work_with_the_listed_permissions(tmp_path: Pa
                     assert await client.delete(mailbox)
                 assert await client.list(">") == []
                 assert "Violation" not in log.read_text()
-                client._wire.send("unlisted.subject")  # shows that the server enforces the list
-                await client._wire.barrier(5.0)
+                client._connection.send(
+                    "unlisted.subject"
+                )  # shows that the server enforces the list
+                await client._connection.barrier(5.0)
                 assert "Violation" in log.read_text()
 
     asyncio.run(play())

@@ -60,13 +60,13 @@ async def scripted() -> AsyncIterator[tuple[Scripted, NatsConnection]]:
     script = Scripted()
     server = await asyncio.start_server(script.serve, "127.0.0.1", 0, limit=1 << 16)
     port = server.sockets[0].getsockname()[1]
-    wire = NatsConnection(Address((f"nats://127.0.0.1:{port}",)))
-    await wire.open(5)
+    connection = NatsConnection(Address((f"nats://127.0.0.1:{port}",)))
+    await connection.open(5)
     try:
-        yield script, wire
+        yield script, connection
     finally:
         script.reading.set()
-        await wire.close()
+        await connection.close()
         server.close()
 
 
@@ -76,14 +76,14 @@ def _bodies(number: int) -> list[bytes]:
 
 def test_a_message_cut_by_a_lost_connection_is_discarded() -> None:
     async def play() -> None:
-        async with scripted() as (script, wire):
+        async with scripted() as (script, connection):
             delivered: list[bytes] = []
-            route = wire.route("a.b", lambda message: delivered.append(message.data))
+            route = connection.route("a.b", lambda message: delivered.append(message.data))
             await until(lambda: b"SUB a.b" in script.received)
             script.say(b"MSG a.b %d 4\r\n0000\r\nMSG a.b %d 400\r\nbro" % (route.sid, route.sid))
             await until(lambda: delivered)
             await script.break_off()
-            await until(lambda: len(script.connections) == 2 and wire.connected)
+            await until(lambda: len(script.connections) == 2 and connection.connected)
             await until(lambda: script.received.count(b"SUB a.b") == 2)
             script.say(b"MSG a.b %d 4\r\n0001\r\n" % route.sid)
             await until(lambda: len(delivered) == 2)
@@ -94,13 +94,13 @@ def test_a_message_cut_by_a_lost_connection_is_discarded() -> None:
 
 def test_a_barrier_ends_after_all_earlier_messages_are_delivered() -> None:
     async def play() -> None:
-        async with scripted() as (script, wire):
+        async with scripted() as (script, connection):
             delivered: list[bytes] = []
-            route = wire.route("a.b", lambda message: delivered.append(message.data))
+            route = connection.route("a.b", lambda message: delivered.append(message.data))
             await until(lambda: b"SUB a.b" in script.received)
             script.answers_pings = False
-            wire.send("c.d", b"before")
-            barrier = asyncio.create_task(wire.barrier(10))
+            connection.send("c.d", b"before")
+            barrier = asyncio.create_task(connection.barrier(10))
             await until(lambda: b"PING" in script.received)
             assert script.received.index(b"before") < script.received.index(b"PING")
             wanted = _bodies(500)
@@ -117,19 +117,19 @@ def test_a_barrier_ends_after_all_earlier_messages_are_delivered() -> None:
 
 def test_immediate_and_delayed_sends_keep_their_order() -> None:
     async def play() -> None:
-        async with scripted() as (script, wire):
+        async with scripted() as (script, connection):
             wanted = _bodies(300)
             for at, body in enumerate(wanted):
                 if at % 3 == 0:
-                    wire.send_soon([("a.b", body)])
+                    connection.send_soon([("a.b", body)])
                 elif at % 3 == 1:
-                    wire.send("a.b", body)
+                    connection.send("a.b", body)
                 else:
-                    assert wire._client is not None
-                    await wire._client.publish("a.b", body)  # through nats-py's own flusher
+                    assert connection._client is not None
+                    await connection._client.publish("a.b", body)  # through nats-py's own flusher
                 if at % 7 == 0:
                     await asyncio.sleep(0)
-            wire.send_soon([("a.b", b"last")])
+            connection.send_soon([("a.b", b"last")])
             await until(lambda: b"last" in script.received)
             sent = [bytes(line) for line in script.received.split(b"\r\n") if line[:2].isdigit()]
             assert sent == wanted
@@ -143,17 +143,17 @@ def test_the_buffer_behind_a_stalled_socket_is_bounded(barriers: bool) -> None:
     mebibyte = b"x" * (1 << 20)
 
     async def play() -> None:
-        async with scripted() as (script, wire):
+        async with scripted() as (script, connection):
             script.reading.clear()
             sent = 0
             with pytest.raises(Unavailable, match="buffer of messages"):
                 while sent < 2 * PENDING_BYTES // len(mebibyte):
-                    wire.send("a.b", b"%04d" % sent + mebibyte)
+                    connection.send("a.b", b"%04d" % sent + mebibyte)
                     sent += 1
                     if barriers:  # each moves the buffer into the transport
-                        await wire.barrier(0)
+                        await connection.barrier(0)
                     await asyncio.sleep(0)
-            client = wire._client
+            client = connection._client
             assert client is not None and client._transport is not None
             buffered = client._transport._io_writer.transport.get_write_buffer_size()
             assert client._pending_data_size + buffered <= PENDING_BYTES
@@ -169,12 +169,12 @@ def test_the_buffer_behind_a_stalled_socket_is_bounded(barriers: bool) -> None:
 
 def test_a_message_withdrawn_while_disconnected_is_never_sent() -> None:
     async def play() -> None:
-        async with scripted() as (script, wire):
+        async with scripted() as (script, connection):
             await script.break_off()
-            await until(lambda: not wire.connected)
-            wire.send("a.b", b"first")
-            wire.forget(wire.send("a.b", b"regretted"))
-            wire.send("a.b", b"last")
+            await until(lambda: not connection.connected)
+            connection.send("a.b", b"first")
+            connection.forget(connection.send("a.b", b"regretted"))
+            connection.send("a.b", b"last")
             await until(lambda: b"last" in script.received)
             assert b"first" in script.received and b"regretted" not in script.received
 
@@ -188,14 +188,14 @@ def test_only_the_verdicts_of_an_abandoned_consumer_are_withdrawn(prefix: str) -
         return f"{prefix}.S.{consumer}.1.{sequence}.1.0.0", b"+ACK"
 
     async def play() -> None:
-        async with scripted() as (script, wire):
+        async with scripted() as (script, connection):
             await script.break_off()
-            await until(lambda: not wire.connected)
-            wire.send_soon([ack("gone", 1), ack("kept", 2)])
-            wire.send_soon([ack("kept", 3), ack("gone", 4)])
-            wire.send(*ack("gone", 5), reply="a.reply")
-            wire.send("a.b", b"last")
-            wire.forget_verdicts("S", "gone")
+            await until(lambda: not connection.connected)
+            connection.send_soon([ack("gone", 1), ack("kept", 2)])
+            connection.send_soon([ack("kept", 3), ack("gone", 4)])
+            connection.send(*ack("gone", 5), reply="a.reply")
+            connection.send("a.b", b"last")
+            connection.forget_verdicts("S", "gone")
             await until(lambda: b"last" in script.received)
             assert b"gone" not in script.received and script.received.count(b"+ACK") == 2
 
@@ -204,9 +204,9 @@ def test_only_the_verdicts_of_an_abandoned_consumer_are_withdrawn(prefix: str) -
 
 def test_a_frame_that_only_nats_py_parses_is_delivered() -> None:
     async def play() -> None:
-        async with scripted() as (script, wire):
+        async with scripted() as (script, connection):
             delivered: list[NatsMessage] = []
-            route = wire.route("a.b", delivered.append)
+            route = connection.route("a.b", delivered.append)
             await until(lambda: b"SUB a.b" in script.received)
             head = b"NATS/1.0\r\nA: b\r\n\r\n"
             script.say(b"HMSG  a.b\t%d c.d  %d %d\r\n" % (route.sid, len(head), len(head) + 4))

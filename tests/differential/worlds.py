@@ -105,7 +105,7 @@ class Real:
         client._pulls.clear()
         client._cleanup.close()
         client._seats.close()
-        await client._wire.close()  # its deliveries stay in flight, unsettled
+        await client._connection.close()  # its deliveries stay in flight, unsettled
 
     async def restart(self) -> None:
         await asyncio.sleep(SETTLED_S)

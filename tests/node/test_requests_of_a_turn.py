@@ -67,11 +67,11 @@ BACKGROUND: Final = frozenset({"leases", "status", "config", "seats", "schedules
 class Counted:
     """Counts the requests of a connection by kind and by subject or bucket."""
 
-    def __init__(self, wire: NatsConnection) -> None:
+    def __init__(self, connection: NatsConnection) -> None:
         self.read: Counter[str] = Counter()
         self.written: Counter[str] = Counter()
         self.acks = 0
-        send, send_soon = wire.send, wire.send_soon
+        send, send_soon = connection.send, connection.send_soon
 
         def sent(
             subject: str,
@@ -87,8 +87,8 @@ class Counted:
             self.acks += len(listed)
             send_soon(listed)
 
-        wire.send = sent  # type: ignore[method-assign]
-        wire.send_soon = sent_soon  # type: ignore[method-assign]
+        connection.send = sent  # type: ignore[method-assign]
+        connection.send_soon = sent_soon  # type: ignore[method-assign]
 
     def clear(self) -> None:
         self.read.clear()
@@ -170,7 +170,7 @@ def test_a_webhook_and_its_turn_cost_exactly_these_requests(
         )
         async with node:
             assert isinstance(node.broker, JetStreamBroker)
-            worked = Worked(node, Counted(node.broker._wire))
+            worked = Worked(node, Counted(node.broker._connection))
             await worked.settle("d1", 1)  # warm-up: the client learns which mailboxes exist
             await worked.settle("d2", 2)
             assert worked.counted.written == WRITTEN + JOINED

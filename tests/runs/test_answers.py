@@ -33,7 +33,7 @@ def test_the_first_message_after_the_question_is_the_answer() -> None:
         )
         outcome = await OfferRunAnswers(bench.runs)(work)
         assert isinstance(outcome, Defer) and bench.held
-        assert [one.id for one in work.letters] == ["before", "m2"]
+        assert [one.id for one in work.messages] == ["before", "m2"]
         assert work.outcome(outcome) == PartialOutcome(("m1",), outcome)
         run = await bench.row()
         assert run.outbox is not None and run.outbox.event_id == "m1"
@@ -52,7 +52,7 @@ def test_other_conversations_and_the_ends_of_runs_are_no_answers() -> None:
         (end,) = await bench.inbox()
         for event in (message("m1", at, key="chat:C2"), end):
             work = work_of(event)
-            assert await OfferRunAnswers(bench.runs)(work) is None and len(work.letters) == 1
+            assert await OfferRunAnswers(bench.runs)(work) is None and len(work.messages) == 1
         assert (await bench.row()).state is RunState.ASKING
 
     on_benches(play)
@@ -67,7 +67,7 @@ def test_a_redelivered_answer_is_not_a_second_answer() -> None:
         assert await OfferRunAnswers(bench.runs)(work_of(answer)) is None
         again = work_of(answer, count=2)
         assert await OfferRunAnswers(other.runs)(again) is None
-        assert again.letters == () and other.held, "its cache was stale"
+        assert again.messages == () and other.held, "its cache was stale"
 
     on_benches(play, "n1", "n2")
 
@@ -98,7 +98,7 @@ def test_an_answer_with_five_deliveries_left_becomes_a_turn() -> None:
             await OfferRunAnswers(bench.runs)(work_of(answer, count=last_offer)), Defer
         )
         work = work_of(answer, count=last_offer + 1)
-        assert await OfferRunAnswers(bench.runs)(work) is None and len(work.letters) == 1
+        assert await OfferRunAnswers(bench.runs)(work) is None and len(work.messages) == 1
 
     on_benches(play)
 

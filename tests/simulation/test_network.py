@@ -1,4 +1,4 @@
-"""The wire: in order, taking time, losing what it is told to lose."""
+"""A simulated connection keeps the order, adds latency and loses the messages it should."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Bench:
         self.world = World(seed)
         self.process = Process(self.world, "n1#1")
         self.line = NodeLink(Random(seed))
-        self.wire = SimulatedConnection(self.world, self.process, self.line)
+        self.connection = SimulatedConnection(self.world, self.process, self.line)
         self.done: list[object] = []
         self.answers: list[object] = []
 
@@ -33,7 +33,9 @@ class Bench:
     def ask(self, what: object) -> None:
         async def asked() -> None:
             try:
-                self.answers.append(await self.wire.ask(lambda: self.serve(what), Unavailable))
+                self.answers.append(
+                    await self.connection.ask(lambda: self.serve(what), Unavailable)
+                )
             except Unavailable:
                 self.answers.append(None)
 
@@ -73,7 +75,7 @@ def test_a_lost_leader_takes_writes_and_answers_reads_as_they_were():
     bench.line.mute = bench.line.old = True
 
     async def read() -> None:
-        found = await bench.wire.ask(lambda: bench.serve("read"), Unavailable, read=True)
+        found = await bench.connection.ask(lambda: bench.serve("read"), Unavailable, read=True)
         bench.answers.append(found)
 
     async def test() -> None:
@@ -93,11 +95,11 @@ def test_what_a_stopped_process_had_not_sent_goes_out_when_it_resumes():
             bench.ask(number)
         await asyncio.sleep(0)
         bench.process.stop_after(0)
-        assert bench.wire.hold_back(2) == 2
+        assert bench.connection.hold_back(2) == 2
         await asyncio.sleep(3)
         assert bench.done == [0, 1] and bench.answers == []
         bench.process.resume()
-        bench.wire.let_go()
+        bench.connection.let_go()
         await asyncio.sleep(1)
 
     bench.play(test)
@@ -111,7 +113,7 @@ def test_a_killed_process_takes_along_what_it_had_not_sent():
         for number in range(4):
             bench.ask(number)
         await asyncio.sleep(0)
-        bench.wire.hold_back(3)
+        bench.connection.hold_back(3)
         bench.process.kill()
         await asyncio.sleep(10)
 

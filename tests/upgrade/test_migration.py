@@ -176,9 +176,9 @@ def test_a_lone_server_does_not_wait_for_the_lease_of_a_dead_node(play):
     async def scenario(broker):
         client = broker.client(exclusive=True, lease_ttl_s=3600)
         leases = BucketLeases(client.store)
-        await client._wire.open(10)
+        await client._connection.open(10)
         await leases.write(Lease(resource="node:x", owner="x:1", node="x", epoch=1, session=1))
-        await client._wire.close()
+        await client._connection.close()
         await asyncio.wait_for(client.start(), 60)
         assert [row.released for row in await leases.nodes()] == [True]
         await client.stop()
@@ -215,10 +215,10 @@ def test_no_durable_is_deleted_while_a_server_is_down(play, retention):
         await broker.servers[at].stop()
         if retention == "limits":
             client = broker.client()
-            await client._wire.open(10)
+            await client._connection.open(10)
             config = (await broker.info())["config"]
             await answered(lambda: client._migration._update(config, "1"))
-            await client._wire.close()
+            await client._connection.close()
 
         with pytest.raises(Unavailable, match=f"needs every server .* start node-{at + 1}"):
             await broker.client(patience_s=25).start()

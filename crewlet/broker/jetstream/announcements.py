@@ -79,14 +79,14 @@ class Announcements:
         self.on_large: Callable[[str], None] = lambda subject: None
         self._large_reads = 0
         self._api = api
-        self._wire = api.wire
+        self._connection = api.connection
         self._announce = announce
         self._prepare = prepare
         self._consumer: _Consumer | None = None
         self._replacing: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._wire.on_down.append(self._replace)
-        self._wire.on_up.append(self._replace)
+        self._connection.on_down.append(self._replace)
+        self._connection.on_up.append(self._replace)
 
     @property
     def live(self) -> bool:
@@ -120,17 +120,17 @@ class Announcements:
         if consumer is None:
             return
         if consumer.route is not None:
-            self._wire.drop(consumer.route)
-        if self._wire.connected:  # otherwise the server deletes it after INACTIVE_S
+            self._connection.drop(consumer.route)
+        if self._connection.connected:  # otherwise the server deletes it after INACTIVE_S
             with contextlib.suppress(NotLive, Unavailable):
                 subject = f"$JS.API.CONSUMER.DELETE.{names.AGENT}.{consumer.name}"
-                self._wire.send(subject, reply=self._wire.new_inbox())
+                self._connection.send(subject, reply=self._connection.new_inbox())
 
     async def _create_until_done(self) -> None:
         failures = 0
         while self._consumer is None:
             try:
-                if self._wire.connected:
+                if self._connection.connected:
                     await self._create(min(CREATE_S[0] + failures // 3, CREATE_S[1]))
                     continue
             except NotLive:
@@ -160,8 +160,8 @@ class Announcements:
         verb = f"CONSUMER.CREATE.{names.AGENT}.{consumer.name}"
         made = (await self._api.call(verb, request, wait_s))["config"]
         consumer.batch = min(BATCH, made.get("max_batch") or BATCH)  # the server's limit
-        consumer.route = self._wire.route(
-            self._wire.new_inbox(), lambda message: self._deliver(consumer, message)
+        consumer.route = self._connection.route(
+            self._connection.new_inbox(), lambda message: self._deliver(consumer, message)
         )
         self._consumer = consumer
         self._pull(consumer)
@@ -172,11 +172,11 @@ class Announcements:
         request = msgspec.json.encode(_PULL | {"batch": consumer.batch})
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{names.AGENT}.{consumer.name}"
         with contextlib.suppress(NotLive, Unavailable):  # `_check` notices the silence
-            self._wire.send(subject, request, consumer.route.subject)
+            self._connection.send(subject, request, consumer.route.subject)
 
     def _check(self) -> None:
         self._timer = asyncio.get_running_loop().call_later(HEARTBEAT_S, self._check)
-        before, self._large_reads = self._large_reads, self._wire.large_reads
+        before, self._large_reads = self._large_reads, self._connection.large_reads
         if (consumer := self._consumer) is not None:
             consumer.silent += 1
             if consumer.silent >= (SILENT_BEATS if before == self._large_reads else BUSY_BEATS):

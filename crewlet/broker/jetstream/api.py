@@ -79,13 +79,13 @@ class Stored(msgspec.Struct, frozen=True):
 class Api:
     """Requests over one connection. Each raises Unavailable, NotLive, or ApiError if refused."""
 
-    def __init__(self, wire: NatsConnection) -> None:
-        self._wire = wire
+    def __init__(self, connection: NatsConnection) -> None:
+        self._connection = connection
 
     @property
-    def wire(self) -> NatsConnection:
+    def connection(self) -> NatsConnection:
         """The connection that the calls go over."""
-        return self._wire
+        return self._connection
 
     async def call(
         self, verb: str, body: Mapping[str, Any] | None = None, wait_s: float = WAIT_S
@@ -108,7 +108,9 @@ class Api:
         while True:
             left_s = max(0.001, deadline - time.monotonic())
             try:
-                answer = await self._wire.request(subject, body, wait_s=left_s, headers=headers)
+                answer = await self._connection.request(
+                    subject, body, wait_s=left_s, headers=headers
+                )
                 return decoded(answer.data)
             except (NoResponders, ApiError) as error:
                 if isinstance(error, ApiError) and error.code not in _NO_LEADER:

@@ -159,13 +159,13 @@ class FencedBatchWrite:
         for at, (_, _, headers) in enumerate(messages, 1):
             headers |= {BATCH: batch, AT: str(at)}
         messages[-1][2][COMMIT] = "1"
-        wire = self._api.wire
-        sent = [wire.send(subject, body, headers=one) for subject, body, one in messages[:-1]]
+        connection = self._api.connection
+        sent = [connection.send(subject, body, headers=one) for subject, body, one in messages[:-1]]
         try:
             await self._ask(messages[-1], wait_s)
         except Unavailable:
             for data in sent:  # sent after a reconnect, these would only open a batch
-                wire.forget(data)
+                connection.forget(data)
             raise
 
     async def _ask(self, message: tuple[str, bytes, dict[str, str]], wait_s: float) -> Any:

@@ -19,18 +19,18 @@ class Broadcast:
     It is a plain NATS subscription, so it costs the broker no consumer and a slow listener delays
     no other."""
 
-    def __init__(self, wire: NatsConnection, pattern: str, handler: Listen) -> None:
+    def __init__(self, connection: NatsConnection, pattern: str, handler: Listen) -> None:
         namespace_of(pattern)
-        self._wire = wire
+        self._connection = connection
         self._handler = handler
         self._pattern = pattern
         self._open = True
-        self._route = wire.route(pattern, self._deliver)
+        self._route = connection.route(pattern, self._deliver)
 
     async def close(self) -> None:
         if self._open:
             self._open = False
-            self._wire.drop(self._route)
+            self._connection.drop(self._route)
 
     def _deliver(self, message: NatsMessage) -> None:
         if not self._open:

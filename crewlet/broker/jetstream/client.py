@@ -120,32 +120,32 @@ class JetStreamBroker:
         lease_ttl_s: float = DEFAULT_TTL_S,
         seal: str = "",
     ) -> None:
-        self._wire = NatsConnection(address)
-        self._api = Api(self._wire)
+        self._connection = NatsConnection(address)
+        self._api = Api(self._connection)
         self._topology = Topology(
             self._api,
             memory=memory,
             replicas=replicas,
             event_retention_hours=event_retention_hours,
         )
-        self._history = History(self._wire, self._api)
+        self._history = History(self._connection, self._api)
         self._dead_letters = DeadLetters(self._api, self._history)
-        self._settler = Settler(self._wire, self._dead_letters)
-        self._mailboxes = Mailboxes(self._wire, self._api, self._topology)
+        self._settler = Settler(self._connection, self._dead_letters)
+        self._mailboxes = Mailboxes(self._connection, self._api, self._topology)
         self._store = JetStreamStore(self._api, self._topology.ensure_bucket)
         self.logs = JetStreamLogs(self._api, self._topology)
-        self._questions = RequestReply(self._wire)
+        self._requests = RequestReply(self._connection)
         self._exclusive = exclusive
         self._patience_s = patience_s
         self._started = False
         self._gate = asyncio.Lock()
-        self._repairs = ReconnectRecovery(self._mailboxes, exclusive=exclusive)
+        self._recovery = ReconnectRecovery(self._mailboxes, exclusive=exclusive)
         self._copies = Copies(self._api, self._topology, self._mailboxes)
         self._seats = SeatStream(self._api, self._history, self._dead_letters, self._copies)
         self._leased = self._seats.leased
         self._cleanup = SeatCleanup(self._seats)
         self._seats.on_unowned = self._cleanup.unowned
-        self._seats.on_reset = lambda: self._cleanup.reset(self._repairs.in_flight())
+        self._seats.on_reset = lambda: self._cleanup.reset(self._recovery.in_flight())
         self._posting = DurablePublisher(self._api, self._topology, self._seats)
         check = partial(
             refuse_older_nodes, self._store, PROTOCOL, ttl_s=lease_ttl_s, seal=seal, alone=exclusive
@@ -154,10 +154,10 @@ class JetStreamBroker:
             self._api, self._topology, self._mailboxes, self._seats, self._copies, check
         )
         self._pulls = Pulls()
-        self._elections = LeaderChanges(self._wire, self._pulls)
+        self._elections = LeaderChanges(self._connection, self._pulls)
         self._leaves = False
-        self._wire.on_down.append(lambda: self._repairs.went_down(self._pulls))
-        self._wire.on_up.append(lambda: self._repairs.came_up(self._pulls))
+        self._connection.on_down.append(lambda: self._recovery.went_down(self._pulls))
+        self._connection.on_up.append(lambda: self._recovery.came_up(self._pulls))
 
     @property
     def backend(self) -> str:
@@ -165,7 +165,7 @@ class JetStreamBroker:
 
     @property
     def connected(self) -> bool:
-        return self._wire.connected
+        return self._connection.connected
 
     @property
     def store(self) -> Store:
@@ -173,7 +173,7 @@ class JetStreamBroker:
 
     def set_servers(self, servers: list[str]) -> None:
         """Use these servers for every later connection attempt."""
-        self._wire.set_servers(servers)
+        self._connection.set_servers(servers)
 
     async def start(self) -> None:
         """Connect and create the missing streams and buckets. Raises Unavailable, or BrokerRefused
@@ -191,17 +191,17 @@ class JetStreamBroker:
                 await self._leave()
 
     async def _begin(self) -> None:
-        await self._wire.open(CONNECT_S)
+        await self._connection.open(CONNECT_S)
         try:
             if not self._exclusive:
-                await self._wire.check_subscriptions(LEAST_SUBSCRIPTIONS, PROBE_S)
+                await self._connection.check_subscriptions(LEAST_SUBSCRIPTIONS, PROBE_S)
             self._elections.listen()  # another node may have made replicated streams
             await wait_for_cluster(self._provision, self._patience_s)
         except BaseException as error:
             self._seats.close()
-            await self._wire.close()
+            await self._connection.close()
             if isinstance(error, NoResponders):
-                raise _no_jetstream(self._wire.domain) from error
+                raise _no_jetstream(self._connection.domain) from error
             raise
 
     async def _provision(self) -> None:
@@ -231,19 +231,19 @@ class JetStreamBroker:
         leaving = [asyncio.create_task(self.release(pull)) for pull in self._pulls]
         leaving.append(asyncio.create_task(self._leased.flush()))
         leaving.append(asyncio.create_task(self._cleanup.flush(STOP_S)))
-        await asyncio.wait(leaving, timeout=STOP_S if self._wire.connected else GONE_S)
+        await asyncio.wait(leaving, timeout=STOP_S if self._connection.connected else GONE_S)
         self._cleanup.close()
         self._seats.close()
         self._pulls.clear()
         self.logs.end()
-        await self._questions.end()
-        await self._wire.close()  # fails every request that still waits
+        await self._requests.end()
+        await self._connection.close()  # fails every request that still waits
         await asyncio.gather(*leaving, return_exceptions=True)
 
     # -- mailboxes -------------------------------------------------------------------------
 
     async def ensure(self, mailbox: Mailbox) -> bool:
-        self._wire.check_live()
+        self._connection.check_live()
         with as_port_errors():
             if is_seat_mailbox(mailbox):
                 return await self._seats.mark(mailbox)
@@ -261,23 +261,23 @@ class JetStreamBroker:
         if not there:
             raise NoMailbox(f"the mailbox {mailbox} does not exist: ensure it first")
         pull = Pull(
-            self._wire,
+            self._connection,
             mailbox,
             epoch,
             stream=names.stream_for(mailbox),
             consumer=names.consumer(mailbox),
-            care=self._repairs,
+            recovery=self._recovery,
             expiry_s=EXPIRY_S if self._exclusive else SHARED_EXPIRY_S,
             replicated=self._topology.replicated,
             leaves=self._leaves,
             budget=self._pulls.budget,
         )
         self._pulls.add(pull)
-        self._repairs.attached(pull)
+        self._recovery.attached(pull)
         return pull
 
     async def fetch(self, attachment: Attachment, most: int, wait_s: float) -> Sequence[Delivery]:
-        self._wire.check_live()
+        self._connection.check_live()
         if isinstance(attachment, LeasedAttachment):
             return await self._leased.fetch(attachment, most, wait_s)
         pull = _own(attachment)
@@ -315,7 +315,7 @@ class JetStreamBroker:
                 pull.cleanup = asyncio.create_task(self._hand_back(pull))
             raise
         if not pull.abandoned:
-            self._repairs.took(pull.mailbox, deliveries)
+            self._recovery.record_deliveries(pull.mailbox, deliveries)
         return deliveries
 
     async def recall(self, attachment: Attachment) -> None:
@@ -328,7 +328,7 @@ class JetStreamBroker:
         await self._leased.begin(deliveries)
 
     async def settle(self, verdicts: Sequence[tuple[Delivery, Verdict]]) -> None:
-        self._wire.check_live()
+        self._connection.check_live()
         leased, shared = split_leased(verdicts)
         await self._leased.settle(leased)
         with as_port_errors():
@@ -342,7 +342,7 @@ class JetStreamBroker:
                 self._settled([(delivery, verdict)])
 
     def say(self, verdicts: Sequence[tuple[Delivery, Verdict]]) -> None:
-        self._wire.check_live()
+        self._connection.check_live()
         leased, shared = split_leased(verdicts)
         if leased:
             self._leased.say(leased)
@@ -352,7 +352,7 @@ class JetStreamBroker:
 
     def _settled(self, verdicts: Sequence[tuple[Delivery, Verdict]]) -> None:
         """Note verdicts that were sent to durables."""
-        self._repairs.told(verdicts)
+        self._recovery.record_verdicts(verdicts)
         for delivery, verdict in verdicts:
             if isinstance(verdict, Done | Dead) and is_seat_mailbox(delivery.mailbox):
                 self._cleanup.settled(delivery.mailbox.topic, delivery.position)
@@ -369,7 +369,7 @@ class JetStreamBroker:
         await pull.recall()
         await self._hand_back(pull)
         if not pull.abandoned:
-            self._repairs.tidy(pull.mailbox)
+            self._recovery.forget_if_settled(pull.mailbox)
 
     async def abandon(self, attachment: Attachment) -> None:
         if isinstance(attachment, LeasedAttachment):
@@ -379,11 +379,11 @@ class JetStreamBroker:
         pull.abandoned = True
         self._pulls.discard(pull)
         if not self._pulls.of(pull.mailbox):  # otherwise this client has attached it again
-            self._repairs.forget(pull.mailbox)
+            self._recovery.forget(pull.mailbox)
         if pull.cleanup is not None:
             pull.cleanup.cancel()
         # Verdicts that wait for a reconnect must not reach the next owner's deliveries.
-        self._wire.forget_verdicts(pull.stream, pull.consumer)
+        self._connection.forget_verdicts(pull.stream, pull.consumer)
         with contextlib.suppress(NotLive):
             await pull.abandon()
 
@@ -393,20 +393,20 @@ class JetStreamBroker:
         await self._await_cleanup(mailbox)
         spared = False
 
-        def word(position: int) -> bytes | None:
+        def verdict_for(position: int) -> bytes | None:
             nonlocal spared
             spare = position in keep or self._is_ours(mailbox, position, only)
             spared = spared or spare
             return None if spare else receipts.HAND_BACK
 
         with as_port_errors():
-            count = await self._mailboxes.reclaim(mailbox, word)
+            count = await self._mailboxes.reclaim(mailbox, verdict_for)
         if not spared:
-            self._repairs.reclaimed(mailbox)
+            self._recovery.reclaimed(mailbox)
         return count
 
     async def outstanding(self, mailbox: Mailbox) -> frozenset[int]:
-        self._wire.check_live()
+        self._connection.check_live()
         if (box := self._leased.get(mailbox)) is not None:
             return box.order.tried
         await self._await_cleanup(mailbox)
@@ -458,31 +458,31 @@ class JetStreamBroker:
     async def publish(
         self, topic: str, body: bytes, *, message_id: str, within_s: float = PUBLISH_S
     ) -> Receipt:
-        self._wire.check_live()
+        self._connection.check_live()
         with as_port_errors():
             return await self._posting.post(topic, body, message_id, within_s)
 
     # -- beyond mailboxes ------------------------------------------------------------------
 
     async def subscribe(self, pattern: str, handler: Listen) -> Subscription:
-        subscription = Broadcast(self._wire, pattern, handler)
+        subscription = Broadcast(self._connection, pattern, handler)
         try:
-            await self._wire.confirm(PUBLISH_S)  # active before the caller's next publish
+            await self._connection.confirm(PUBLISH_S)  # active before the caller's next publish
         except BaseException:
             await subscription.close()
             raise
         return subscription
 
     async def serve(self, subject: str, answer: Answer) -> Subscription:
-        return await self._questions.serve(subject, answer)
+        return await self._requests.serve(subject, answer)
 
     async def ask(
         self, subject: str, body: bytes, *, wanted: int, within_s: float
     ) -> Sequence[bytes]:
-        return await self._questions.ask(subject, body, wanted=wanted, within_s=within_s)
+        return await self._requests.ask(subject, body, wanted=wanted, within_s=within_s)
 
     async def recent(self, pattern: str, most: int) -> Sequence[tuple[str, bytes]]:
-        self._wire.check_live()
+        self._connection.check_live()
         stream = names.RETAINED.get(namespace_of(pattern))
         if stream is None:
             return []
@@ -491,7 +491,7 @@ class JetStreamBroker:
         return [(one.subject, one.body) for one in stored]
 
     async def retained(self, pattern: str, since: datetime) -> AsyncIterator[Sequence[bytes]]:
-        self._wire.check_live()
+        self._connection.check_live()
         if stream := names.RETAINED.get(namespace_of(pattern)):
             with as_port_errors():
                 async for page in self._history.since(stream, pattern, since):
@@ -502,12 +502,12 @@ class JetStreamBroker:
             return await self._dead_letters.newest(limit)
 
     async def dead_letter(self, id: str) -> DeadLetter | None:
-        self._wire.check_live()
+        self._connection.check_live()
         with as_port_errors():
             return await self._dead_letters.get(id)
 
     async def drop_dead_letter(self, id: str) -> bool:
-        self._wire.check_live()
+        self._connection.check_live()
         with as_port_errors():
             return await self._dead_letters.drop(id)
 
@@ -541,7 +541,7 @@ class JetStreamBroker:
     def _is_ours(self, mailbox: Mailbox, position: int, only: Collection[int] | None) -> bool:
         """Whether a reclaim must leave the message alone: this client has it, or `only` omits
         it."""
-        if only is not None and (position not in only or self._repairs.has(mailbox, position)):
+        if only is not None and (position not in only or self._recovery.has(mailbox, position)):
             return True
         return position in self._on_their_way(mailbox)
 

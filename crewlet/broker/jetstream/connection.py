@@ -63,33 +63,33 @@ class PendingRequests:
     """The requests of one connection that wait for replies."""
 
     def __init__(self) -> None:
-        self._questions: dict[str, PendingRequest] = {}
+        self._requests: dict[str, PendingRequest] = {}
         self.many: dict[str, tuple[Deliver, Callable[[], None]]] = {}
         """Requests with several answers, by token: their receiver, and what ends them early."""
 
     def new(self, token: str, sent: bytes) -> PendingRequest:
-        self._questions[token] = question = PendingRequest(sent)
-        return question
+        self._requests[token] = request = PendingRequest(sent)
+        return request
 
     def forget(self, token: str) -> None:
-        del self._questions[token]
+        del self._requests[token]
 
     def answered(self, message: NatsMessage) -> None:
         """Pass a reply to the request that the last token of its subject names."""
         token = message.subject.rpartition(".")[2]
-        question = self._questions.get(token)
-        if question is None:
+        request = self._requests.get(token)
+        if request is None:
             if (receiver := self.many.get(token)) is not None:
                 receiver[0](message)
-        elif not question.answer.done():
-            question.answer.set_result(message)
+        elif not request.answer.done():
+            request.answer.set_result(message)
 
     def fail(self, error: Exception, queued: Iterable[bytes] = ()) -> None:
         """Fail every request that was written. Those still `queued` go out after the reconnect."""
         spared = {id(data) for data in queued}
-        for question in list(self._questions.values()):
-            if not question.answer.done() and id(question.sent) not in spared:
-                question.answer.set_exception(error)
+        for request in list(self._requests.values()):
+            if not request.answer.done() and id(request.sent) not in spared:
+                request.answer.set_exception(error)
         for _, broken in list(self.many.values()):
             broken()
 
@@ -272,11 +272,11 @@ class NatsConnection:
         unknown), NoResponders, or the errors of `send`."""
         token, loop = str(next(self._numbers)), asyncio.get_running_loop()
         sent = self.send(subject, body, f"{self._inbox}.{token}", headers)
-        question = self._asked.new(token, sent)
+        request = self._asked.new(token, sent)
         # A timer that fails the future costs half as much as asyncio.timeout.
-        deadline = loop.call_later(wait_s, self._late, question, wait_s)
+        deadline = loop.call_later(wait_s, self._late, request, wait_s)
         try:
-            answer = await question.answer
+            answer = await request.answer
         finally:
             deadline.cancel()
             self._asked.forget(token)
@@ -438,11 +438,11 @@ class NatsConnection:
         for route in routes:
             self._attach(client, route)
 
-    def _late(self, question: PendingRequest, wait_s: float) -> None:
-        if not question.answer.done():
-            self.forget(question.sent)
+    def _late(self, request: PendingRequest, wait_s: float) -> None:
+        if not request.answer.done():
+            self.forget(request.sent)
             late = Unavailable(f"the broker did not answer within {wait_s:.1f} s")
-            question.answer.set_exception(late)
+            request.answer.set_exception(late)
 
     # -- connection events ---------------------------------------------------------------
 

@@ -56,7 +56,7 @@ class OldDurables:
 
     def __init__(self, api: Api, consumers: Mailboxes) -> None:
         self._api = api
-        self._wire = api.wire
+        self._connection = api.connection
         self._consumers = consumers
 
     async def list(self) -> Sequence[str]:
@@ -114,13 +114,13 @@ class OldDurables:
             if len(pending) >= durable.pending:
                 complete.set()
 
-        route = self._wire.route(f"{NAKED}.{names.AGENT}.{durable.name}", on_advisory)
+        route = self._connection.route(f"{NAKED}.{names.AGENT}.{durable.name}", on_advisory)
         try:
             await self._hand_back(durable, candidates)
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(complete.wait(), WAIT_S)
         finally:
-            self._wire.drop(route)
+            self._connection.drop(route)
         now = await self.refresh(durable)
         if now.delivered != durable.delivered:
             raise _probed_twice(durable)
@@ -150,7 +150,7 @@ class OldDurables:
         for position in positions:
             receipt = receipts.write(names.AGENT, durable.name, position, durable.deliveries)
             try:
-                await self._wire.request(receipt, receipts.HAND_BACK, wait_s=WAIT_S)
+                await self._connection.request(receipt, receipts.HAND_BACK, wait_s=WAIT_S)
             except Unavailable:
                 await self.refresh(durable)  # a deleted durable does not answer
                 raise
@@ -169,13 +169,13 @@ class OldDurables:
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{names.AGENT}.{durable.name}"
         request = msgspec.json.encode({"batch": durable.pending, "no_wait": True})
         # A delivery keeps the subject of its message, so it needs a subscription of its own.
-        route = self._wire.route(f"_INBOX.{secrets.token_hex(12)}", on_message)
+        route = self._connection.route(f"_INBOX.{secrets.token_hex(12)}", on_message)
         try:
-            self._wire.send(subject, request, route.subject)
+            self._connection.send(subject, request, route.subject)
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(ended.wait(), WAIT_S)
         finally:
-            self._wire.drop(route)
+            self._connection.drop(route)
         return received
 
 

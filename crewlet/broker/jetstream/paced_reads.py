@@ -30,8 +30,10 @@ class _StallTimer:
     """Expires a deadline after `wait_s` in which no large message was arriving. A recursive closure
     would keep the reading task and its messages alive until the next garbage collection."""
 
-    def __init__(self, wire: NatsConnection, deadline: asyncio.Timeout, wait_s: float) -> None:
-        self._wire = wire
+    def __init__(
+        self, connection: NatsConnection, deadline: asyncio.Timeout, wait_s: float
+    ) -> None:
+        self._connection = connection
         self._deadline = deadline
         self._wait_s = wait_s
         self._start()
@@ -41,10 +43,10 @@ class _StallTimer:
 
     def _start(self) -> None:
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(self._wait_s, self._check, self._wire.large_reads)
+        self._timer = loop.call_later(self._wait_s, self._check, self._connection.large_reads)
 
     def _check(self, large_reads: int) -> None:
-        if self._wire.large_reads == large_reads:
+        if self._connection.large_reads == large_reads:
             self._deadline.reschedule(0)
         else:
             self._start()
@@ -53,8 +55,8 @@ class _StallTimer:
 class PacedReads:
     """Reads topics with large messages one at a time, and `AT_ONCE` of the others at a time."""
 
-    def __init__(self, wire: NatsConnection) -> None:
-        self._wire = wire
+    def __init__(self, connection: NatsConnection) -> None:
+        self._connection = connection
         self._large: set[str] = set()
         self._one_at_a_time = asyncio.Lock()
         self._some_at_a_time = asyncio.Semaphore(AT_ONCE)
@@ -72,15 +74,15 @@ class PacedReads:
             return await self._read(topic, read, wait_s)
 
     async def _read(self, topic: str, read: Read, wait_s: float) -> Sequence[Stored]:
-        at_start, deadline = self._wire.large_reads, asyncio.timeout(None)
-        timer = _StallTimer(self._wire, deadline, wait_s)
+        at_start, deadline = self._connection.large_reads, asyncio.timeout(None)
+        timer = _StallTimer(self._connection, deadline, wait_s)
         try:
             async with deadline:
                 page = await read()
         except TimeoutError:
             raise Unavailable(f"the broker did not answer a read in {wait_s:.0f} s") from None
         except Unavailable:
-            if self._wire.large_reads != at_start:  # the server may have dropped the client
+            if self._connection.large_reads != at_start:  # the server may have dropped the client
                 self._large.add(topic)
             raise
         finally:

@@ -25,7 +25,7 @@ class DurablePublisher:
 
     async def post(self, topic: str, body: bytes, message_id: str, within_s: float) -> Receipt:
         """See `actors.ports.Broker.publish`. Raises ApiError if the server refuses."""
-        limit = self._api.wire.body_limit
+        limit = self._api.connection.body_limit
         if len(body) > limit:
             raise TooLarge(
                 f"a message of {len(body)} bytes for {topic}: the limit is {limit} bytes"

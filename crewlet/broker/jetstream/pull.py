@@ -87,19 +87,19 @@ class Pull:
 
     def __init__(
         self,
-        wire: NatsConnection,
+        connection: NatsConnection,
         mailbox: Mailbox,
         epoch: int,
         *,
         stream: str,
         consumer: str,
-        care: ReconnectRecovery,
+        recovery: ReconnectRecovery,
         expiry_s: tuple[float, float] = SHARED_EXPIRY_S,
         replicated: bool = False,
         leaves: bool = False,
         budget: PullBudget | None = None,
     ) -> None:
-        self._wire = wire
+        self._connection = connection
         self._mailbox = mailbox
         self._epoch = epoch
         self.stream = stream
@@ -121,7 +121,7 @@ class Pull:
         self._max_bytes = MOST_BYTES
         self._max_batch = 0
         self._refusals = 0
-        self._care = care
+        self._recovery = recovery
         self._expiry_s = expiry_s
         self._broken = False
         self._leaves = leaves
@@ -180,10 +180,10 @@ class Pull:
 
     async def mend(self) -> None:
         """If deliveries may have been lost on their way here, have them requeued."""
-        if self._broken and self._wire.connected:
+        if self._broken and self._connection.connected:
             await self._grown()
             self._broken = False
-            self._broken = not await self._care.repair(self) or self._broken
+            self._broken = not await self._recovery.repair(self) or self._broken
 
     async def quiet(self) -> None:
         """End the pull at the server. Afterwards `leftovers` has all that was sent, unless the
@@ -218,7 +218,7 @@ class Pull:
         deliveries are requeued before the next pull."""
         self._broken = repair
         if self._route is not None and (self._quieting is None or self._quieting.done()):
-            self._wire.drop(self._route)
+            self._connection.drop(self._route)
             self._route = None
         self._ended("up")
 
@@ -232,7 +232,9 @@ class Pull:
                 return
             left_s = max(0.0, deadline - time.monotonic())
             # Without a connection nothing is sent: a pull in the buffer would come twice.
-            reason = await (self._pull_in_budget if self._wire.connected else self._wait)(left_s)
+            reason = await (self._pull_in_budget if self._connection.connected else self._wait)(
+                left_s
+            )
             if self._arrived or self._recalled:
                 return
             await self._after(reason, left_s)
@@ -254,7 +256,7 @@ class Pull:
         log.debug("broker_pull_ended", mailbox=str(self._mailbox), reason=reason)
         if self._refusals == WARN_AFTER:
             log.warning("broker_pull_refused", mailbox=str(self._mailbox), reason=reason)
-        if reason == "deleted" or (reason.startswith("503") and await self._care.gone(self)):
+        if reason == "deleted" or (reason.startswith("503") and await self._recovery.gone(self)):
             raise NoMailbox(f"the mailbox {self._mailbox} is not there any more")
         await self._wait(min(random.uniform(*PAUSE_S), left_s))  # noqa: S311
 
@@ -274,7 +276,7 @@ class Pull:
         try:
             if not budget.enter(self._admit):
                 reason = await self._wait(GRACE_S)
-                if reason != "admitted" or self._recalled or not self._wire.connected:
+                if reason != "admitted" or self._recalled or not self._connection.connected:
                     return ""
             self._backlog = False
             return await self._pull(0.0)  # a slot is not held while the mailbox is empty
@@ -289,18 +291,20 @@ class Pull:
         if self._quieting is not None and not self._quieting.done():
             await self.quiet()
         if self._route is None:
-            self._inbox = self._wire.new_inbox()
-            self._route = self._wire.route(f"{self._inbox}.*", self._deliver)
+            self._inbox = self._connection.new_inbox()
+            self._route = self._connection.route(f"{self._inbox}.*", self._deliver)
         self._number += 1
         self._wanted = self._most
         least_s, most_s = self._expiry_s
         if self._number == 1 + self._budget.crowded:  # or pulls would expire as they attached
             least_s = 0.0
         expiry_s = min(left_s, _with_others(random.uniform(least_s, most_s)))  # noqa: S311
-        self._wire.send(self._subject, self._request(expiry_s), f"{self._inbox}.{self._number}")
+        self._connection.send(
+            self._subject, self._request(expiry_s), f"{self._inbox}.{self._number}"
+        )
         if self._busy:
             self._busy = False
-            self._wire.flush()
+            self._connection.flush()
         if self._leaves:
             self._young_until = time.monotonic() + YOUNG_S
             self._over_there.clear()
@@ -338,14 +342,14 @@ class Pull:
         if route is None:
             return
         try:
-            complete = await self._wire.unroute(route, BARRIER_S)
+            complete = await self._connection.unroute(route, BARRIER_S)
         except (NotLive, Unavailable):
-            self._wire.drop(route)
+            self._connection.drop(route)
             complete = False
         # A server that did not answer the barrier may have sent more. With replicas it may have
         # counted a delivery that was never sent (measured), and behind a leaf one may still be on
         # its way.
-        self._broken |= self._wire.connected and (self.distant or not complete)
+        self._broken |= self._connection.connected and (self.distant or not complete)
 
     async def _grown(self) -> None:
         """Wait until the last pull is safe to unsubscribe from: it has ended, or `YOUNG_S`
@@ -366,16 +370,16 @@ class Pull:
                 self._over_there.set()
                 self._ended("full")
         elif message.subject.endswith(f".{self._number}"):
-            self._told(message)
+            self._on_final_status(message)
 
     def _turn_away(self, message: NatsMessage) -> None:
         """Requeue a message that reached an abandoned pull, now or never: a verdict that waits for
         a reconnect could hit another reader's delivery."""
         with contextlib.suppress(NotLive, Unavailable):
-            if self._wire.connected:
-                self._wire.send(message.reply, receipts.HAND_BACK)
+            if self._connection.connected:
+                self._connection.send(message.reply, receipts.HAND_BACK)
 
-    def _told(self, message: NatsMessage) -> None:
+    def _on_final_status(self, message: NatsMessage) -> None:
         """Handle the final status: end the pull once all its messages have arrived."""
         self._over_there.set()
         if self._end is None or self._end.done():

@@ -30,13 +30,13 @@ log = structlog.get_logger(__name__)
 class LeaderChanges:
     """Restarts the pulls of a durable that has elected a new leader."""
 
-    def __init__(self, wire: NatsConnection, pulls: Pulls) -> None:
-        self._wire = wire
+    def __init__(self, connection: NatsConnection, pulls: Pulls) -> None:
+        self._connection = connection
         self._pulls = pulls
 
     def listen(self) -> None:
         """Subscribe to the advisories of elections."""
-        self._wire.route(f"{ELECTED}.*.*", self._on_elected)
+        self._connection.route(f"{ELECTED}.*.*", self._on_elected)
 
     def _on_elected(self, message: NatsMessage) -> None:
         durable = message.subject.rpartition(".")[2]
@@ -57,48 +57,48 @@ class ReconnectRecovery:
         self._exclusive = exclusive
         self._down_since: float | None = None
         self._connections = 0
-        self._held: dict[Mailbox, DeliveryLog] = {}
+        self._logs: dict[Mailbox, DeliveryLog] = {}
 
     # -- what is remembered ----------------------------------------------------------------
 
-    def took(self, mailbox: Mailbox, deliveries: Sequence[Delivery]) -> None:
-        held = self._held.setdefault(mailbox, DeliveryLog())
-        held.connection = self._connections
-        held.took(deliveries)
+    def record_deliveries(self, mailbox: Mailbox, deliveries: Sequence[Delivery]) -> None:
+        delivered = self._logs.setdefault(mailbox, DeliveryLog())
+        delivered.connection = self._connections
+        delivered.record_deliveries(deliveries)
 
-    def told(self, verdicts: Iterable[tuple[Delivery, Verdict]]) -> None:
-        mailbox, held = None, None
+    def record_verdicts(self, verdicts: Iterable[tuple[Delivery, Verdict]]) -> None:
+        mailbox, delivered = None, None
         for delivery, verdict in verdicts:
-            if delivery.mailbox is not mailbox:  # nearly always all are of one: looked up once
+            if delivery.mailbox is not mailbox:  # common case: one mailbox, so one lookup
                 mailbox = delivery.mailbox
-                held = self._held.get(mailbox)
-            if held is not None:
-                held.told(delivery.position, verdict)
+                delivered = self._logs.get(mailbox)
+            if delivered is not None:
+                delivered.record_verdict(delivery.position, verdict)
 
     def has(self, mailbox: Mailbox, position: int) -> bool:
         """Whether this client received the message and has sent no verdict yet."""
-        held = self._held.get(mailbox)
-        return held is not None and held.has(position)
+        delivered = self._logs.get(mailbox)
+        return delivered is not None and delivered.has(position)
 
     def in_flight(self) -> list[tuple[str, int]]:
         """Topic and position of each delivery of a seat's own group that has no verdict yet."""
-        seats = filter(is_seat_mailbox, self._held)
-        return [(one.topic, position) for one in seats for position in self._held[one].in_flight]
+        seats = filter(is_seat_mailbox, self._logs)
+        return [(one.topic, position) for one in seats for position in self._logs[one].in_flight]
 
-    def tidy(self, mailbox: Mailbox) -> None:
+    def forget_if_settled(self, mailbox: Mailbox) -> None:
         """Forget a released mailbox, unless a verdict may have to be repeated."""
-        held = self._held.get(mailbox)
-        if held is not None and held.empty:
-            del self._held[mailbox]
+        delivered = self._logs.get(mailbox)
+        if delivered is not None and delivered.empty:
+            del self._logs[mailbox]
 
     def forget(self, mailbox: Mailbox) -> None:
         """Forget an abandoned mailbox, so that no verdict is repeated."""
-        self._held.pop(mailbox, None)
+        self._logs.pop(mailbox, None)
 
     def reclaimed(self, mailbox: Mailbox) -> None:
         """Note that every message in flight was requeued, which leaves nothing to repair."""
-        if held := self._held.get(mailbox):
-            held.connection = self._connections
+        if delivered := self._logs.get(mailbox):
+            delivered.connection = self._connections
 
     # -- connections -----------------------------------------------------------------------
 
@@ -116,8 +116,12 @@ class ReconnectRecovery:
 
     def attached(self, pull: Pull) -> None:
         """Plan a repair if the connection was lost while the mailbox was detached."""
-        held = self._held.get(pull.mailbox)
-        if held is not None and held.connection != self._connections and not held.empty:
+        delivered = self._logs.get(pull.mailbox)
+        if (
+            delivered is not None
+            and delivered.connection != self._connections
+            and not delivered.empty
+        ):
             pull.came_up(repair=True)
 
     # -- called by a pull ------------------------------------------------------------------
@@ -133,22 +137,22 @@ class ReconnectRecovery:
         """Requeue lost deliveries and repeat lost verdicts. False if this must be tried again."""
         if pull.abandoned:
             return True
-        held = self._held.get(pull.mailbox, DeliveryLog())
+        delivered = self._logs.get(pull.mailbox, DeliveryLog())
         here = pull.positions
 
-        def word(position: int) -> bytes | None:
+        def verdict_for(position: int) -> bytes | None:
             if pull.abandoned or position in here:
                 return None
             # With competing readers, any other message in flight may be another reader's work.
             alone = self._exclusive or pull.epoch > 0
-            return held.word(position) if alone or held.knows(position) else None
+            return delivered.verdict_for(position) if alone or delivered.knows(position) else None
 
         try:
-            count = await self._mailboxes.reclaim(pull.mailbox, word)
+            count = await self._mailboxes.reclaim(pull.mailbox, verdict_for)
         except (Unavailable, ApiError) as error:
             log.warning("broker_repair_failed", mailbox=str(pull.mailbox), error=str(error))
             return False
-        held.connection = self._connections
+        delivered.connection = self._connections
         if count:
             log.info("broker_mail_repaired", mailbox=str(pull.mailbox), count=count)
         return True

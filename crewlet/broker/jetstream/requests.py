@@ -23,19 +23,19 @@ ROOT: Final = "_ASK"
 class RequestReply:
     """The requests that one client sends and serves."""
 
-    def __init__(self, wire: NatsConnection) -> None:
-        self._wire = wire
+    def __init__(self, connection: NatsConnection) -> None:
+        self._connection = connection
         self._served: set[Served] = set()
 
     async def serve(self, subject: str, answer: Answer) -> Served:
         """Serve a subject, across reconnects. The server has the subscription when this returns."""
         served = Served(self, RequestServer(subject, answer))
-        served.route = self._wire.route(_wire_subject(subject), served.heard)
+        served.route = self._connection.route(_wire_subject(subject), served.heard)
         try:
-            if not await self._wire.confirm(SERVE_S):
+            if not await self._connection.confirm(SERVE_S):
                 raise Unavailable("the broker did not take the subscription; try again")
         except BaseException:
-            self._wire.drop(served.route)
+            self._connection.drop(served.route)
             raise
         self._served.add(served)
         return served
@@ -46,12 +46,12 @@ class RequestReply:
         """See `CompanyBroker.ask`. A lost connection ends the request, because no reply could
         arrive."""
         name = _wire_subject(subject)
-        self._wire.check_live()
-        if not self._wire.connected:
+        self._connection.check_live()
+        if not self._connection.connected:
             raise Unavailable("the broker is not connected: the request was not sent")
         if wanted < 1:
             return []
-        answers, lost = ReplyCollector(wanted), self._wire.lost()
+        answers, lost = ReplyCollector(wanted), self._connection.lost()
 
         def heard(message: NatsMessage) -> None:
             if status(message) == "503":
@@ -59,14 +59,14 @@ class RequestReply:
             else:
                 answers.take(message.data)
 
-        inbox = self._wire.new_inbox()
-        route = self._wire.route(inbox, heard)
+        inbox = self._connection.new_inbox()
+        route = self._connection.route(inbox, heard)
         try:
-            self._wire.send(name, body, inbox)
+            self._connection.send(name, body, inbox)
             came = await answers.wait(within_s, lost)
         finally:
-            self._wire.drop(route)
-        self._wire.check_live()
+            self._connection.drop(route)
+        self._connection.check_live()
         if not came:
             raise Unavailable("the connection broke before the question was answered")
         return answers.came
@@ -80,40 +80,40 @@ class RequestReply:
 
     def reply(self, inbox: str, answer: bytes) -> None:
         """Send a reply, or raise if disconnected: after a reconnect it would come too late."""
-        if not self._wire.connected:
+        if not self._connection.connected:
             raise Unavailable("the broker is not connected")
-        self._wire.send(inbox, answer)
+        self._connection.send(inbox, answer)
 
     def drop(self, served: Served) -> None:
         self._served.discard(served)
         if served.route is not None:
-            self._wire.drop(served.route)
+            self._connection.drop(served.route)
 
 
 class Served:
     """One subscription of `serve`."""
 
-    def __init__(self, questions: RequestReply, desk: RequestServer) -> None:
-        self._questions = questions
-        self._desk = desk
+    def __init__(self, requests: RequestReply, server: RequestServer) -> None:
+        self._requests = requests
+        self._server = server
         self.route: Route | None = None
 
     def heard(self, message: NatsMessage) -> None:
         """Take a request; called inside the read loop."""
         inbox = message.reply
         if inbox:
-            self._desk.put(message.data, lambda answer: self._questions.reply(inbox, answer))
+            self._server.put(message.data, lambda answer: self._requests.reply(inbox, answer))
 
     async def close(self) -> None:
         """Take no further requests, and wait until those under way are answered."""
-        self._questions.drop(self)
-        await self._desk.close()
+        self._requests.drop(self)
+        await self._server.close()
 
     async def end(self) -> None:
         """Take no further requests, and cancel those under way."""
-        self._questions.drop(self)
-        self._desk.end()
-        await self._desk.close()
+        self._requests.drop(self)
+        self._server.end()
+        await self._server.close()
 
 
 def _wire_subject(subject: str) -> str:

@@ -72,11 +72,11 @@ class SeatStream:
         self.on_unowned: Callable[[str, int], None] = lambda topic, position: None
         self.on_reset: Callable[[], None] = lambda: None
         self._api = api
-        self._wire = api.wire
+        self._connection = api.connection
         self._history = history
         self._dead_letters = dead_letters
         self._copies = copies
-        self._reads = PacedReads(api.wire)
+        self._reads = PacedReads(api.connection)
         self.announcements.on_large = self._reads.expect_large
         self._created = ""
         self._seen = _START  # the highest position read or listed, and a time when it was stored
@@ -248,13 +248,13 @@ class SeatStream:
 
     @property
     def connected(self) -> bool:
-        return self._wire.connected
+        return self._connection.connected
 
     def announced(self, mailbox: Mailbox) -> int:
         return self._latest.get(mailbox.topic, 0)
 
     async def exists(self, mailbox: Mailbox) -> bool:
-        self._wire.check_live()
+        self._connection.check_live()
         indexed = self.announcements.live and mailbox.topic in self._owned
         return indexed or await self.has_marker(mailbox)
 
@@ -301,10 +301,10 @@ class SeatStream:
 
     def send_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
         # A write that waits for a reconnect could overwrite the record of the next owner.
-        if self._wire.connected:
+        if self._connection.connected:
             with contextlib.suppress(NotLive, Unavailable):
-                self._wire.send(_row_of(mailbox), msgspec.json.encode(record))
-                self._wire.flush()  # the turn that follows may end the process
+                self._connection.send(_row_of(mailbox), msgspec.json.encode(record))
+                self._connection.flush()  # the turn that follows may end the process
 
     async def dead_letter(self, delivery: Delivery, reason: str) -> None:
         with as_port_errors():
@@ -341,7 +341,7 @@ class SeatStream:
 
     def _check_index(self) -> None:
         """After a reconnect, positions are not used until `_prepare` has found the same stream."""
-        self._wire.check_live()
+        self._connection.check_live()
         if self._missing or not (self.announcements.live or self._replicated):
             raise Unavailable("the client is reconnecting to the seats' stream")
 

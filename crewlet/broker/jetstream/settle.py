@@ -32,8 +32,8 @@ _TERM: Final = b"+TERM"
 class Settler:
     """Sends verdicts. Each is idempotent, so one that failed may be sent again."""
 
-    def __init__(self, wire: NatsConnection, dead_letters: DeadLetters) -> None:
-        self._wire = wire
+    def __init__(self, connection: NatsConnection, dead_letters: DeadLetters) -> None:
+        self._connection = connection
         self._dead_letters = dead_letters
 
     async def settle(self, delivery: Delivery, verdict: Verdict) -> None:
@@ -55,14 +55,16 @@ class Settler:
 
     def say(self, verdicts: Sequence[tuple[Delivery, Verdict]]) -> None:
         """Send Done and Retry verdicts without waiting."""
-        self._wire.send_soon([(delivery.receipt, _said(verdict)) for delivery, verdict in verdicts])
+        self._connection.send_soon(
+            [(delivery.receipt, _payload_of(verdict)) for delivery, verdict in verdicts]
+        )
 
-    async def _confirmed(self, delivery: Delivery, word: bytes) -> None:
+    async def _confirmed(self, delivery: Delivery, payload: bytes) -> None:
         """Wait for the reply: a pull overtakes a nak that is not confirmed."""
-        await self._wire.request(delivery.receipt, word, wait_s=CONFIRM_S)
+        await self._connection.request(delivery.receipt, payload, wait_s=CONFIRM_S)
 
 
-def _said(verdict: Verdict) -> bytes:
+def _payload_of(verdict: Verdict) -> bytes:
     match verdict:
         case Done():
             return _ACK
@@ -85,52 +87,52 @@ class DeliveryLog:
     that the broker has in flight; any other such message was lost on its way here."""
 
     def __init__(self) -> None:
-        self._out: set[int] = set()
-        self._resting: dict[int, float] = {}
+        self._in_flight: set[int] = set()
+        self._retry_at: dict[int, float] = {}
         self._done: deque[int] = deque(maxlen=SAID)
-        self._back: dict[int, None] = {}
+        self._requeued: dict[int, None] = {}
         self.connection = 0
 
     @property
     def empty(self) -> bool:
         """Nothing is in flight, waits for a retry or was requeued."""
-        return not self._out and not self._resting and not self._back
+        return not self._in_flight and not self._retry_at and not self._requeued
 
     @property
     def in_flight(self) -> frozenset[int]:
-        return frozenset(self._out)
+        return frozenset(self._in_flight)
 
-    def took(self, deliveries: Sequence[Delivery]) -> None:
+    def record_deliveries(self, deliveries: Sequence[Delivery]) -> None:
         for delivery in deliveries:
-            self._out.add(delivery.position)
-            self._resting.pop(delivery.position, None)
-            self._back.pop(delivery.position, None)
+            self._in_flight.add(delivery.position)
+            self._retry_at.pop(delivery.position, None)
+            self._requeued.pop(delivery.position, None)
 
-    def told(self, position: int, verdict: Verdict) -> None:
-        self._out.discard(position)
-        self._resting.pop(position, None)
+    def record_verdict(self, position: int, verdict: Verdict) -> None:
+        self._in_flight.discard(position)
+        self._retry_at.pop(position, None)
         if isinstance(verdict, Done):  # the most common verdict first
             self._done.append(position)
         elif isinstance(verdict, Retry):
-            self._resting[position] = time.monotonic() + verdict.delay_s
+            self._retry_at[position] = time.monotonic() + verdict.delay_s
         elif isinstance(verdict, Requeue):
-            self._back[position] = None
-            if len(self._back) > BACK:
-                self._back.pop(next(iter(self._back)))
+            self._requeued[position] = None
+            if len(self._requeued) > BACK:
+                self._requeued.pop(next(iter(self._requeued)))
 
     def has(self, position: int) -> bool:
         """Whether the message was delivered here and has no verdict yet."""
-        return position in self._out
+        return position in self._in_flight
 
     def knows(self, position: int) -> bool:
         """Whether the log remembers a delivery of the message."""
-        known = (self._out, self._resting, self._done, self._back)
+        known = (self._in_flight, self._retry_at, self._done, self._requeued)
         return any(position in positions for positions in known)
 
-    def word(self, position: int) -> bytes | None:
+    def verdict_for(self, position: int) -> bytes | None:
         """The verdict to send for a message in flight; None if this client still works on it."""
-        if position in self._out:
+        if position in self._in_flight:
             return None
-        if position in self._resting:
-            return _later(self._resting[position] - time.monotonic())
+        if position in self._retry_at:
+            return _later(self._retry_at[position] - time.monotonic())
         return _ACK if position in self._done else HAND_BACK

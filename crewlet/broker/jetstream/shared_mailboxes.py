@@ -35,8 +35,8 @@ ACK: Final = b"+ACK"
 class Mailboxes:
     """The calls of the port that manage durables, and `reclaim`."""
 
-    def __init__(self, wire: NatsConnection, api: Api, topology: Topology) -> None:
-        self._wire = wire
+    def __init__(self, connection: NatsConnection, api: Api, topology: Topology) -> None:
+        self._connection = connection
         self._api = api
         self._topology = topology
 
@@ -95,21 +95,21 @@ class Mailboxes:
                     found.append(state)
         return sorted(found, key=lambda state: state.mailbox)
 
-    async def reclaim(self, mailbox: Mailbox, word: Callable[[int], bytes | None]) -> int:
-        """Send `word(position)` for each message in flight, in order and confirmed. A message for
-        which it returns None is skipped."""
+    async def reclaim(self, mailbox: Mailbox, verdict_for: Callable[[int], bytes | None]) -> int:
+        """Send `verdict_for(position)` for each message in flight, in order and confirmed. A
+        message for which it returns None is skipped."""
         info = await self.info(mailbox)
         if info is None or info["num_ack_pending"] == 0:
             return 0
         stream, consumer = names.stream_for(mailbox), names.consumer(mailbox)
         last, turn = info["delivered"]["stream_seq"], info["delivered"]["consumer_seq"]
         floor, there, count = info["ack_floor"]["stream_seq"], set[int](), 0
-        async for sequence in self._out(mailbox, info):
+        async for sequence in self._unsettled(mailbox, info):
             there.add(sequence)
-            said = word(sequence)
-            if said is not None:
+            payload = verdict_for(sequence)
+            if payload is not None:
                 receipt = receipts.write(stream, consumer, sequence, turn)
-                await self._wire.request(receipt, said, wait_s=CONFIRM_S)
+                await self._connection.request(receipt, payload, wait_s=CONFIRM_S)
                 count += 1
         pending = int(info["num_ack_pending"])
         if len(there) < pending and last - floor <= MOST_GHOSTS:
@@ -123,9 +123,9 @@ class Mailboxes:
         info = await self.info(mailbox)
         if info is None or info["num_ack_pending"] == 0:
             return frozenset()
-        return frozenset([sequence async for sequence in self._out(mailbox, info)])
+        return frozenset([sequence async for sequence in self._unsettled(mailbox, info)])
 
-    async def _out(self, mailbox: Mailbox, info: Mapping[str, Any]) -> AsyncIterator[int]:
+    async def _unsettled(self, mailbox: Mailbox, info: Mapping[str, Any]) -> AsyncIterator[int]:
         """Walk the topic's stored messages between the ack floor and the last delivery: a durable
         does not report which messages are in flight."""
         stream, last = names.stream_for(mailbox), info["delivered"]["stream_seq"]
@@ -143,8 +143,8 @@ class Mailboxes:
 
         A killed server may restart with a message deleted and its pending ack kept, until the ack
         window ends. The server ignores acks of other messages."""
-        self._wire.send_soon((receipt, ACK) for receipt in ghosts)
-        await self._wire.barrier(CONFIRM_S)
+        self._connection.send_soon((receipt, ACK) for receipt in ghosts)
+        await self._connection.barrier(CONFIRM_S)
 
     async def _create(self, stream: str, mailbox: Mailbox, *, from_now: bool = True) -> bool:
         """False if the durable was there."""

@@ -62,14 +62,14 @@ class JetStreamFollower:
 
     def __init__(
         self,
-        wire: NatsConnection,
+        connection: NatsConnection,
         info: Mapping[str, Any],
         after: int,
         heard: Heard,
         doubt: Callable[[], None],
     ) -> None:
         self.open = True
-        self._wire = wire
+        self._connection = connection
         self._stream: str = info["stream_name"]
         self._consumer = f"{self._stream}.{info['name']}"
         self._after = after
@@ -84,14 +84,14 @@ class JetStreamFollower:
         self._entries: list[LogEntry] = []
         self._pending: int = info["num_pending"]
         self._silent_checks = 0
-        self._large_reads = wire.large_reads
+        self._large_reads = connection.large_reads
         self._pulls: dict[str, float] = {}
         """When each open pull counts as ended, by its reply subject."""
         self._numbers = itertools.count(1)
-        self._inbox = wire.new_inbox()
-        self._route = wire.route(f"{self._inbox}.*", self._on_message)
+        self._inbox = connection.new_inbox()
+        self._route = connection.route(f"{self._inbox}.*", self._on_message)
         self._timer = self._loop.call_later(HEARTBEAT_S, self._check)
-        wire.on_up.append(self._on_reconnect)
+        connection.on_up.append(self._on_reconnect)
         self._loop.call_soon(self._report, context=self._context)
         self._pull()
 
@@ -111,18 +111,22 @@ class JetStreamFollower:
             return
         self.open = False
         self._timer.cancel()
-        self._wire.on_up.remove(self._on_reconnect)
+        self._connection.on_up.remove(self._on_reconnect)
         with contextlib.suppress(BrokerError):
-            self._wire.drop(self._route)
-            if self._wire.connected:
-                self._wire.send(f"$JS.API.CONSUMER.DELETE.{self._consumer}", reply=self._inbox)
+            self._connection.drop(self._route)
+            if self._connection.connected:
+                self._connection.send(
+                    f"$JS.API.CONSUMER.DELETE.{self._consumer}", reply=self._inbox
+                )
 
     def _pull(self) -> None:
         while self.open and not (self._paused or self._in_doubt) and len(self._pulls) < PULLS:
             reply = f"{self._inbox}.{next(self._numbers)}"
             self._pulls[reply] = self._loop.time() + EXPIRY_S + SILENT_CHECKS * HEARTBEAT_S
             try:
-                self._wire.send(f"$JS.API.CONSUMER.MSG.NEXT.{self._consumer}", self._request, reply)
+                self._connection.send(
+                    f"$JS.API.CONSUMER.MSG.NEXT.{self._consumer}", self._request, reply
+                )
             except BrokerError as error:
                 self._give_up(str(error))
 
@@ -167,12 +171,14 @@ class JetStreamFollower:
     def _check(self) -> None:
         """Notice a consumer that has vanished with its server, and pulls that ended unreported."""
         self._timer = self._loop.call_later(HEARTBEAT_S, self._check)
-        before, self._large_reads = self._large_reads, self._wire.large_reads
-        expects_heartbeat = self._pulls and self._wire.connected and before == self._large_reads
+        before, self._large_reads = self._large_reads, self._connection.large_reads
+        expects_heartbeat = (
+            self._pulls and self._connection.connected and before == self._large_reads
+        )
         self._silent_checks = self._silent_checks + 1 if expects_heartbeat else 0
         if self._silent_checks >= SILENT_CHECKS:
             self._give_up("the consumer sends no heartbeats")
-        elif self._wire.connected:
+        elif self._connection.connected:
             now = self._loop.time()
             self._pulls = {reply: end for reply, end in self._pulls.items() if end > now}
             self._pull()

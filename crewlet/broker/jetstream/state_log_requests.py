@@ -84,8 +84,8 @@ def append_refusal(stream: str, error: ApiError) -> LogError:
 class LogRequests:
     """Repeats requests within a deadline, and tells a missing quorum from a silent broker."""
 
-    def __init__(self, wire: NatsConnection) -> None:
-        self._wire = wire
+    def __init__(self, connection: NatsConnection) -> None:
+        self._connection = connection
         self._pings: set[asyncio.Task[None]] = set()
         self._ping_sent_at = 0.0
         self._answered_at = 0.0
@@ -99,7 +99,7 @@ class LogRequests:
         refused: Callable[[str, ApiError], LogError] = refusal,
     ) -> T:
         """Call `attempt` with the seconds that are left until it succeeds or fails for good."""
-        if not self._wire.connected:
+        if not self._connection.connected:
             raise LogUnreachable("the node has no connection to the broker")
         loop = asyncio.get_running_loop()
         began, pause_s = loop.time(), SOON_S
@@ -128,7 +128,7 @@ class LogRequests:
             ping.cancel()
 
     def _unconfirmed(self, stream: str, began: float, error: Exception) -> LogError:
-        if self._wire.connected and self._answered_at >= began:
+        if self._connection.connected and self._answered_at >= began:
             return NoQuorum(f"the broker answers, but no leader of {stream} confirmed: {error}")
         return LogUnreachable(str(error))
 
@@ -142,5 +142,5 @@ class LogRequests:
 
     async def _await_pong(self, sent_at: float, within_s: float) -> None:
         with contextlib.suppress(BrokerError):
-            if await self._wire.barrier(within_s):
+            if await self._connection.barrier(within_s):
                 self._answered_at = max(self._answered_at, sent_at)

@@ -76,9 +76,9 @@ class JetStreamLogs:
     def __init__(self, api: Api, topology: Topology) -> None:
         self.check_space: Callable[[str], None] = lambda subject: None
         self._api = api
-        self._wire = api.wire
+        self._connection = api.connection
         self._topology = topology
-        self._requests = LogRequests(api.wire)
+        self._requests = LogRequests(api.connection)
         self._specs: dict[str, LogSpec] = {}
         self._followers: list[JetStreamFollower] = []
 
@@ -110,7 +110,9 @@ class JetStreamLogs:
 
         async def attempt(left_s: float) -> Appended:
             try:
-                reply = await self._wire.request(subject, body, wait_s=left_s, headers=headers)
+                reply = await self._connection.request(
+                    subject, body, wait_s=left_s, headers=headers
+                )
             except NoResponders:
                 await self._raise_if_missing(stream, left_s)
                 raise
@@ -131,7 +133,7 @@ class JetStreamLogs:
                 if error.code in NOT_YET:
                     raise NotYet(str(error)) from error
                 raise
-            return JetStreamFollower(self._wire, info, after, heard, doubt)
+            return JetStreamFollower(self._connection, info, after, heard, doubt)
 
         follower = await self._requests.run(stream, attempt, WAIT_S)
         self._followers = [one for one in self._followers if one.open] + [follower]
@@ -176,8 +178,8 @@ class JetStreamLogs:
             raise ValueError(f"{subject} is not a subject of the log {stream}")
         if spec is not None and size > spec.max_record_bytes:
             raise RecordTooLarge.of(size, spec.max_record_bytes, "the log")
-        if size > self._wire.body_limit:
-            raise RecordTooLarge.of(size, self._wire.body_limit, "the server (max_payload)")
+        if size > self._connection.body_limit:
+            raise RecordTooLarge.of(size, self._connection.body_limit, "the server (max_payload)")
         self.check_space(subject)
 
     async def _ensure(self, spec: LogSpec, left_s: float) -> LogState:

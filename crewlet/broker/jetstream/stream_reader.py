@@ -37,8 +37,8 @@ _END: Final = "204"
 class History:
     """Direct reads, which leave no state at the broker."""
 
-    def __init__(self, wire: NatsConnection, api: Api) -> None:
-        self._wire = wire
+    def __init__(self, connection: NatsConnection, api: Api) -> None:
+        self._connection = connection
         self._api = api
 
     async def last(self, stream: str, pattern: str, most: int) -> Sequence[Stored]:
@@ -130,14 +130,14 @@ class History:
         first = "seq" if isinstance(start, int) else "start_time"
         request = {first: start, "next_by_subj": pattern, "batch": most, "max_bytes": max_bytes}
         subject, body = f"$JS.API.DIRECT.GET.{stream}", msgspec.json.encode(request)
-        with self._wire.request_many(subject, body, deliver, lambda: end(-1)):
+        with self._connection.request_many(subject, body, deliver, lambda: end(-1)):
             deadline = loop.call_later(wait_s, end, -1)
             try:
                 left = await done
             finally:
                 deadline.cancel()
         if left < 0:
-            self._wire.check_live()
+            self._connection.check_live()
             raise Unavailable(f"a read of {stream} was interrupted or not answered in time")
         return page, left
 

@@ -61,7 +61,7 @@ class JetStreamWatch:
     """See crewlet.coordination.store.Watch."""
 
     def __init__(self, api: Api, log_of: Log, bucket: Bucket, prefix: str, heard: Heard) -> None:
-        self._wire = api.wire
+        self._connection = api.connection
         self._api = api
         self._log_of = log_of
         self._bucket = bucket
@@ -70,7 +70,7 @@ class JetStreamWatch:
         self._head = len(names.keys_of(bucket, ""))
         self._open = True
         self._made = ""
-        self._told: dict[str, int] = {}
+        self._reported: dict[str, int] = {}
         self._pass: _Pass | None = None
         self._left: list[_Pass] = []
         self._task: asyncio.Task[None] | None = None
@@ -82,10 +82,10 @@ class JetStreamWatch:
     async def begin(self) -> None:
         """Return when the initial values were passed on; else close and raise StoreUnavailable."""
         try:
-            self._wire.check_live()
+            self._connection.check_live()
         except NotLive as error:
             raise StoreUnavailable("this client of the store was stopped") from error
-        self._wire.on_up.append(self._again)
+        self._connection.on_up.append(self._again)
         self._again()
         try:
             async with asyncio.timeout(BEGIN_S):
@@ -107,13 +107,13 @@ class JetStreamWatch:
         self._open = False
         self._leave()
         with contextlib.suppress(ValueError):
-            self._wire.on_up.remove(self._again)
+            self._connection.on_up.remove(self._again)
         if self._timer is not None:
             self._timer.cancel()
         if self._task is not None and not self._task.done():
             self._task.cancel()
             await asyncio.wait({self._task})
-        if self._wire.connected:
+        if self._connection.connected:
             with contextlib.suppress(ApiError, NotLive, Unavailable, TimeoutError):
                 async with asyncio.timeout(CLOSE_S):
                     await self._clear()
@@ -134,7 +134,7 @@ class JetStreamWatch:
             self._pass = None
         for one in self._left:
             if one.route is not None:
-                self._wire.drop(one.route)
+                self._connection.drop(one.route)
 
     async def _establish(self) -> None:
         while self._open and self._pass is None and self._live():
@@ -152,8 +152,8 @@ class JetStreamWatch:
             self._made = made
             self._all_gone()
         one = self._pass = _Pass(stream)
-        inbox = self._wire.new_inbox()
-        one.route = self._wire.route(inbox, lambda message: self._deliver(one, message))
+        inbox = self._connection.new_inbox()
+        one.route = self._connection.route(inbox, lambda message: self._deliver(one, message))
         self._last_s = asyncio.get_running_loop().time()
         pattern = names.keys_beginning(self._bucket, self._prefix)
         question = {
@@ -191,7 +191,7 @@ class JetStreamWatch:
     def _live(self) -> bool:
         """Whether the watch is open. It closes when the client stops."""
         try:
-            self._wire.check_live()
+            self._connection.check_live()
         except NotLive:
             self._open = False
         return self._open
@@ -215,8 +215,8 @@ class JetStreamWatch:
 
     def _heartbeat(self, one: _Pass, message: NatsMessage) -> None:
         """A heartbeat comes when there is nothing to deliver, with the last delivery's number."""
-        told = message.headers.get("Nats-Last-Consumer", "0")
-        if status(message) != HEARTBEAT or told != str(one.seen):
+        last = message.headers.get("Nats-Last-Consumer", "0")
+        if status(message) != HEARTBEAT or last != str(one.seen):
             log.warning("store_watch_gap", bucket=self._bucket.name)
             self._again()
         elif one.present is not None:
@@ -234,8 +234,8 @@ class JetStreamWatch:
 
     def _all_gone(self) -> None:
         """The stream was deleted and created again: report every known key as deleted."""
-        told, self._told = self._told, {}
-        for key, revision in told.items():
+        reported, self._reported = self._reported, {}
+        for key, revision in reported.items():
             self._say(Entry(key, b"", revision, gone=True))
 
     def _hear(self, one: _Pass, message: NatsMessage, revision: int) -> None:
@@ -250,11 +250,11 @@ class JetStreamWatch:
             one.held.append(entry)
 
     def _tell(self, entry: Entry) -> None:
-        if not self._open or entry.revision < self._told.get(entry.key, 0):
+        if not self._open or entry.revision < self._reported.get(entry.key, 0):
             return  # closed by its listener, or an old value from a replica that lags
-        if entry.gone and entry.key not in self._told:
+        if entry.gone and entry.key not in self._reported:
             return  # the listener never knew this key
-        self._told[entry.key] = entry.revision
+        self._reported[entry.key] = entry.revision
         self._say(entry)
 
     def _say(self, entry: Entry) -> None:

@@ -33,7 +33,7 @@ class MemoryClient:
         self._broker = broker
         self._live = False
         self._attachments: dict[int, MemoryAttachment] = {}
-        self._out: dict[Mailbox, set[int]] = {}
+        self._in_flight: dict[Mailbox, set[int]] = {}
         self._incarnations: dict[Mailbox, int] = {}
         self._subscriptions: list[MemorySubscription] = []
         self._served: list[MemoryServed] = []
@@ -126,12 +126,12 @@ class MemoryClient:
                 return []
             if self._broker.down and not sent:
                 raise Unavailable("the broker did not answer within the wait")
-            self._out.setdefault(mine.mailbox, set()).update(one.position for one in sent)
+            self._in_flight.setdefault(mine.mailbox, set()).update(one.position for one in sent)
             return sent
 
     def unheard(self, mailbox: Mailbox, positions: Iterable[int]) -> None:
         """Note that the result of a fetch was lost before the consumer received it."""
-        self._out.get(mailbox, set()).difference_update(positions)
+        self._in_flight.get(mailbox, set()).difference_update(positions)
 
     async def recall(self, attachment: Attachment) -> None:
         """End the outstanding fetch with its messages. Works while the broker is down."""
@@ -180,7 +180,7 @@ class MemoryClient:
         mine.abandon()
         self._attachments.pop(id(mine), None)
         if not self._attached(mine.mailbox):  # unless this client has attached again
-            self._out.pop(mine.mailbox, None)
+            self._in_flight.pop(mine.mailbox, None)
             self._incarnations[mine.mailbox] = self._incarnations.get(mine.mailbox, 0) + 1
 
     async def reclaim(
@@ -193,7 +193,7 @@ class MemoryClient:
             return 0
         ours = self._in_open_fetches(mailbox)
         if only is not None:
-            ours |= self._out.get(mailbox, set()) | (set(box.outstanding) - set(only))
+            ours |= self._in_flight.get(mailbox, set()) | (set(box.outstanding) - set(only))
         return box.reclaim({at for at in box.outstanding if at in keep or at in ours})
 
     async def outstanding(self, mailbox: Mailbox) -> frozenset[int]:
@@ -245,7 +245,7 @@ class MemoryClient:
         """Answer every request on `subject` from now on."""
         await self._reach()
         served = self._broker.questions.serve(subject, answer)
-        self._served = [one for one in self._served if one.desk.open] + [served]
+        self._served = [one for one in self._served if one.server.open] + [served]
         return served
 
     async def ask(
@@ -306,7 +306,7 @@ class MemoryClient:
         match verdict:
             case Dead(reason):
                 self._broker.bury(delivery, reason)
-        self._out.get(delivery.mailbox, set()).discard(delivery.position)
+        self._in_flight.get(delivery.mailbox, set()).discard(delivery.position)
         box = self._broker.find(delivery.mailbox)
         if box is None:
             return

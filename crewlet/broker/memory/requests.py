@@ -15,19 +15,19 @@ from crewlet.events.envelope import MAX_EVENT_BYTES
 class MemoryServed:
     """One subscription of `serve`."""
 
-    def __init__(self, registry: MemoryRequestReply, desk: RequestServer) -> None:
-        self.desk = desk
+    def __init__(self, registry: MemoryRequestReply, server: RequestServer) -> None:
+        self.server = server
         self._registry = registry
 
     async def close(self) -> None:
         """Take no more requests, and wait for the replies in progress."""
         self._registry.forget(self)
-        await self.desk.close()
+        await self.server.close()
 
     def end(self) -> None:
         """Cancel the replies in progress, because the client has stopped."""
         self._registry.forget(self)
-        self.desk.end()
+        self.server.end()
 
 
 class MemoryRequestReply:
@@ -55,7 +55,7 @@ class MemoryRequestReply:
         """
         name = _checked_subject(subject)
         _checked_size(body)
-        responders = [one.desk for one in self._served if one.desk.subject == name]
+        responders = [one.server for one in self._served if one.server.subject == name]
         if wanted < 1 or not responders:
             return []
         answers, cut = ReplyCollector(wanted), asyncio.get_running_loop().create_future()

@@ -61,7 +61,7 @@ class MemoryServer:
         self.logs = MemoryLogs(self._now)
         self._log = MemoryLog()
         self._mailboxes: dict[str, dict[str, MemoryMailbox]] = {}
-        self._letters: dict[str, DeadLetter] = {}
+        self._dead_letters: dict[str, DeadLetter] = {}
         self._down = False
 
     @property
@@ -170,7 +170,7 @@ class MemoryServer:
         if namespace.known(message_id, _loop_now()) is not None:
             return
         position = namespace.append(topic, message_id, delivery.body, _loop_now())
-        self._letters[str(position)] = DeadLetter(
+        self._dead_letters[str(position)] = DeadLetter(
             id=str(position),
             mailbox=delivery.mailbox,
             reason=_line(reason),
@@ -179,19 +179,19 @@ class MemoryServer:
             message_id=delivery.message_id,
             body=delivery.body,
         )
-        if len(self._letters) > HISTORY:
-            del self._letters[next(iter(self._letters))]
+        if len(self._dead_letters) > HISTORY:
+            del self._dead_letters[next(iter(self._dead_letters))]
         self.broadcast.tell(topic, delivery.body)
 
     def letters(self) -> list[DeadLetter]:
         """Dead letters, oldest first."""
-        return list(self._letters.values())
+        return list(self._dead_letters.values())
 
     def letter(self, id: str) -> DeadLetter | None:
-        return self._letters.get(id)
+        return self._dead_letters.get(id)
 
     def drop_letter(self, id: str) -> bool:
-        return self._letters.pop(id, None) is not None
+        return self._dead_letters.pop(id, None) is not None
 
     def _all(self) -> Iterator[MemoryMailbox]:
         for boxes in self._mailboxes.values():

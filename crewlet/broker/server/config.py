@@ -133,7 +133,9 @@ def configuration(plan: ServerPlan, port: int) -> str:
         run=RUN,
         log=LOG,
         max_payload=LEAF_PAYLOAD_BYTES if with_leaves else PAYLOAD_BYTES,
-        users=", ".join(f'{{user: "{name}", password: "{word}"}}' for name, word in users.items()),
+        users=", ".join(
+            f'{{user: "{name}", password: "{password}"}}' for name, password in users.items()
+        ),
     )
     if plan.leaf is not None:
         return text + _remote(plan.leaf)

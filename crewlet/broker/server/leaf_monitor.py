@@ -48,12 +48,12 @@ class LinkWatch:
 
     def __init__(self, api: Api, tail: LogTail) -> None:
         self._api = api
-        self._wire = api.wire
+        self._connection = api.connection
         self._tail = tail
         self._task: asyncio.Task[None] | None = None
         self.trouble = ""
-        self._wire.set_linked(False)
-        self._wire.on_down.append(lambda: self._wire.set_linked(False))
+        self._connection.set_linked(False)
+        self._connection.on_down.append(lambda: self._connection.set_linked(False))
 
     def start(self) -> None:
         if self._task is None:
@@ -68,14 +68,14 @@ class LinkWatch:
     async def _follow(self) -> None:
         while True:
             status = self._read()
-            if self._wire.connected:
+            if self._connection.connected:
                 if status.broke:
                     log.warning("broker_leaf_unlinked", reason=status.trouble)
-                    self._wire.set_linked(False)
+                    self._connection.set_linked(False)
             elif await self._answers() and "connection closed" not in self._tail.new_lines():
                 self.trouble = ""
                 log.info("broker_leaf_linked")
-                self._wire.set_linked(True)
+                self._connection.set_linked(True)
             await asyncio.sleep(LOOK_S)
 
     def _read(self) -> LinkStatus:

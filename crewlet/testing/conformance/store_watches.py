@@ -169,7 +169,7 @@ async def whoever_hears_of_a_write_has_heard_of_those_before(harness: Harness) -
             await store.put(LEASES, f"{name}.session.{node}", b"%d" % round)
             await store.put(LEASES, f"{name}.seat.{node}", b"%d" % round)
 
-    def told(view: View, entry: Entry) -> None:
+    def on_entry(view: View, entry: Entry) -> None:
         try:
             view.hear(entry)
         except AssertionError as error:
@@ -179,7 +179,7 @@ async def whoever_hears_of_a_write_has_heard_of_those_before(harness: Harness) -
     watches = []
     for n, view in enumerate(views):
         await asyncio.sleep(0.005)
-        hear = functools.partial(told, view)
+        hear = functools.partial(on_entry, view)
         watches.append(await stores[n % 2].watch(LEASES, f"{name}.", hear))
         view.begun = True
         assert view.right

@@ -183,11 +183,13 @@ async def only_strays_are_handed_back(harness: Harness) -> None:
     await heir.client.settle([(c, Retry(30.0))])
     found = await heir.client.outstanding(heir.mailbox)
     assert found == {a.position, b.position, c.position}
-    strays = found - {b.position, c.position}
-    assert await heir.client.reclaim(heir.mailbox, only=strays) == 1
+    orphans = found - {b.position, c.position}
+    assert await heir.client.reclaim(heir.mailbox, only=orphans) == 1
     back = await heir.fetch()
     assert (bodies(back), counts(back)) == (["a"], [2])
-    assert await heir.client.reclaim(heir.mailbox, only=strays) == 0, "this client has it in flight"
+    assert await heir.client.reclaim(heir.mailbox, only=orphans) == 0, (
+        "this client has it in flight"
+    )
     assert await heir.fetch(5, harness.quiet_s) == []
 
 

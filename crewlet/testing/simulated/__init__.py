@@ -1,1 +1,1 @@
-"""The twin as the broker of a simulated fleet, and what its nodes run."""
+"""The simulated fleet's in-memory broker, store and turns."""

@@ -201,23 +201,25 @@ class FullTurn:
         self._handler = handler
         self._seat_of = seat_of
         self._failures = failures
-        self._letters: dict[str, ReceivedMessage] = {}
+        self._messages: dict[str, ReceivedMessage] = {}
         self._partition: Partition
         self._asked = 0.0
         self._unread = 0
         self._running = False
 
     async def run(self, partition: Partition) -> Outcome | PartialOutcome:
-        self._partition, self._asked = partition, self._host.wire.world.now
+        self._partition, self._asked = partition, self._host.connection.world.now
         self._unread, self._running = self._store.unread, False
-        self._letters = {letter.id: letter for letter in partition.letters}
+        self._messages = {message.id: message for message in partition.letters}
         code = "cut"
         try:
             outcome = await self.dispatched(partition)
             rest = outcome.rest if isinstance(outcome, PartialOutcome) else outcome
             code = type(rest).__name__.lower()
             if not self._running:
-                done = outcome.done if isinstance(outcome, PartialOutcome) else tuple(self._letters)
+                done = (
+                    outcome.done if isinstance(outcome, PartialOutcome) else tuple(self._messages)
+                )
                 self._skipped(done)
         except Fenced:
             code = "fenced"
@@ -230,23 +232,23 @@ class FullTurn:
     def _skipped(self, ids: Iterable[str]) -> None:
         """Record messages that need no turn: the ledger has them, or they are duplicates in the
         batch."""
-        for letter in (self._letters[id] for id in ids if id in self._letters):
-            self._write("skip", seat=self._seat, msg=letter.id, seq=letter.delivery.position,
-                        sent=_stamp(letter))  # fmt: skip
+        for message in (self._messages[id] for id in ids if id in self._messages):
+            self._write("skip", seat=self._seat, msg=message.id, seq=message.delivery.position,
+                        sent=_stamp(message))  # fmt: skip
 
     async def handle(self, turn: Turn) -> Answered:
         """The seat's handler, as the dispatch sees it."""
         self._running = True
         working = {event.id for event in turn.events}
-        self._skipped(id for id in self._letters if id not in working)
+        self._skipped(id for id in self._messages if id not in working)
         self._note("turn_start", key=self._partition.key, pos=len(turn.events), sent=self._asked)
         unread = self._store.unread > self._unread
         for event in turn.events:
-            letter = self._letters[event.id]
-            of = "unread" if unread else self._seat_of(letter.delivery.mailbox)
+            message = self._messages[event.id]
+            of = "unread" if unread else self._seat_of(message.delivery.mailbox)
             self._write(
-                "turn_letter", seat=self._seat, msg=letter.id, seq=letter.delivery.position,
-                dc=letter.delivery.count or 0, sent=_stamp(letter), code=of,
+                "turn_letter", seat=self._seat, msg=message.id, seq=message.delivery.position,
+                dc=message.delivery.count or 0, sent=_stamp(message), code=of,
             )  # fmt: skip
         outcome = await self._handler(turn)
         if isinstance(outcome, Nak):
@@ -259,6 +261,6 @@ class FullTurn:
         self._write(kind, seat=self._seat, fence=revision, **fields)
 
 
-def _stamp(letter: ReceivedMessage) -> float:
+def _stamp(message: ReceivedMessage) -> float:
     """The message's timestamp in world time."""
-    return round((letter.timestamp or 0.0) - EPOCH.timestamp(), 6)
+    return round((message.timestamp or 0.0) - EPOCH.timestamp(), 6)

@@ -68,13 +68,13 @@ class TwinOffice:
 class _Announcer:
     """Passes what the in-memory broker stores for seats on to the simulated network."""
 
-    def __init__(self, twin: MemoryBroker, storage: Storage) -> None:
-        self._twin = twin
+    def __init__(self, broker: MemoryBroker, storage: Storage) -> None:
+        self._broker = broker
         self._storage = storage
 
     def on_message(self, topic: str) -> None:
         mailbox = mailbox_of(topic)
-        if mailbox is not None and (box := self._twin.find(mailbox)) is not None:
+        if mailbox is not None and (box := self._broker.find(mailbox)) is not None:
             self._storage.stored(topic, box.last_position)
 
     def on_deleted(self, topic: str) -> None:
@@ -86,23 +86,23 @@ class MemoryEnvironment:
 
     def __init__(self, fleet: Fleet, seats: Sequence[str] = ()) -> None:
         self.fleet = fleet
-        self.twin = MemoryBroker()
+        self.broker = MemoryBroker()
         self.seats: Sequence[str] = seats or [f"s{n}" for n in range(fleet.plan.knobs.seats)]
         self.temper = Temper(fleet.plan.knobs, fleet.plan.seed)
         self._inboxes: Mapping[Mailbox, str] = {topics.inbox_of(seat): seat for seat in self.seats}
         self._old: Mapping[str, dict[str, Entry]] | None = None
         self._seals = fleet.chance.random() < 0.5
-        self._outside = self.twin.client("outside")
+        self._outside = self.broker.client("outside")
         self.storage = Storage(
             fleet.world, fleet.history, self._outside.seat_log, self.seat_of, self._positions
         )
-        self.twin.listeners.append(_Announcer(self.twin, self.storage))
+        self.broker.listeners.append(_Announcer(self.broker, self.storage))
 
     def seat_of(self, mailbox: Mailbox) -> str:
         return self._inboxes.get(mailbox, "")
 
     def _positions(self, mailbox: Mailbox) -> Collection[int]:
-        box = self.twin.find(mailbox)
+        box = self.broker.find(mailbox)
         return () if box is None else box.positions
 
     # -- before ---------------------------------------------------------------------------
@@ -114,7 +114,7 @@ class MemoryEnvironment:
 
     def ensure(self, seat: str) -> None:
         made = [
-            self.twin.ensure(box(seat))
+            self.broker.ensure(box(seat))
             for box in (topics.inbox_of, topics.control_of, topics.reflect_of)
         ]
         code = "" if all(made) else "again"
@@ -123,13 +123,13 @@ class MemoryEnvironment:
 
     def delete(self, seat: str) -> bool:
         holds = len(self.left(seat))
-        there = self.twin.delete(topics.inbox_of(seat))
+        there = self.broker.delete(topics.inbox_of(seat))
         if there:
             self.fleet.history.add("delete", seat=seat, pos=holds)
         return there
 
     def join(self, host: Host) -> TwinOffice:
-        client = self.twin.client(host.id)
+        client = self.broker.client(host.id)
         real = client.store
         assert isinstance(real, MemoryStore)
         store = StoreOffice(host, real, self._peek, self._present, self.fleet.history)
@@ -139,10 +139,10 @@ class MemoryEnvironment:
         return TwinOffice(host, client, store)
 
     def _peek(self, bucket: Bucket, key: str) -> Entry | None:
-        return self.twin.shelves.of(bucket).live(key)
+        return self.broker.shelves.of(bucket).live(key)
 
     def _present(self, bucket: Bucket) -> Sequence[Entry]:
-        shelf = self.twin.shelves.of(bucket)
+        shelf = self.broker.shelves.of(bucket)
         return [*shelf.begins_with(""), *shelf._removed.values()]
 
     # -- in a process ---------------------------------------------------------------------
@@ -222,14 +222,14 @@ class MemoryEnvironment:
     # -- faults ---------------------------------------------------------------------------
 
     def down(self, *, down: bool) -> None:
-        self.twin.down = down
+        self.broker.down = down
 
     def restart(self) -> None:
-        self.twin.restart()
+        self.broker.restart()
 
     def old_leader(self, *, on: bool) -> None:
         if on:
-            shelves = self.twin.shelves
+            shelves = self.broker.shelves
             self._old = {
                 bucket.name: {entry.key: entry for entry in shelves.of(bucket).begins_with("")}
                 for bucket in SNAPSHOT
@@ -241,7 +241,7 @@ class MemoryEnvironment:
         self.storage.loses_purge.add(seat)
 
     def wipe(self) -> None:
-        shelf = self.twin.shelves.of(LEASES)
+        shelf = self.broker.shelves.of(LEASES)
         for entry in shelf.begins_with(""):
             shelf.remove(entry.key)
 
@@ -249,8 +249,8 @@ class MemoryEnvironment:
 
     def audit(self) -> Audit:
         left = [Retained(seat, position) for seat in self.seats for position in self.left(seat)]
-        letters = ((self.seat_of(one.mailbox), one.message_id) for one in self.twin.letters())
-        return Audit(tuple(left), letters=frozenset(letters))
+        dead = ((self.seat_of(one.mailbox), one.message_id) for one in self.broker.letters())
+        return Audit(tuple(left), letters=frozenset(dead))
 
 
 async def _started(client: MemoryClient) -> None:
@@ -274,8 +274,8 @@ def obeying(host: Host, seat: str) -> Callable[[Partition], Awaitable[Outcome]]:
     note = host.noter()
 
     async def obeyed(partition: Partition) -> Outcome:
-        for letter in partition.letters:
-            note("obeyed", seat=seat, msg=letter.id)
+        for message in partition.letters:
+            note("obeyed", seat=seat, msg=message.id)
         return Ack()
 
     return obeyed

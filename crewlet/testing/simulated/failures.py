@@ -41,8 +41,8 @@ class Failures:
     @property
     def lines(self) -> list[str]:
         """Lines for the report; empty if no turn failed."""
-        told = [f"turns failed, {count} times: {text}" for text, count in self.counts.items()]
-        return [*told[:SHOWN], *([self.raised] if self.raised else [])]
+        lines = [f"turns failed, {count} times: {text}" for text, count in self.counts.items()]
+        return [*lines[:SHOWN], *([self.raised] if self.raised else [])]
 
 
 def added(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TypeAlias, cast
 
 from actors.simulation.fleet import Fleet
-from actors.simulation.history import Record, told
+from actors.simulation.history import Record, format_record
 
 Invariant: TypeAlias = Callable[[Record], str | None]
 """Called with each record. Reports a violation by returning a sentence or by a failed assertion.
@@ -39,7 +39,9 @@ class Invariants:
         except (KeyboardInterrupt, SystemExit, CancelledError):
             raise
         except BaseException as error:  # what `pytest.fail` raises is no Exception
-            error.add_note(f"in the invariant {name!r}, on seed {fleet.plan.seed}: {told(record)}")
+            error.add_note(
+                f"in the invariant {name!r}, on seed {fleet.plan.seed}: {format_record(record)}"
+            )
             self.error = error
             fleet.world.stop()
             return

@@ -157,7 +157,7 @@ class LinkedStore:
 
     def __init__(self, host: Host, office: StoreOffice) -> None:
         self._host = host
-        self._wire = host.wire
+        self._connection = host.connection
         self._office = office
         self._numbers = 0
         self.unread = 0
@@ -180,11 +180,11 @@ class LinkedStore:
 
     def _old(self, bucket: Bucket) -> dict[str, Entry] | None:
         old = self._office.old()
-        return None if old is None or not self._wire.line.mute else old.get(bucket.name, {})
+        return None if old is None or not self._connection.line.mute else old.get(bucket.name, {})
 
     async def _read(self, serve: Callable[[], Coroutine[Any, Any, T]]) -> T:
         try:
-            return await self._wire.ask(serve, _late, read=True)
+            return await self._connection.ask(serve, _late, read=True)
         except StoreUnavailable:
             self.unread += 1
             raise
@@ -199,7 +199,7 @@ class LinkedStore:
         leases = bucket is LEASES
         if leases:
             await self._edge("before_lease_cas")
-        sent = self._wire.world.now
+        sent = self._connection.world.now
         write = partial(self._office.write, bucket, key, value, revision, sent)
         written = await self._decided(write)
         if leases:
@@ -221,9 +221,9 @@ class LinkedStore:
         self._numbers += 1
         once = partial(self._office.once, self._numbers, serve)
         try:
-            return await self._wire.ask(once, _late, TRIES_S[0])
+            return await self._connection.ask(once, _late, TRIES_S[0])
         except StoreUnavailable:
-            return await self._wire.ask(once, _late, TRIES_S[1])
+            return await self._connection.ask(once, _late, TRIES_S[1])
 
     async def watch(self, bucket: Bucket, prefix: str, heard: Heard) -> Watch:
         """Updates have their own ordered channel. The call returns after the initial rows."""
@@ -231,14 +231,14 @@ class LinkedStore:
 
         async def serve() -> None:
             try:
-                watch = await self._office.real.watch(bucket, prefix, listening.told)
+                watch = await self._office.real.watch(bucket, prefix, listening.on_entry)
             except StoreUnavailable:
                 return  # no reply, so the caller times out
             self._office.watches.append((watch, partial(self._office.present, bucket)))
             listening.begun = True
-            self._wire.push(listening.ready)
+            self._connection.push(listening.ready)
 
-        self._wire.send(lambda: self._wire.world.create_task(serve()))
+        self._connection.send(lambda: self._connection.world.create_task(serve()))
         try:
             async with asyncio.timeout(sum(TRIES_S)):
                 await listening.there
@@ -249,7 +249,7 @@ class LinkedStore:
 
     async def _edge(self, name: str) -> None:
         if self._host.point(name):
-            await self._wire.process.create_future()
+            await self._connection.process.create_future()
 
 
 class Listening:
@@ -257,20 +257,20 @@ class Listening:
 
     def __init__(self, host: Host, heard: Heard) -> None:
         self._host = host
-        self._wire = host.wire
+        self._connection = host.connection
         self._heard = heard
         self.open = True
         self.begun = False
-        self.there: asyncio.Future[None] = host.wire.process.create_future()
+        self.there: asyncio.Future[None] = host.connection.process.create_future()
 
-    def told(self, entry: Entry) -> None:
+    def on_entry(self, entry: Entry) -> None:
         """At the broker's end."""
         faults = self._host.watch
         if not self.open or (self.begun and faults.gap):
             return
-        late_s = faults.late_s * self._wire.line.random.random()
+        late_s = faults.late_s * self._connection.line.random.random()
         for _ in range(2 if faults.twice else 1):
-            self._wire.push(self._hear, entry, late_s=late_s)
+            self._connection.push(self._hear, entry, late_s=late_s)
 
     def _hear(self, entry: Entry) -> None:
         if self.open:

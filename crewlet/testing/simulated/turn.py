@@ -95,18 +95,18 @@ class LeanTurn:
 
     async def run(self, partition: Partition) -> Outcome | PartialOutcome:
         host = self._host
-        asked, unread = host.wire.world.now, self._store.unread
-        ids = [letter.id for letter in partition.letters]
+        asked, unread = host.connection.world.now, self._store.unread
+        ids = [message.id for message in partition.letters]
         worked = await self._ledger.worked(self._seat, ids)
-        for letter in partition.letters:
-            if letter.id in worked:
-                self._note("skip", seat=self._seat, msg=letter.id, seq=letter.delivery.position,
-                          sent=letter.timestamp or 0.0)  # fmt: skip
-        rest = tuple(letter for letter in partition.letters if letter.id not in worked)
+        for message in partition.letters:
+            if message.id in worked:
+                self._note("skip", seat=self._seat, msg=message.id, seq=message.delivery.position,
+                          sent=message.timestamp or 0.0)  # fmt: skip
+        rest = tuple(message for message in partition.letters if message.id not in worked)
         if not rest:
             return Ack()
         if host.point("before_turn"):
-            await host.wire.process.create_future()
+            await host.connection.process.create_future()
         self._started(partition, rest, asked, unread=self._store.unread > unread)
         outcome = await self._ended(partition, rest)
         return PartialOutcome(tuple(worked), outcome) if worked else outcome
@@ -114,23 +114,24 @@ class LeanTurn:
     def _started(
         self,
         partition: Partition,
-        letters: tuple[ReceivedMessage, ...],
+        messages: tuple[ReceivedMessage, ...],
         asked: float,
         *,
         unread: bool,
     ) -> None:
         note, fence = self._note, _fence(partition)
-        note("turn_start", seat=self._seat, fence=fence, key=partition.key, pos=len(letters),
+        note("turn_start", seat=self._seat, fence=fence, key=partition.key, pos=len(messages),
              sent=asked)  # fmt: skip
-        for letter in letters:
-            of = "unread" if unread else self._seat_of(letter.delivery.mailbox)
-            note("turn_letter", seat=self._seat, msg=letter.id, seq=letter.delivery.position,
-                 dc=letter.delivery.count or 0, sent=letter.timestamp or 0.0, code=of)  # fmt: skip
+        for message in messages:
+            of = "unread" if unread else self._seat_of(message.delivery.mailbox)
+            note("turn_letter", seat=self._seat, msg=message.id, seq=message.delivery.position,
+                 dc=message.delivery.count or 0, sent=message.timestamp or 0.0,
+                 code=of)  # fmt: skip
 
-    async def _ended(self, partition: Partition, letters: tuple[ReceivedMessage, ...]) -> Outcome:
+    async def _ended(self, partition: Partition, messages: tuple[ReceivedMessage, ...]) -> Outcome:
         code = "cut"
         try:
-            outcome = await self._work(partition, letters)
+            outcome = await self._work(partition, messages)
             code = type(outcome).__name__.lower()
         except Fenced:
             code = "fenced"
@@ -141,22 +142,22 @@ class LeanTurn:
             self._note("turn_end", seat=self._seat, fence=_fence(partition), code=code)
         return outcome
 
-    async def _work(self, partition: Partition, letters: tuple[ReceivedMessage, ...]) -> Outcome:
+    async def _work(self, partition: Partition, messages: tuple[ReceivedMessage, ...]) -> Outcome:
         await asyncio.sleep(self._temper.length_s())
-        if any(letter.event == "poison" for letter in letters):
-            raise Poison(letters[0].id)
+        if any(message.event == "poison" for message in messages):
+            raise Poison(messages[0].id)
         outcome = self._temper.outcome()
         if isinstance(outcome, Ack):
             if self._host.point("after_effect"):
-                await self._host.wire.process.create_future()
-            return await self._recorded(partition, letters)
+                await self._host.connection.process.create_future()
+            return await self._recorded(partition, messages)
         return outcome
 
     async def _recorded(
-        self, partition: Partition, letters: tuple[ReceivedMessage, ...]
+        self, partition: Partition, messages: tuple[ReceivedMessage, ...]
     ) -> Outcome:
         """Like the full dispatch: retry a write that times out, and defer if none succeeds."""
-        host, ids = self._host, [letter.id for letter in letters]
+        host, ids = self._host, [message.id for message in messages]
         for _ in range(RECORD_TRIES):
             try:
                 await self._ledger.record(

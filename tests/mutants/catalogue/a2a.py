@@ -27,7 +27,7 @@ def answer_goes_out_before_its_turn_completes(patch: Patches) -> None:
 
     async def at_once(answering: ReplyOutbox, finished: Any) -> str:
         found = await keep(answering, finished)
-        await answering.send(finished.handle, finished.letters)
+        await answering.send(finished.handle, finished.messages)
         return found
 
     patch.set(ReplyOutbox, "keep", at_once)

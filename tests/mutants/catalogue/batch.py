@@ -19,8 +19,8 @@ def linger_slides(patch: Patches) -> None:
     """Each new message restarts the linger, so a busy conversation is never answered."""
     add = BatchCollector.add
 
-    def slide(gathered: BatchCollector, letters: Any, now: float, options: BatchOptions) -> None:
-        add(gathered, letters, now, options)
+    def slide(gathered: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
+        add(gathered, messages, now, options)
         gathered._deadline = now + options.window_s
 
     patch.set(BatchCollector, "add", slide)
@@ -34,8 +34,8 @@ def cap_is_ignored(patch: Patches) -> None:
         gathered._cap = 10**6
         return first_pull(gathered)
 
-    def whole(gathered: BatchCollector, letters: Any, now: float, options: BatchOptions) -> None:
-        add(gathered, letters, now, options)
+    def whole(gathered: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
+        add(gathered, messages, now, options)
         gathered._cap = 10**6
 
     first_pull, add = BatchCollector.first_pull, BatchCollector.add
@@ -48,8 +48,8 @@ def options_are_read_once(patch: Patches) -> None:
     """A change of the linger or the cap takes effect only after a restart."""
     add, first = BatchCollector.add, {}
 
-    def stale(gathered: BatchCollector, letters: Any, now: float, options: BatchOptions) -> None:
-        add(gathered, letters, now, first.setdefault(id(gathered), options))
+    def stale(gathered: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
+        add(gathered, messages, now, first.setdefault(id(gathered), options))
 
     patch.set(BatchCollector, "add", stale)
 
@@ -61,9 +61,9 @@ def partition_stands_by_arrival(patch: Patches) -> None:
 
     def by_arrival(drain: Any) -> Any:
         drain = list(drain)
-        place = {letter.id: at for at, letter in enumerate(drain)}
+        place = {message.id: at for at, message in enumerate(drain)}
         return [
-            Partition(one.key, tuple(sorted(one.letters, key=lambda letter: place[letter.id])))
+            Partition(one.key, tuple(sorted(one.letters, key=lambda message: place[message.id])))
             for one in partitions(drain)
         ]
 

@@ -29,7 +29,7 @@ def unconfirmed_nak(patch: Patches) -> None:
     """A requeue is not confirmed, so the next pull overtakes it."""
 
     async def said(settler: Settler, delivery: Delivery, word: bytes) -> None:
-        settler._wire.send(delivery.receipt, word)
+        settler._connection.send(delivery.receipt, word)
 
     patch.set(Settler, "_confirmed", said)
 
@@ -131,7 +131,7 @@ def pull_ends_without_a_barrier(patch: Patches) -> None:
     async def at_once(pull: Pull) -> None:
         route, pull._route = pull._route, None
         if route is not None:
-            pull._wire.drop(route)
+            pull._connection.drop(route)
 
     patch.set(Pull, "_take_route", at_once)
 

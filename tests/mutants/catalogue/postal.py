@@ -33,8 +33,8 @@ def m2_ack_before_completion(patch: Patches) -> None:
     run_next = Consumer._run_next
 
     def eager(machine: Consumer) -> None:
-        letters = machine._waiting[0].letters
-        done = tuple((letter.delivery, Done()) for letter in letters)
+        messages = machine._waiting[0].letters
+        done = tuple((message.delivery, Done()) for message in messages)
         machine._do(signals.Settle(done, confirmed=False))
         run_next(machine)
 

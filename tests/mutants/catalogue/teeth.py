@@ -68,9 +68,12 @@ def a_drain_above_its_cap(patch: Patches) -> None:
     add = BatchCollector.add
 
     def more(
-        drain: BatchCollector, letters: Sequence[ReceivedMessage], now: float, options: BatchOptions
+        drain: BatchCollector,
+        messages: Sequence[ReceivedMessage],
+        now: float,
+        options: BatchOptions,
     ) -> None:
-        add(drain, letters, now, options)
+        add(drain, messages, now, options)
         drain._cap = options.cap + 5
 
     patch.set(BatchCollector, "add", more)

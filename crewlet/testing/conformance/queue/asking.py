@@ -86,8 +86,8 @@ async def an_answer_that_fails_is_no_answer(bench: Bench) -> None:
 async def a_question_leaves_nothing_behind(bench: Bench) -> None:
     """A request creates no mailbox, calls no listener and reaches no later responder."""
     queue, name = await bench.queue(), bench.name()
-    told: list[Event] = []
-    queue.add_listener(lambda topic, said: told.append(said))
+    heard: list[Event] = []
+    queue.add_listener(lambda topic, said: heard.append(said))
     before = list(await queue.list(">"))
     assert list(await queue.ask(name, b"early", within_s=0.2)) == []
     asked: list[bytes] = []
@@ -100,7 +100,7 @@ async def a_question_leaves_nothing_behind(bench: Bench) -> None:
     assert list(await queue.ask(name, b"?", within_s=SOON_S)) == [b"?"]
     names = {state.mailbox for state in await queue.list(">")}
     assert names == {state.mailbox for state in before}
-    assert (asked, told) == ([b"?"], [])
+    assert (asked, heard) == ([b"?"], [])
 
 
 @CASES.case(73)

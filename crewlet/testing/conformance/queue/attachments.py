@@ -21,7 +21,7 @@ ROUNDS: Final = 24
 @CASES.case(35, 67)
 async def detach_keeps_the_mailbox_and_its_mail(bench: Bench) -> None:
     """`detach` returns whether it was attached. Later messages wait for the next reader."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     assert await box.queue.detach(*box.pair) is False
     reader = await box.subscribe()
     await box.flows(reader)
@@ -40,7 +40,7 @@ async def detach_keeps_the_mailbox_and_its_mail(bench: Bench) -> None:
 @CASES.case(67)
 async def detach_ends_a_batch_subscription(bench: Bench) -> None:
     """The next subscription may be of the other kind."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe_batch()
     await box.flows(reader)
     await box.emptied()
@@ -56,7 +56,7 @@ async def detach_ends_a_batch_subscription(bench: Bench) -> None:
 @CASES.case(67)
 async def detach_does_not_wait_for_a_handler(bench: Bench) -> None:
     """A running handler continues, and its ack applies."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe(reader)
@@ -72,7 +72,7 @@ async def detach_does_not_wait_for_a_handler(bench: Bench) -> None:
 @CASES.case(67)
 async def a_failure_after_a_detach_brings_the_message_back(bench: Bench) -> None:
     """If the running handler fails after the detach, the next reader gets the message."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader({"a": [Nak("planted")]})
     reader.hold("a")
     await box.subscribe(reader)
@@ -89,7 +89,7 @@ async def a_failure_after_a_detach_brings_the_message_back(bench: Bench) -> None
 @CASES.case(67, 136)
 async def detach_releases_the_holds(bench: Bench) -> None:
     """The next attachment begins without holds."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     first = await box.subscribe()
     await box.queue.hold(*box.pair, "run")
     await box.queue.hold(*box.pair, "no-model")
@@ -103,7 +103,7 @@ async def detach_releases_the_holds(bench: Bench) -> None:
 @CASES.case(67, 136)
 async def detach_of_what_is_held_but_not_attached_is_false(bench: Bench) -> None:
     """`detach` returns False, and still ends the holds taken before any attachment."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.queue.hold(*box.pair, "run")
     assert await box.queue.detach(*box.pair) is False
     assert await box.queue.lift(*box.pair, "run") is False
@@ -113,7 +113,7 @@ async def detach_of_what_is_held_but_not_attached_is_false(bench: Bench) -> None
 @CASES.case(68)
 async def no_handler_starts_after_a_detach(bench: Bench) -> None:
     """However a message and the detach race, the next reader gets the message."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     for turns in range(ROUNDS):
         mine = MailboxFixture(bench, box.queue, box.mailbox)
@@ -136,7 +136,7 @@ async def no_handler_starts_after_a_detach(bench: Bench) -> None:
 @CASES.case(65, 136)
 async def no_handler_starts_after_a_brake(bench: Bench) -> None:
     """A hold or a quiesce applies once the call returns, however it races a message."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     for turns in range(ROUNDS):
         sending = asyncio.create_task(box.send(f"{turns:02}"))
@@ -161,7 +161,7 @@ async def no_handler_starts_after_a_brake(bench: Bench) -> None:
 @CASES.case(65, 66)
 async def quiesce_and_unquiesce(bench: Bench) -> None:
     """Waiting messages lose no delivery, and both calls report the state that they found."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await box.flows(reader)
     await box.emptied()
@@ -181,7 +181,7 @@ async def quiesce_and_unquiesce(bench: Bench) -> None:
 @CASES.case(65)
 async def quiesce_lets_the_running_handler_finish(bench: Bench) -> None:
     """The outcome of the running handler applies, and no other handler starts."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe(reader)
@@ -199,7 +199,7 @@ async def quiesce_lets_the_running_handler_finish(bench: Bench) -> None:
 @CASES.case(66, 136)
 async def unquiesce_leaves_the_holds(bench: Bench) -> None:
     """Lifting a hold likewise leaves the quiesce in place."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await box.queue.quiesce(*box.pair)
     await box.queue.hold(*box.pair, "run")
@@ -218,7 +218,7 @@ async def unquiesce_leaves_the_holds(bench: Bench) -> None:
 @CASES.case(68)
 async def attaching_again_clears_a_stale_quiesce(bench: Bench) -> None:
     """A quiesce belongs to the attachment that it was made for."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.subscribe()
     assert await box.queue.quiesce(*box.pair) is True
     await box.queue.detach(*box.pair)
@@ -230,7 +230,7 @@ async def attaching_again_clears_a_stale_quiesce(bench: Bench) -> None:
 @CASES.case(60)
 async def a_second_subscription_of_one_client_is_refused(bench: Bench) -> None:
     """A client has one reader a mailbox. The refusal does not disturb that reader."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     second = Reader()
     try:
@@ -245,7 +245,7 @@ async def a_second_subscription_of_one_client_is_refused(bench: Bench) -> None:
 @CASES.case(67)
 async def attaching_while_the_old_handler_runs_lets_it_end_first(bench: Bench) -> None:
     """Two handler calls for one mailbox never overlap on one client."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe(reader)
@@ -264,7 +264,7 @@ async def attaching_while_the_old_handler_runs_lets_it_end_first(bench: Bench) -
 @CASES.case(11, 65, 67)
 async def a_peer_s_detach_and_quiesce_are_its_own(bench: Bench) -> None:
     """The other members of the group keep receiving."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     first, second = await one.subscribe(), await two.subscribe()
     assert await two.queue.quiesce(*two.pair) is True
@@ -279,7 +279,7 @@ async def a_peer_s_detach_and_quiesce_are_its_own(bench: Bench) -> None:
 @CASES.case(11, 72)
 async def a_peer_s_pause_and_stop_are_its_own(bench: Bench) -> None:
     """The drain of one node does not affect another."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     first, second = await one.subscribe(), await two.subscribe()
     await two.queue.pause_delivery()
@@ -295,7 +295,7 @@ async def a_peer_s_pause_and_stop_are_its_own(bench: Bench) -> None:
 @CASES.case(69)
 async def a_peer_can_delete(bench: Bench) -> None:
     """`delete` needs no attachment. The reader gets nothing more, and can subscribe again."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     first = await one.subscribe()
     await one.flows(first)
@@ -313,7 +313,7 @@ async def a_peer_can_delete(bench: Bench) -> None:
 @CASES.case(69)
 async def a_mailbox_that_is_made_again_is_read_again(bench: Bench) -> None:
     """A reader that stayed attached reads the mailbox after a peer deletes and creates it."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     reader = await one.subscribe()
     await one.flows(reader)
@@ -328,7 +328,7 @@ async def a_mailbox_that_is_made_again_is_read_again(bench: Bench) -> None:
 @CASES.case(67, 69)
 async def delete_detaches_here_and_ends_the_holds(bench: Bench) -> None:
     """`delete` includes a detach."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     first = await box.subscribe()
     await box.queue.hold(*box.pair, "run")
     began = now()

@@ -31,7 +31,7 @@ CASES: Final = Table()
 @CASES.case(74, 87)
 async def zero_linger_takes_what_is_there(bench: Bench) -> None:
     """A backlog makes one handler call, without a wait."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.send("a", "b", "c", key="k")
     began = now()
     reader = await box.subscribe_batch()
@@ -44,7 +44,7 @@ async def zero_linger_takes_what_is_there(bench: Bench) -> None:
 @CASES.case(75)
 async def a_negative_linger_is_none(bench: Bench) -> None:
     """A negative linger is clamped to zero."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.send("a", "b", key="k")
     reader = await box.subscribe_batch(linger_s=-60.0)
     await reader.until("a", "b")
@@ -54,7 +54,7 @@ async def a_negative_linger_is_none(bench: Bench) -> None:
 @CASES.case(74, 78)
 async def linger_coalesces_and_partitions(bench: Bench) -> None:
     """Messages that arrive within the linger join the batch, which is split by key."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe_batch(linger_s=0.5)
     began = now()
     await box.send("a", key="one")
@@ -69,7 +69,7 @@ async def linger_coalesces_and_partitions(bench: Bench) -> None:
 @CASES.case(74)
 async def the_linger_counts_from_the_first_message(bench: Bench) -> None:
     """A steady inflow does not postpone the handler call."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe_batch(linger_s=0.4)
     began = now()
     for number in range(10):
@@ -84,7 +84,7 @@ async def the_linger_counts_from_the_first_message(bench: Bench) -> None:
 @CASES.case(76)
 async def max_batch_chunks(bench: Bench) -> None:
     """A larger backlog makes several batches. A limit below one counts as one."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     wanted = [f"{number}" for number in range(7)]
     await box.send(*wanted, key="k")
     reader = await box.subscribe_batch(most=3)
@@ -100,7 +100,7 @@ async def max_batch_chunks(bench: Bench) -> None:
 @CASES.case(87)
 async def a_burst_costs_two_calls(bench: Bench) -> None:
     """The first message wakes the reader, and all that arrive meanwhile make one more call."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     await box.subscribe_batch(reader)
     reader.hold("0")
@@ -115,7 +115,7 @@ async def a_burst_costs_two_calls(bench: Bench) -> None:
 @CASES.case(51, 52)
 async def batch_headroom(bench: Bench) -> None:
     """A batch reports the headroom of each event by id, and its own."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.send("a", "b", key="k")
     reader = Reader({"a": [Defer("not now", retry_after_s=0.0)]})
     await box.subscribe_batch(reader)
@@ -129,7 +129,7 @@ async def batch_headroom(bench: Bench) -> None:
 @CASES.case(52, 53, 55)
 async def a_batch_at_mixed_counts_reports_each_and_the_smallest(bench: Bench) -> None:
     """A requeued message shares a batch with a new one."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader({"a": [Defer("not now", retry_after_s=3600.0)]})
     await box.subscribe_batch(reader)
     await box.send("a", key="k")
@@ -146,7 +146,7 @@ async def a_batch_at_mixed_counts_reports_each_and_the_smallest(bench: Bench) ->
 @CASES.case(79)
 async def a_partition_is_settled_after_its_own_call(bench: Bench) -> None:
     """Calls run one after another, and a partition's messages stay until its call ends."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     for name in ("a", "b"):
         await box.send(name, key=name)
     reader = Reader()
@@ -167,7 +167,7 @@ async def a_partition_is_settled_after_its_own_call(bench: Bench) -> None:
 @CASES.case(80)
 async def a_failing_partition_redelivers_only_itself(bench: Bench) -> None:
     """The other partitions of the batch are neither delayed nor repeated."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.send("a", key="bad")
     await box.send("b", key="good")
     await box.send("c", key="bad")
@@ -182,7 +182,7 @@ async def a_failing_partition_redelivers_only_itself(bench: Bench) -> None:
 @CASES.case(78)
 async def a_key_that_fails_merges_nothing(bench: Bench) -> None:
     """If the key function raises or returns an empty key, the event is its own partition."""
-    box = await bench.desk()
+    box = await bench.mailbox()
 
     def key(event: Event) -> str:
         if key_of(event) == "raise":
@@ -203,7 +203,7 @@ async def a_key_that_fails_merges_nothing(bench: Bench) -> None:
 async def live_options(bench: Bench) -> None:
     """Options are read when the first message of a batch arrives and apply to that batch, also if
     its fetch was sent under the old options."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     current = [BatchOptions(max_batch=1)]
     reader = Reader()
     await box.subscribe_batch(reader, options=lambda: current[0])
@@ -226,7 +226,7 @@ async def live_options(bench: Bench) -> None:
 @CASES.case(76, 77)
 async def a_cap_that_shrank_holds_for_a_pull_that_waits(bench: Bench) -> None:
     """A burst that meets a fetch of the old size still makes no call above the new size."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     current = [BatchOptions(max_batch=20)]
     reader = await box.subscribe_batch(options=lambda: current[0])
     await box.send("first", key="k")
@@ -242,7 +242,7 @@ async def a_cap_that_shrank_holds_for_a_pull_that_waits(bench: Bench) -> None:
 @CASES.case(81)
 async def an_aged_conversation_goes_first(bench: Bench) -> None:
     """Partitions run by their oldest message, so a busy conversation cannot starve another."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.send("hot-1", key="hot", at=100)
     await box.send("old", key="old", at=50)
     await box.send("hot-2", key="hot", at=10)
@@ -255,7 +255,7 @@ async def an_aged_conversation_goes_first(bench: Bench) -> None:
 @CASES.case(82)
 async def a_partition_stands_by_timestamp(bench: Bench) -> None:
     """Events are sorted by timestamp. Equal timestamps keep the broker's order."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     for name, at in (("late", 30.0), ("early", 10.0), ("same-1", 20.0), ("same-2", 20.0)):
         await box.send(name, key="k", at=at)
     reader = await box.subscribe_batch()
@@ -266,7 +266,7 @@ async def a_partition_stands_by_timestamp(bench: Bench) -> None:
 @CASES.case(38, 82)
 async def a_redelivered_event_rejoins_in_order(bench: Bench) -> None:
     """A redelivered event arrives after newer ones, but precedes them in a shared batch."""
-    box = await bench.desk(backoff=Backoff(first_s=0.3, longest_s=0.3))
+    box = await bench.mailbox(backoff=Backoff(first_s=0.3, longest_s=0.3))
     reader = Reader({"a": [Nak("planted")]})
     await box.subscribe_batch(reader, linger_s=0.9)
     await box.send("a", key="k")
@@ -301,7 +301,7 @@ async def the_policy_functions_of_the_contract(bench: Bench) -> None:
 @CASES.case(42, 86, needs="virtual_time")
 async def a_drain_that_outlasts_the_ack_window_comes_again(bench: Bench) -> None:
     """After 30 minutes in flight, a message is redelivered to any member of the group."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     first, second = Reader(), Reader()
     first.hold("a")

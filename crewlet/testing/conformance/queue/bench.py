@@ -49,13 +49,15 @@ class Bench:
             await queue.start()
         return queue
 
-    async def desk(self, *, ensured: bool = True, backoff: Backoff = HURRY) -> MailboxFixture:
+    async def mailbox(self, *, ensured: bool = True, backoff: Backoff = HURRY) -> MailboxFixture:
         """A new mailbox on a new queue."""
         queue = await self.queue(backoff=backoff)
         box = MailboxFixture(self, queue, topics.inbox_of(self.name()))
         if ensured:
             assert await queue.ensure(*box.pair) is True
         return box
+
+    desk = mailbox  # the released name
 
     async def client(self) -> CompanyBroker:
         """A broker client, to read dead letters and to publish bytes that are no event."""

@@ -19,7 +19,7 @@ CASES: Final = Table()
 @CASES.case(1, 34, 48)
 async def publish_subscribe(bench: Bench) -> None:
     """An event arrives complete, stamped with its node, and is settled."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     (published,) = await box.send("a", key="k")
     await reader.until("a")
@@ -33,7 +33,7 @@ async def publish_subscribe(bench: Bench) -> None:
 @CASES.case(34)
 async def an_ordinary_subscription_takes_one_at_a_time(bench: Bench) -> None:
     """Nothing is fetched ahead of the handler."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe(reader)
@@ -49,7 +49,7 @@ async def an_ordinary_subscription_takes_one_at_a_time(bench: Bench) -> None:
 @CASES.case(16)
 async def multiple_subscribers_different_topics(bench: Bench) -> None:
     """Two topics on one client do not mix."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = MailboxFixture(bench, one.queue, topics.inbox_of(bench.name()))
     first, second = await one.subscribe(), await two.subscribe()
     await one.send("a")
@@ -64,7 +64,7 @@ async def multiple_subscribers_different_topics(bench: Bench) -> None:
 @CASES.case(60)
 async def multiple_groups_receive_same_event(bench: Bench) -> None:
     """Each group of a topic gets its own copy."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = one.sibling("two")
     first, second = await one.subscribe(), await two.subscribe()
     await one.send("a", "b")
@@ -92,7 +92,7 @@ async def distinct_pairs_never_share_a_subscription(bench: Bench) -> None:
 @CASES.case(60)
 async def consumer_group_competing(bench: Bench) -> None:
     """Each message reaches one of two members of a group, and none is left over."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     first, second = await one.subscribe(), await two.subscribe()
     wanted = [f"{n:02}" for n in range(20)]
@@ -104,7 +104,7 @@ async def consumer_group_competing(bench: Bench) -> None:
 @CASES.case(34, 60)
 async def members_of_a_group_compete(bench: Bench) -> None:
     """While one member works, the other gets the next messages."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     reader = Reader()
     for name in "ab":
@@ -123,7 +123,7 @@ async def members_of_a_group_compete(bench: Bench) -> None:
 @CASES.case(58)
 async def subscribe_after_start(bench: Bench) -> None:
     """A subscription can be made at any time and creates its mailbox."""
-    box = await bench.desk(ensured=False)
+    box = await bench.mailbox(ensured=False)
     assert await box.state() is None
     reader = await box.subscribe()
     await box.flows(reader)
@@ -135,7 +135,7 @@ async def subscribe_after_start(bench: Bench) -> None:
 @CASES.case(58, 133)
 async def an_unowned_subscription_holds_its_mail(bench: Bench) -> None:
     """A mailbox without a reader keeps its messages in order, also after its creator stops."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.send("a", "b", "c")
     await box.queue.stop()
     heir = await box.peer()
@@ -148,7 +148,7 @@ async def an_unowned_subscription_holds_its_mail(bench: Bench) -> None:
 @CASES.case(27)
 async def publishing_to_no_subscription_retains_nothing(bench: Bench) -> None:
     """The publish succeeds and later subscribers never see it. On a seat's topic it is refused."""
-    seat = await bench.desk(ensured=False)
+    seat = await bench.mailbox(ensured=False)
     async with raises(NoMailbox):
         await seat.send("refused")
     assert await seat.state() is None
@@ -165,7 +165,7 @@ async def publishing_to_no_subscription_retains_nothing(bench: Bench) -> None:
 async def ensure_subscription_reports_creation(bench: Bench) -> None:
     """True for the call that created the mailbox, and False afterwards on any node. Of two racing
     calls, at least one returns True."""
-    box = await bench.desk(ensured=False)
+    box = await bench.mailbox(ensured=False)
     peer = await box.peer()
     asked = await asyncio.gather(*(one.queue.ensure(*box.pair) for one in (box, peer)))
     assert True in asked
@@ -178,7 +178,7 @@ async def ensure_subscription_reports_creation(bench: Bench) -> None:
 @CASES.case(69)
 async def delete_subscription_discards_retained_mail(bench: Bench) -> None:
     """A new mailbox with the same name begins empty."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.send("a", "b")
     await box.settled_to(waiting=2)
     assert await box.queue.delete(*box.pair) is True
@@ -192,7 +192,7 @@ async def delete_subscription_discards_retained_mail(bench: Bench) -> None:
 @CASES.case(48)
 async def the_same_event_published_twice_is_stored_once(bench: Bench) -> None:
     """A publish is repeated under its id until it is confirmed, and is stored once."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     once = event(box.topic, "a")
     first = await box.queue.publish(box.topic, once)

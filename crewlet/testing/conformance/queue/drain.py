@@ -20,7 +20,7 @@ ROUNDS: Final = 24
 @CASES.case(72)
 async def pause_delivery_blocks_dispatch_but_accepts_publish(bench: Bench) -> None:
     """No handler starts, and published events wait at the broker."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await box.flows(reader)
     await box.queue.pause_delivery()
@@ -36,7 +36,7 @@ async def pause_delivery_blocks_dispatch_but_accepts_publish(bench: Bench) -> No
 @CASES.case(72)
 async def pause_is_idempotent(bench: Bench) -> None:
     """No call for a single mailbox lifts the pause."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await box.flows(reader)
     await box.queue.pause_delivery()
@@ -53,7 +53,7 @@ async def pause_is_idempotent(bench: Bench) -> None:
 @CASES.case(72)
 async def a_late_subscription_inherits_the_pause(bench: Bench) -> None:
     """A subscription made during a drain starts no handler either."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.queue.pause_delivery()
     reader = await box.subscribe()
     await box.send("a")
@@ -67,7 +67,7 @@ async def a_late_subscription_inherits_the_pause(bench: Bench) -> None:
 @CASES.case(72)
 async def a_pause_that_crosses_an_attachment_pauses_it(bench: Bench) -> None:
     """The pause applies at whichever step of a subscription it arrives."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     readers = [Reader() for _ in range(ROUNDS)]
     for turns, reader in enumerate(readers):
         mine = MailboxFixture(bench, await bench.queue(), box.mailbox)
@@ -86,7 +86,7 @@ async def a_pause_that_crosses_an_attachment_pauses_it(bench: Bench) -> None:
 @CASES.case(71, 72)
 async def stop_clears_pause(bench: Bench) -> None:
     """A queue that starts again is not paused."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.queue.pause_delivery()
     await box.queue.stop()
     await box.queue.start()
@@ -97,7 +97,7 @@ async def stop_clears_pause(bench: Bench) -> None:
 @CASES.case(72)
 async def wait_for_handlers_of_an_idle_queue_is_zero(bench: Bench) -> None:
     """It returns at once, with or without subscriptions."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     began = now()
     assert await box.queue.wait_for_handlers(5.0) == 0
     reader = await box.subscribe()
@@ -111,7 +111,7 @@ async def wait_for_handlers_of_an_idle_queue_is_zero(bench: Bench) -> None:
 @CASES.case(72)
 async def wait_for_handlers_counts_those_that_run(bench: Bench) -> None:
     """It returns the number still running at the deadline, or 0 as soon as the last has ended."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = MailboxFixture(bench, one.queue, topics.inbox_of(bench.name()))
     first, second = Reader(), Reader()
     first.hold("a")
@@ -135,7 +135,7 @@ async def wait_for_handlers_counts_those_that_run(bench: Bench) -> None:
 @CASES.case(72)
 async def a_handler_that_starts_during_a_drain_is_waited_for(bench: Bench) -> None:
     """However a message and the pause race, no handler runs or starts once the wait returns 0."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     for turns in range(ROUNDS):
         mine = MailboxFixture(bench, await bench.queue(), box.mailbox)
         reader = await mine.subscribe()
@@ -158,7 +158,7 @@ async def a_handler_that_starts_during_a_drain_is_waited_for(bench: Bench) -> No
 @CASES.case(72)
 async def wait_for_handlers_answers_on_a_stopped_queue(bench: Bench) -> None:
     """It also works before the start."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     idle = await bench.queue(started=False)
     assert await idle.wait_for_handlers(0.05) == idle.in_flight_count == 0
     reader = await box.subscribe()
@@ -171,7 +171,7 @@ async def wait_for_handlers_answers_on_a_stopped_queue(bench: Bench) -> None:
 async def a_drain_ends_what_runs_and_leaves_the_rest(bench: Bench) -> None:
     """After pause, wait and stop, the running handler's outcome applies and nothing else was
     delivered."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe_batch(reader)

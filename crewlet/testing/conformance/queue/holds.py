@@ -21,7 +21,7 @@ ROUNDS: Final = 24
 @CASES.case(35, 136, 138)
 async def a_hold_buffers_in_the_mailbox(bench: Bench) -> None:
     """Held messages wait at the broker, in order and with unchanged counts."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await box.flows(reader, "before")
     assert await box.queue.hold(*box.pair, "run") is True
@@ -39,7 +39,7 @@ async def a_hold_buffers_in_the_mailbox(bench: Bench) -> None:
 @CASES.case(136)
 async def a_hold_ends_with_its_last_reason(bench: Bench) -> None:
     """Each reason is lifted by name, and delivery resumes after the last."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     assert await box.queue.hold(*box.pair, "run") is True
     assert await box.queue.hold(*box.pair, "no-model") is True
@@ -55,7 +55,7 @@ async def a_hold_ends_with_its_last_reason(bench: Bench) -> None:
 @CASES.case(136)
 async def a_hold_is_keyed_by_its_pair(bench: Bench) -> None:
     """Another group of the same topic keeps receiving."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     sibling = box.sibling("free")
     held, free = await box.subscribe(), await sibling.subscribe()
     await box.queue.hold(*box.pair, "run")
@@ -70,7 +70,7 @@ async def a_hold_is_keyed_by_its_pair(bench: Bench) -> None:
 @CASES.case(136)
 async def lifting_what_is_not_held_is_nothing(bench: Bench) -> None:
     """For an unknown or lifted reason, or an unknown mailbox, `lift` returns False."""
-    box = await bench.desk(ensured=False)
+    box = await bench.mailbox(ensured=False)
     assert await box.queue.lift(*box.pair, "run") is False
     assert await box.state() is None
     reader = await box.subscribe()
@@ -87,7 +87,7 @@ async def lifting_what_is_not_held_is_nothing(bench: Bench) -> None:
 @CASES.case(70, 136, 137)
 async def a_hold_may_be_taken_before_anything_attaches(bench: Bench) -> None:
     """The hold applies from the first message on, and creates no mailbox."""
-    box = await bench.desk(ensured=False)
+    box = await bench.mailbox(ensured=False)
     assert await box.queue.hold(*box.pair, "recovered") is True
     assert await box.state() is None
     reader = await box.subscribe()
@@ -125,7 +125,7 @@ async def a_hold_that_crosses_an_attachment_holds(bench: Bench) -> None:
 @CASES.case(136)
 async def a_hold_is_its_client_s_alone(bench: Bench) -> None:
     """Another member of the group keeps reading."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     first, second = await one.subscribe(), await two.subscribe()
     await one.queue.hold(*one.pair, "run")
@@ -137,7 +137,7 @@ async def a_hold_is_its_client_s_alone(bench: Bench) -> None:
 @CASES.case(65, 136)
 async def a_hold_lets_the_running_handler_finish(bench: Bench) -> None:
     """The outcome of the running handler applies, and the next messages wait."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe(reader)
@@ -155,7 +155,7 @@ async def a_hold_lets_the_running_handler_finish(bench: Bench) -> None:
 @CASES.case(70)
 async def hold_does_not_resurrect_what_was_deleted(bench: Bench) -> None:
     """A hold on a deleted mailbox creates neither the mailbox nor its reader."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await box.flows(reader)
     assert await box.queue.delete(*box.pair) is True

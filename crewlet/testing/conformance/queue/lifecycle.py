@@ -21,7 +21,7 @@ CASES: Final = Table()
 @CASES.case(71)
 async def idempotent_start_stop(bench: Bench) -> None:
     """A second call changes nothing. After a stop, the queue starts with nothing attached."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     first = await box.subscribe()
     await box.queue.start()
     await box.flows(first)
@@ -38,7 +38,7 @@ async def idempotent_start_stop(bench: Bench) -> None:
 @CASES.case(50, 71)
 async def unstarted_and_stopped_answer_the_same_for_every_verb(bench: Bench) -> None:
     """Every call raises NotLive and has no effect."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.send("kept")
     unstarted = await bench.queue(started=False)
     stopped = await bench.queue()
@@ -59,7 +59,7 @@ async def unstarted_and_stopped_answer_the_same_for_every_verb(bench: Bench) -> 
 @CASES.case(71)
 async def every_verb_works_on_a_live_queue(bench: Bench) -> None:
     """The positive control for the case above."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     for verb in all_verbs(box.queue, *box.pair).values():
         await verb()
 
@@ -80,7 +80,7 @@ async def backend_name(bench: Bench) -> None:
 async def a_publish_listener_sees_every_publish(bench: Bench) -> None:
     """The listener gets the stamped event after it is stored, in the publisher's task, whether or
     not a mailbox covers the topic."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     heard: list[tuple[str, Event, object]] = []
 
     def listen(topic: str, event: Event) -> None:
@@ -101,7 +101,7 @@ async def a_publish_listener_sees_every_publish(bench: Bench) -> None:
 @CASES.case(207)
 async def a_listener_that_fails_prevents_nothing(bench: Bench) -> None:
     """The publish succeeds, the other listeners are called, and the message arrives."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     heard: list[str] = []
 
     def fail(topic: str, event: Event) -> None:
@@ -120,7 +120,7 @@ async def a_listener_that_fails_prevents_nothing(bench: Bench) -> None:
 @CASES.case(49)
 async def an_oversized_publish_is_refused_and_leaves_nothing(bench: Bench) -> None:
     """It raises TooLarge, stores nothing and calls no listener. The next publish works."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     heard: list[str] = []
     box.queue.add_listener(lambda topic, said: heard.append(name_of(said)))
     small = event(box.topic, "large")
@@ -142,7 +142,7 @@ async def an_oversized_publish_is_refused_and_leaves_nothing(bench: Bench) -> No
 @CASES.case(24, 48)
 async def a_bad_topic_is_refused_by_every_verb(bench: Bench) -> None:
     """A topic with a wildcard, an empty segment or white space creates and calls nothing."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     heard: list[str] = []
     box.queue.add_listener(lambda topic, said: heard.append(topic))
     for bad in (f"{box.topic}.*", f"{box.topic}.>", f"{box.topic} x", f"{box.topic}..x", ""):
@@ -161,7 +161,7 @@ async def a_bad_topic_is_refused_by_every_verb(bench: Bench) -> None:
 @CASES.case(59)
 async def ensuring_again_keeps_the_mail(bench: Bench) -> None:
     """Both waiting messages and those in flight are kept."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe(reader)
@@ -180,7 +180,7 @@ async def ensuring_again_keeps_the_mail(bench: Bench) -> None:
 @CASES.case(69)
 async def delete_leaves_the_sibling_group(bench: Bench) -> None:
     """The other group keeps its messages, its reader and its counts."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     sibling = box.sibling("kept")
     reader = Reader()
     reader.hold("a")
@@ -197,7 +197,7 @@ async def delete_leaves_the_sibling_group(bench: Bench) -> None:
 @CASES.case(65, 70)
 async def quiesce_with_no_attachment_changes_nothing(bench: Bench) -> None:
     """It returns False, creates no mailbox and does not affect a later reader."""
-    box = await bench.desk(ensured=False)
+    box = await bench.mailbox(ensured=False)
     for _ in range(2):
         assert await box.queue.quiesce(*box.pair) is False
         assert await box.queue.unquiesce(*box.pair) is False

@@ -24,7 +24,7 @@ async def _listed(queue: EventQueue, pattern: str, *names: str) -> list[Mailbox]
 @CASES.case(62)
 async def a_listing_names_what_is_attached_and_what_is_not(bench: Bench) -> None:
     """A mailbox is listed with or without a reader."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     idle = box.sibling("idle")
     await idle.queue.ensure(*idle.pair)
     await box.subscribe()
@@ -36,7 +36,7 @@ async def a_listing_names_what_is_attached_and_what_is_not(bench: Bench) -> None
 @CASES.case(62)
 async def a_listing_is_the_same_on_every_node(bench: Bench) -> None:
     """It does not matter which node created a mailbox, or whether that node still runs."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     mine = two.sibling("two")
     await mine.queue.ensure(*mine.pair)
@@ -94,7 +94,7 @@ async def a_listing_takes_wildcards(bench: Bench) -> None:
 @CASES.case(62)
 async def an_empty_pattern_is_refused(bench: Bench) -> None:
     """An empty pattern could mean all or nothing, so it is refused like an invalid one."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     for bad in ("", f"{box.topic}..x", f"{box.topic} x", f">.{box.topic}"):
         async with raises(ValueError):
             await box.queue.list(bad)
@@ -115,7 +115,7 @@ async def a_listing_leaves_out_what_only_listens(bench: Bench) -> None:
 @CASES.case(63, 69)
 async def a_listing_leaves_out_what_was_deleted(bench: Bench) -> None:
     """A deleted mailbox disappears at once, until it is created again."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     sibling = box.sibling("kept")
     await sibling.queue.ensure(*sibling.pair)
     await box.queue.delete(*box.pair)
@@ -127,7 +127,7 @@ async def a_listing_leaves_out_what_was_deleted(bench: Bench) -> None:
 @CASES.case(35, 62)
 async def a_listing_tells_waiting_mail_from_mail_in_hand(bench: Bench) -> None:
     """The two numbers show which mailbox is stuck."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.settled_to(waiting=0, in_flight=0)
     await box.send("a", "b")
     await box.settled_to(waiting=2, in_flight=0)

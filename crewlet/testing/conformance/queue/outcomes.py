@@ -25,7 +25,7 @@ FOR_GOOD: Final = Defer("not mine", retry_after_s=3600.0)
 @CASES.case(36, 45, 51)
 async def handler_failure_triggers_redelivery(bench: Bench) -> None:
     """An exception and a Nak both redeliver the message, and the reader keeps running."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader({"a": [RuntimeError("planted"), Nak("planted")]})
     await box.subscribe(reader)
     await box.send("a")
@@ -39,7 +39,7 @@ async def handler_failure_triggers_redelivery(bench: Bench) -> None:
 @CASES.case(47)
 async def a_publishers_cancellation_never_reaches_a_handler(bench: Bench) -> None:
     """The handler continues after the publisher's task is cancelled and its client stopped."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe(reader)
@@ -64,7 +64,7 @@ async def a_publishers_cancellation_never_reaches_a_handler(bench: Bench) -> Non
 @CASES.case(38)
 async def a_failure_returns_behind_waiting_mail(bench: Bench) -> None:
     """The waiting messages are handled during the backoff."""
-    box = await bench.desk(backoff=UNHURRIED)
+    box = await bench.mailbox(backoff=UNHURRIED)
     reader = Reader({"a": [Nak("planted")]})
     reader.hold("a")
     await box.subscribe(reader)
@@ -78,7 +78,7 @@ async def a_failure_returns_behind_waiting_mail(bench: Bench) -> None:
 @CASES.case(38)
 async def a_newer_message_of_the_conversation_overtakes_a_failed_one(bench: Bench) -> None:
     """Separate handler calls are not ordered: the newer message runs first, alone."""
-    box = await bench.desk(backoff=UNHURRIED)
+    box = await bench.mailbox(backoff=UNHURRIED)
     reader = Reader({"a": [Nak("planted")]})
     reader.hold("a")
     await box.subscribe_batch(reader)
@@ -93,7 +93,7 @@ async def a_newer_message_of_the_conversation_overtakes_a_failed_one(bench: Benc
 @CASES.case(39)
 async def a_deferral_returns_at_the_head(bench: Bench) -> None:
     """When the reader resumes, the deferred message precedes all waiting ones."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader({"a": [Defer("not now", retry_after_s=0.05)]})
     reader.hold("a")
     await box.subscribe(reader)
@@ -107,7 +107,7 @@ async def a_deferral_returns_at_the_head(bench: Bench) -> None:
 @CASES.case(38, 60)
 async def redelivery_rotates_across_members(bench: Bench) -> None:
     """A failed message may be redelivered to another member of the group."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     fails: list[Said] = [Nak("planted")] * 6
     first, second = Reader({"a": fails}), Reader({"a": fails})
@@ -124,7 +124,7 @@ async def redelivery_rotates_across_members(bench: Bench) -> None:
 @CASES.case(43, 44, 51)
 async def exhausted_redeliveries_dead_letter_the_event(bench: Bench) -> None:
     """After 25 deliveries, the event is a complete dead letter and has left the mailbox."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader({"poison": [Nak("always")] * 40})
     await box.subscribe(reader)
     (published,) = await box.send("poison")
@@ -142,7 +142,7 @@ async def exhausted_redeliveries_dead_letter_the_event(bench: Bench) -> None:
 @CASES.case(39, 43)
 async def a_deferral_on_the_last_delivery_is_a_dead_letter(bench: Bench) -> None:
     """The delivery limit applies to deferrals too."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     fails: list[Said] = [Nak("planted")] * (MAX_DELIVERIES - 1)
     reader = Reader({"a": [*fails, Defer("too late", retry_after_s=0.0)]})
     await box.subscribe(reader)
@@ -157,7 +157,7 @@ async def a_deferral_on_the_last_delivery_is_a_dead_letter(bench: Bench) -> None
 @CASES.case(51, 54)
 async def a_handler_is_told_how_many_deliveries_are_left(bench: Bench) -> None:
     """The count stays with the message through failures, deferrals and a change of reader."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader({"a": [RuntimeError("planted"), Nak("planted"), FOR_GOOD]})
     await box.subscribe(reader)
     await box.send("a")
@@ -174,7 +174,7 @@ async def a_handler_is_told_how_many_deliveries_are_left(bench: Bench) -> None:
 @CASES.case(39, 66)
 async def defer_delivery_leaves_the_event_and_stops_consuming(bench: Bench) -> None:
     """A deferral pauses the reader, and all messages wait until it resumes."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader({"a": [FOR_GOOD]})
     await box.subscribe(reader)
     await box.send("a")
@@ -191,7 +191,7 @@ async def defer_delivery_leaves_the_event_and_stops_consuming(bench: Bench) -> N
 @CASES.case(39)
 async def a_deferral_ends_by_itself(bench: Bench) -> None:
     """The pause ends after the deferral's delay, and not earlier."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader({"a": [Defer("later", retry_after_s=0.5)]})
     await box.subscribe(reader)
     await box.send("a")
@@ -202,7 +202,7 @@ async def a_deferral_ends_by_itself(bench: Bench) -> None:
 @CASES.case(40)
 async def a_deferral_spends_one_delivery(bench: Bench) -> None:
     """A deferral costs exactly one delivery, also if a peer gets the message next."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     first, second = Reader({"a": [FOR_GOOD]}), Reader()
     await one.subscribe(first)
@@ -218,7 +218,7 @@ async def a_deferral_spends_one_delivery(bench: Bench) -> None:
 @CASES.case(46)
 async def what_cannot_be_read_is_dropped(bench: Bench) -> None:
     """An undecodable message is settled and reported. It reaches no handler and no dead letter."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     client = await bench.client()
     for body in (b"{", b"[]", b"\xff", b'{"id": "x"}'):
         await client.publish(box.topic, body, message_id=f"{box.topic}/{body!r}")
@@ -232,7 +232,7 @@ async def what_cannot_be_read_is_dropped(bench: Bench) -> None:
 @CASES.case(37, needs="virtual_time")
 async def a_backoff_doubles_to_half_a_minute(bench: Bench) -> None:
     """The backoff starts at 1 s and doubles with each failure. A deferral is no failure."""
-    box = await bench.desk(backoff=Backoff())
+    box = await bench.mailbox(backoff=Backoff())
     fails: list[Said] = [Nak("planted")] * 7
     reader = Reader({"a": [*fails[:1], Defer("moved", retry_after_s=0.0), *fails[1:]]})
     await box.subscribe(reader)

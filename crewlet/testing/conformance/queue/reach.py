@@ -44,7 +44,7 @@ async def _back(queue: EventQueue, pattern: str) -> None:
 @CASES.case(50, needs="outage")
 async def broker_verbs_say_that_the_broker_is_gone(bench: Bench) -> None:
     """Each call raises and has no effect after the outage. Then all of them work again."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     verbs = broker_verbs(box.queue, *box.pair)
     await bench.harness.down()
     await _all_raise_at_once(verbs, Unavailable)
@@ -59,7 +59,7 @@ async def broker_verbs_say_that_the_broker_is_gone(bench: Bench) -> None:
 @CASES.case(48, 50, needs="outage")
 async def a_publish_that_nobody_answers_is_unknown(bench: Bench) -> None:
     """The result is unknown. Repeated under its id, the event is stored and reported once."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     heard: list[str] = []
     box.queue.add_listener(lambda topic, said: heard.append(said.id))
     verb = publish_verb(box.queue, box.topic, "a")["publish"]
@@ -83,7 +83,7 @@ async def a_publish_that_nobody_answers_is_unknown(bench: Bench) -> None:
 @CASES.case(48, needs="outage")
 async def a_publish_outlasts_a_short_outage(bench: Bench) -> None:
     """The publish is retried until it is confirmed."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await bench.harness.down()
     sending = asyncio.create_task(box.send("a"))
@@ -99,7 +99,7 @@ async def a_publish_outlasts_a_short_outage(bench: Bench) -> None:
 @CASES.case(50, needs="outage")
 async def local_verbs_answer_without_the_broker(bench: Bench) -> None:
     """They return promptly from local state, and their effect lasts beyond the outage."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await box.flows(reader)
     await box.emptied()
@@ -128,7 +128,7 @@ async def local_verbs_answer_without_the_broker(bench: Bench) -> None:
 @CASES.case(50, 73, needs="outage")
 async def a_question_is_refused_all_raise_at_once(bench: Bench) -> None:
     """No responder can be reached, so `ask` does not wait for its deadline."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await bench.harness.down()
     began = now()
     async with raises(Unavailable):
@@ -139,7 +139,7 @@ async def a_question_is_refused_all_raise_at_once(bench: Bench) -> None:
 @CASES.case(50, 69, needs="outage")
 async def delete_still_detaches(bench: Bench) -> None:
     """`delete` reports that the broker was not reached, but this client is detached."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe()
     await box.flows(reader)
     await box.emptied()
@@ -160,7 +160,7 @@ async def delete_still_detaches(bench: Bench) -> None:
 @CASES.case(50, 71, needs="outage")
 async def stopped_during_an_outage_is_not_live(bench: Bench) -> None:
     """Stopping needs no broker. Afterwards every call raises NotLive, never Unavailable."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     await box.subscribe()
     idle = await bench.queue(started=False)
     await bench.harness.down()
@@ -181,7 +181,7 @@ async def stopped_during_an_outage_is_not_live(bench: Bench) -> None:
 @CASES.case(35, 67, needs="outage")
 async def an_outcome_of_an_outage_is_not_lost(bench: Bench) -> None:
     """The message of a handler that succeeds during the outage is not redelivered."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = Reader()
     reader.hold("a")
     await box.subscribe(reader)
@@ -201,7 +201,7 @@ async def an_outcome_of_an_outage_is_not_lost(bench: Bench) -> None:
 @CASES.case(50, 67, needs="outage")
 async def detach_answers_while_an_outcome_waits_for_the_broker(bench: Bench) -> None:
     """The pending outcome is sent after the outage, although the mailbox is detached."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     for name in "ab":
         await box.send(name, key=name)
     reader = Reader()
@@ -227,7 +227,7 @@ async def detach_answers_while_an_outcome_waits_for_the_broker(bench: Bench) -> 
 @CASES.case(34, 50, needs="outage")
 async def readers_go_on_after_an_outage(bench: Bench) -> None:
     """Subscriptions, streams and responders resume by themselves."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     other = await box.peer()
     name, reader, heard = bench.name(), await box.subscribe(), asyncio.Event()
     await box.queue.subscribe_stream(box.topic, lambda topic, said: heard.set())
@@ -254,7 +254,7 @@ async def readers_go_on_after_an_outage(bench: Bench) -> None:
 @CASES.case(42, needs="outage")
 async def an_outage_gives_nobody_s_mail_to_a_peer(bench: Bench) -> None:
     """A message in flight stays with its reader, whichever client reconnects first."""
-    one = await bench.desk()
+    one = await bench.mailbox()
     two = await one.peer()
     first, second = Reader(), Reader()
     first.hold("a")

@@ -16,7 +16,7 @@ LONG_S: Final = 60.0
 
 async def _lingering(bench: Bench, linger_s: float = LONG_S) -> tuple[MailboxFixture, Reader]:
     """A batch reader that has received one message and waits for more."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     reader = await box.subscribe_batch(linger_s=linger_s)
     await box.send("a", key="k")
     await box.settled_to(waiting=0, in_flight=1)
@@ -26,7 +26,7 @@ async def _lingering(bench: Bench, linger_s: float = LONG_S) -> tuple[MailboxFix
 
 async def _three(bench: Bench, reader: Reader) -> MailboxFixture:
     """A batch of three partitions, with the handler blocked in the first."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     for name in "abc":
         await box.send(name, key=name)
     reader.hold("a")

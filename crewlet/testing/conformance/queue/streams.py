@@ -150,7 +150,7 @@ async def what_is_no_event_is_not_told(bench: Bench) -> None:
 @CASES.case(209, 211)
 async def a_stream_takes_no_mail(bench: Bench) -> None:
     """The mailboxes of the topic keep their messages."""
-    box = await bench.desk()
+    box = await bench.mailbox()
     ear = Ear()
     await box.queue.subscribe_stream(box.topic, ear)
     await box.send("a")
