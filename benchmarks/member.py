@@ -27,8 +27,7 @@ from crewlet import Node, Turn, logs
 from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings
 from crewlet.company.node_file import ApiSettings, NodeIdentity
-from crewlet.node import fleet_spec
-from crewlet.node import node as node_module
+from crewlet.node import assembly, fleet_spec
 from crewlet.node.garbage import collected_seldom
 from crewlet.topics import is_handle
 
@@ -147,11 +146,11 @@ def _as_object(order: Order) -> dict[str, object]:
 # -- the process itself -----------------------------------------------------------------------
 
 
-class _Reporting(fleet_spec.FleetSpecBuilder):
+class _Reporting(fleet_spec.FleetListener):
     """Prints the events of the node's seats."""
 
-    def _on_fleet(self, event: str, about: Mapping[str, object]) -> None:
-        super()._on_fleet(event, about)
+    def on_event(self, event: str, about: Mapping[str, object]) -> None:
+        super().on_event(event, about)
         handle = str(about.get("handle", ""))
         if event.startswith("seat_") and is_handle(handle):  # a duty is no seat
             _print(event, handle=handle)
@@ -167,7 +166,7 @@ async def _run(order: Order) -> None:
     company = company_of(order.seats, order.secret)
     _print("imported", cpu_s=time.process_time())
     # Node has no hook for these events. `patch.object` fails if the name moves.
-    patch.object(node_module, "FleetSpecBuilder", _Reporting).start()
+    patch.object(assembly, "FleetListener", _Reporting).start()
     node = Node(
         company,
         turn=_nothing,

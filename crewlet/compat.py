@@ -299,12 +299,14 @@ NAMES: Final = {
     "crewlet.node.ears": {"Ears": "MattermostListener"},
     "crewlet.node.fleet": {"FleetView": "FleetService"},
     "crewlet.node.hands": {"Hands": "SeatHandlers"},
+    "crewlet.node.node": {"several": "crewlet.node.assembly:router_batches"},
     "crewlet.node.place": {"Place": "FleetSpecBuilder", "Placed": "crewlet.node.node:Node"},
     "crewlet.node.reconcile": {
         "Reconcile": "RevisionReconciler",
         "Reconciled": "crewlet.node.node:Node",
         "SHOWN": "crewlet.node.current_company:SHOWN",
     },
+    "crewlet.node.seats": {"brakes_of": "active_holds"},
     "crewlet.node.shared_fleet": {"SharedFleet": "FleetService"},
     "crewlet.node.verbs": {"Desk": "VerbDispatcher", "Operators": "AdminServer"},
     "crewlet.node.verbs.desk": {

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cache, partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from starlette.exceptions import HTTPException
 from starlette.requests import HTTPConnection, Request
 from starlette.responses import Response
 from starlette.routing import Route, Router, WebSocketRoute
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import Receive, Scope, Send
 
 from actors.admin import Refused
-from crewlet.api.desk import Desk, check_role
 from crewlet.api.domains import status_and_headers, write_args
 from crewlet.api.guard import Login, error_response, guarded, json_body
 from crewlet.api.openapi import document
@@ -23,23 +22,23 @@ from crewlet.api.session import serve_session
 from crewlet.api.sockets import Sockets, Stream
 from crewlet.api.static import serve_file
 from crewlet.api.table import ENDPOINTS, Endpoint
+from crewlet.api.verb_runner import VerbRunner, check_role
 from crewlet.domains.register import IMPLEMENTED
 from crewlet.web.responses import json_response
-
-Application: TypeAlias = ASGIApp
+from crewlet.web.server import Application
 
 PROMETHEUS: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def make_api(
-    desk: Desk,
+    runner: VerbRunner,
     login: Login,
     origins: Origins,
     *,
     stream: Stream,
     metrics: Callable[[], Awaitable[bytes]],
 ) -> Application:
-    described = cache(partial(document, desk.verbs))
+    described = cache(partial(document, runner.verbs))
 
     async def serve_metrics(request: Request) -> Response:
         await login.grant_of(request)
@@ -47,7 +46,7 @@ def make_api(
 
     async def serve_openapi(request: Request) -> Response:
         await login.grant_of(request)
-        return json_response(200, described(desk.domain_endpoints()))
+        return json_response(200, described(runner.domain_endpoints()))
 
     routes = [
         Route("/", serve_file),
@@ -55,10 +54,10 @@ def make_api(
         Route("/session", partial(serve_session, login), methods=["GET", "POST", "DELETE"]),
         Route("/metrics", serve_metrics),
         Route("/openapi.json", serve_openapi),
-        WebSocketRoute("/ws/stream", Sockets(login, desk, stream)),
-        *_routes(desk, login, ENDPOINTS),
+        WebSocketRoute("/ws/stream", Sockets(login, runner, stream)),
+        *_routes(runner, login, ENDPOINTS),
     ]
-    router = Router(routes, redirect_slashes=False, default=_DomainRoutes(desk, login))
+    router = Router(routes, redirect_slashes=False, default=_DomainRoutes(runner, login))
 
     async def routed(scope: Scope, receive: Receive, send: Send) -> None:
         try:
@@ -77,8 +76,8 @@ def make_api(
 class _DomainRoutes:
     """Serves the paths of the domains. A revision can turn a domain on or off."""
 
-    def __init__(self, desk: Desk, login: Login) -> None:
-        self._desk = desk
+    def __init__(self, runner: VerbRunner, login: Login) -> None:
+        self._runner = runner
         self._login = login
         self._routers: dict[str, Router] = {}
 
@@ -88,17 +87,17 @@ class _DomainRoutes:
         if domain is None:
             return await _not_found(scope, receive, send)
         try:
-            endpoints = self._desk.endpoints_of(domain)
+            endpoints = self._runner.endpoints_of(domain)
         except Refused:  # only a caller who is logged in learns what the company uses
             await self._login.grant_of(HTTPConnection(scope))
             raise
         if domain.name not in self._routers:
-            routes = _routes(self._desk, self._login, endpoints)
+            routes = _routes(self._runner, self._login, endpoints)
             self._routers[domain.name] = Router(routes, redirect_slashes=False, default=_not_found)
         return await self._routers[domain.name](scope, receive, send)
 
 
-def _routes(desk: Desk, login: Login, endpoints: Sequence[Endpoint]) -> list[Route]:
+def _routes(runner: VerbRunner, login: Login, endpoints: Sequence[Endpoint]) -> list[Route]:
     """One route for each path, so that `Allow` lists all its methods."""
     paths: dict[str, dict[str, Endpoint]] = {}
     for endpoint in endpoints:
@@ -106,7 +105,7 @@ def _routes(desk: Desk, login: Login, endpoints: Sequence[Endpoint]) -> list[Rou
 
     async def serve(methods: Mapping[str, Endpoint], request: Request) -> Response:
         method = "GET" if request.method == "HEAD" else request.method
-        return await _serve_verb(desk, login, methods[method], request)
+        return await _serve_verb(runner, login, methods[method], request)
 
     return [Route(path, partial(serve, one), methods=list(one)) for path, one in paths.items()]
 
@@ -115,7 +114,9 @@ async def _not_found(scope: Scope, receive: Receive, send: Send) -> None:
     raise Refused("not_found", f"no path {scope['path'][:100]!r}; /openapi.json lists all")
 
 
-async def _serve_verb(desk: Desk, login: Login, endpoint: Endpoint, request: Request) -> Response:
+async def _serve_verb(
+    runner: VerbRunner, login: Login, endpoint: Endpoint, request: Request
+) -> Response:
     grant = await login.grant_of(request)
     check_role(grant, endpoint)
     if endpoint.act:
@@ -135,6 +136,6 @@ async def _serve_verb(desk: Desk, login: Login, endpoint: Endpoint, request: Req
             if name in args:
                 raise Refused("bad_args", f"{name[:64]!r} is given twice", exit=2)
             args[name] = value
-    answer = await desk.answer(grant, endpoint, args)
+    answer = await runner.answer(grant, endpoint, args)
     status, headers = status_and_headers(endpoint.domain, answer) if endpoint.domain else (200, {})
     return Response(answer, status, headers, media_type="application/json")

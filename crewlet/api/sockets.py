@@ -11,9 +11,9 @@ from starlette.types import Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from actors.admin import Refused
-from crewlet.api.desk import Desk
 from crewlet.api.guard import Login
 from crewlet.api.redact import without_secrets
+from crewlet.api.verb_runner import VerbRunner
 
 Query: TypeAlias = Callable[[str, Any], Awaitable[bytes]]
 """Answers a question by its verb and arguments with the JSON of REST, or raises Refused."""
@@ -29,9 +29,9 @@ POLICY_VIOLATION: Final = 1008
 class Sockets:
     """The ASGI application of `/ws/stream`."""
 
-    def __init__(self, login: Login, desk: Desk, stream: Stream) -> None:
+    def __init__(self, login: Login, runner: VerbRunner, stream: Stream) -> None:
         self._login = login
-        self._desk = desk
+        self._runner = runner
         self._stream = stream
         self._open = 0
 
@@ -49,7 +49,7 @@ class Sockets:
 
         async def query(verb: str, args: Any) -> bytes:
             self._login.count(grant)
-            return await self._desk.query(grant, verb, args)
+            return await self._runner.query(grant, verb, args)
 
         self._open += 1
         try:

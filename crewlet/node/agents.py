@@ -13,7 +13,11 @@ from crewlet.approvals.notify import Notifier
 from crewlet.approvals.reminders import Reminders
 from crewlet.budgets import Budgets
 from crewlet.domains.tools import SeatTools
+from crewlet.node.core import NodeCore
+from crewlet.node.fleet import FleetService
 from crewlet.outbound import Poster
+from crewlet.runs.runs import Runs
+from crewlet.statelog.service import StateLogService
 from crewlet.tools.toolbox import Toolbox
 from crewlet.turn import Turn
 from crewlet.wakes.comments import ItemComments
@@ -21,31 +25,36 @@ from crewlet.workspaces.service import Workspaces
 
 if TYPE_CHECKING:
     from crewlet.agents.session import AgentSession
-    from crewlet.node.node import Node
 
 
-def build_agent_services(node: Node, data: Path | None, closers: AsyncExitStack) -> AgentServices:
+def build_agent_services(
+    core: NodeCore,
+    fleet: FleetService,
+    state_logs: StateLogService,
+    runs: Runs,
+    closers: AsyncExitStack,
+) -> AgentServices:
     """Build the services. Those that hold resources push their clean-up on `closers`."""
-    budgets = Budgets(node.current.get, node.broker.store, node.queue, node.clock)
+    budgets = Budgets(core.current.get, core.broker.store, core.queue, core.clock)
     closers.push_async_callback(budgets.close)
-    poster = Poster(node.current.get, node.clock, ItemComments(node.state_logs, node.current.get))
-    memory = SeatMemory(node.current.get, node.broker.store, node.clock)
+    poster = Poster(core.current.get, core.clock, ItemComments(state_logs, core.current.get))
+    memory = SeatMemory(core.current.get, core.broker.store, core.clock)
     return AgentServices(
-        company=node.current.get,
-        node_id=node.node_id,
-        store=node.broker.store,
-        queue=node.queue,
-        clock=node.clock,
-        data=data,
+        company=core.current.get,
+        node_id=core.node_id,
+        store=core.broker.store,
+        queue=core.queue,
+        clock=core.clock,
+        data=core.data,
         tool_sources=(
-            _toolbox(node, closers),
+            _toolbox(core, fleet, closers),
             memory,
-            SeatTools(node.state_logs, node.current.get),
+            SeatTools(state_logs, core.current.get),
         ),
         open_session=_open_session,
         budgets=budgets,
-        workspaces=None if data is None else _workspaces(node, data, closers),
-        approvals=_approvals(node, poster, closers),
+        workspaces=None if core.data is None else _workspaces(core, core.data, closers),
+        approvals=_approvals(core, fleet, runs, poster, closers),
         poster=poster,
         memory=memory,
     )
@@ -57,33 +66,35 @@ async def _open_session(turn: Turn) -> AgentSession:
     return await agent_session(turn)
 
 
-def _approvals(node: Node, poster: Poster, closers: AsyncExitStack) -> Approvals:
+def _approvals(
+    core: NodeCore, fleet: FleetService, runs: Runs, poster: Poster, closers: AsyncExitStack
+) -> Approvals:
     reminders = Reminders(
-        node.runs,
-        Notifier(node.current.get, node.current.folder.absolute(), poster),
-        node.current.get,
-        node.clock,
-        node.node_id,
-        node.fleet.owner_of,
+        runs,
+        Notifier(core.current.get, core.current.folder.absolute(), poster),
+        core.current.get,
+        core.clock,
+        core.node_id,
+        fleet.owner_of,
     )
-    node.runs.on_request(reminders.watch)
+    runs.on_request(reminders.watch)
     closers.push_async_callback(reminders.stop)
-    return Approvals(node.runs, node.current.get, node.clock, node.node_id)
+    return Approvals(runs, core.current.get, core.clock, core.node_id)
 
 
-def _toolbox(node: Node, closers: AsyncExitStack) -> Toolbox:
+def _toolbox(core: NodeCore, fleet: FleetService, closers: AsyncExitStack) -> Toolbox:
     toolbox = Toolbox(
-        node.current.get,
-        owns=lambda handle: node.fleet.owner_of(handle) == node.node_id,
-        max_servers=node.settings.node.max_tool_servers,
-        folder=node.current.folder.absolute(),
+        core.current.get,
+        owns=lambda handle: fleet.owner_of(handle) == core.node_id,
+        max_servers=core.settings.node.max_tool_servers,
+        folder=core.current.folder.absolute(),
     )
     closers.push_async_callback(toolbox.stop)
     return toolbox
 
 
-def _workspaces(node: Node, data: Path, closers: AsyncExitStack) -> Workspaces:
-    workspaces = Workspaces(data, node.current.folder.absolute(), node.clock)
+def _workspaces(core: NodeCore, data: Path, closers: AsyncExitStack) -> Workspaces:
+    workspaces = Workspaces(data, core.current.folder.absolute(), core.clock)
     closers.push_async_callback(workspaces.close)
     workspaces.start()
     return workspaces

@@ -2,31 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from actors.ports import Clock
 from crewlet.alarms import Alarm, rules
 from crewlet.alarms.facts import FleetFacts, NodeFacts
 
 if TYPE_CHECKING:
-    from crewlet.node.node import Node
     from crewlet.node.survey import Survey
 
 
 class NodeAlarms:
     """Runs no task: a node that is not asked spends nothing on alarms."""
 
-    def __init__(self, node: Node) -> None:
-        self._node = node
+    def __init__(self, clock: Clock, make_survey: Callable[[], Survey]) -> None:
+        self._clock = clock
+        self._make_survey = make_survey
         self._last: dict[str, list[Alarm]] = {}
 
     @cached_property
     def survey(self) -> Survey:
-        from crewlet.node.survey import Survey
-
-        return Survey(self._node)
+        return self._make_survey()
 
     def of_node(self, facts: NodeFacts) -> list[Alarm]:
         return self._dated("node", rules.node_alarms(facts), facts.now)
@@ -35,7 +34,7 @@ class NodeAlarms:
         return self._dated("fleet", rules.fleet_alarms(facts), facts.now)
 
     def of_unanswered(self, nodes: Iterable[str]) -> list[Alarm]:
-        now, what = self._node.clock.now(), "did not answer"
+        now, what = self._clock.now(), "did not answer"
         return self._dated("unanswered", [rules.silent(node, what, now) for node in nodes], now)
 
     def _dated(self, kind: str, alarms: list[Alarm], now: datetime) -> list[Alarm]:

@@ -7,10 +7,15 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.company import Company
-from crewlet.node.fleet import BEHIND, REVISION
 from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.revisions.node_status import RevisionStatus
 from crewlet.revisions.revision import Revision
+
+REVISION: Final = "revision"
+
+BEHIND: Final = "behind"
+"""Facts in a node's lease row: the revision that it runs, and the one that it refused, with the
+reason."""
 
 SHOWN: Final = 200
 """Maximum length of a refusal reason in the node's lease row, in characters."""

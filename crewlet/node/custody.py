@@ -5,36 +5,34 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from actors.fleet.lease import Lease
 from actors.fleet.spec import LEAVING, facts_of
+from crewlet.node.core import NodeCore
 from crewlet.record.custody import Custody, CustodyReader
 from crewlet.record.custody_handover import Handover
 from crewlet.record.custody_staging import StagingFolder, StagingInMemory
 from crewlet.record.store import EventStore
 
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
-
 HANDS_OVER: Final = "hands_over_events"
 """The fact in a leaf's session row."""
 
 
-def hand_over(node: Node, store: EventStore, data: Path | None, closers: AsyncExitStack) -> None:
+def hand_over(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> None:
     """Send what the node publishes to the members. Its own store keeps only the gaps."""
-    handover = Handover(node.broker, store.gaps, node.clock, data and data / "handed-over")
-    node.current.fixed_facts[HANDS_OVER] = "1"
-    node.queue.add_recorder(handover.add)
+    folder = core.data and core.data / "handed-over"
+    handover = Handover(core.broker, store.gaps, core.clock, folder)
+    core.current.fixed_facts[HANDS_OVER] = "1"
+    core.queue.add_recorder(handover.add)
     closers.push_async_callback(handover.finish)
     _run(handover.run(), closers)
 
 
-def take_custody(node: Node, store: EventStore, data: Path | None, closers: AsyncExitStack) -> None:
-    staging = StagingInMemory() if data is None else StagingFolder(data / "custody")
-    custody = Custody(node.node_id, staging, node.broker.store, store)
-    reader = CustodyReader(node.broker, custody, node.clock)
+def take_custody(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> None:
+    staging = StagingInMemory() if core.data is None else StagingFolder(core.data / "custody")
+    custody = Custody(core.node_id, staging, core.broker.store, store)
+    reader = CustodyReader(core.broker, custody, core.clock)
     closers.push_async_callback(reader.release)
     _run(reader.run(), closers)
 

@@ -5,8 +5,9 @@ Queries read the lease cache that the rebalancer fills, so they send no request 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
 
 import structlog
 from msgspec import Struct, field
@@ -16,18 +17,13 @@ from actors.fleet.spec import LEAVING, ROLES, facts_of, labels_of, member_of
 from actors.machines.lease_cache import LeaseCache, LeaseStatus
 from actors.machines.placement import Demand, why_not
 from actors.machines.protocol import FIRST_PROTOCOL, describe_conflict, protocol_of
+from actors.runtime import SeatRuntime
+from crewlet.broker.server.space import disk_usage
 from crewlet.company.reader import is_filter
 from crewlet.errors import NodeRefused
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
-
-
-REVISION: Final = "revision"
-
-BEHIND: Final = "behind"
-"""Facts in a node's lease row: the revision that it runs, and the one that it refused, with the
-reason."""
+from crewlet.node.core import NodeCore
+from crewlet.node.current_company import BEHIND, REVISION
+from crewlet.node.ingress import WebhookEdge
 
 KNOWN: Final = 20
 """Maximum number of nodes that a note lists."""
@@ -49,6 +45,12 @@ class Disk(Struct, frozen=True):
 
     free: int
     total: int
+
+
+def disk_of(data: Path | None) -> Disk | None:
+    """Measure a data folder's file system. None without a folder, or if it does not tell."""
+    total, _, free = (0, 0, 0) if data is None else disk_usage(data)
+    return Disk(free, total) if total else None
 
 
 class NodeRow(Struct, frozen=True, kw_only=True):
@@ -91,30 +93,38 @@ class FleetService:
     An action returns as soon as it is accepted, because the caller may be a turn that the action
     has to wait for. A refused action raises NodeRefused."""
 
-    def __init__(self, node: Node, cache: LeaseCache) -> None:
-        self._node = node
+    def __init__(
+        self,
+        core: NodeCore,
+        cache: LeaseCache,
+        edge: WebhookEdge,
+        runtime: Callable[[], SeatRuntime],
+    ) -> None:
+        self._core = core
         self._cache = cache
+        self._edge = edge
+        self._runtime = runtime
 
     async def nodes(self) -> Sequence[NodeRow]:
         """Return all known nodes: this node first, the gone ones last."""
         rows = [self._node_row(lease) for lease in self._cache.sessions()]
-        own = self._node.node_id
+        own = self._core.node_id
         return sorted(rows, key=lambda row: (row.id != own, row.state == "gone", row.id))
 
     async def others(self) -> Sequence[str]:
         """Return the ids of the other nodes that serve, beginning with the next after this one."""
-        own = self._node.node_id
+        own = self._core.node_id
         ids = [row.id for row in await self.nodes() if row.state == "serving" and row.id != own]
         return sorted(ids, key=lambda id: (id < own, id))
 
     def _node_row(self, lease: Lease) -> NodeRow:
-        own, facts = lease.node == self._node.node_id, facts_of(lease)
+        own, facts = lease.node == self._core.node_id, facts_of(lease)
         revision, behind = facts.get(REVISION, ""), facts.get(BEHIND, "")
         silent_note = "" if self._cache.is_live(lease.node, self._now()) else f"was {lease.owner}"
         if silent_note and own and not lease.released:
             silent_note = "the store does not confirm its session: it runs no turns until then"
         seats = len(self._cache.seats_of(lease.node, self._now()))
-        running = len(self._node.turns.all_running()) if own else None
+        running = len(self._core.turns.all_running()) if own else None
         heard_s = round(self._now() - self._cache.seen_at(lease.node), 1)
         return NodeRow(
             id=lease.node,
@@ -133,7 +143,7 @@ class FleetService:
 
     def protocol_conflict(self) -> str:
         """Explain that this node acquires nothing because of an older node; else empty."""
-        return self._conflict_of(self._node.node_id, self._node.protocol)
+        return self._conflict_of(self._core.node_id, self._core.protocol)
 
     def _conflict_of(self, node: str, protocol: int) -> str:
         older = self._cache.older_peers(node, protocol, self._now())
@@ -144,7 +154,7 @@ class FleetService:
             return "gone"
         if not self._cache.is_live(lease.node, self._now()):
             return "silent"
-        if lease.node == self._node.node_id and self._node.stopping.is_set():
+        if lease.node == self._core.node_id and self._core.stopping.is_set():
             return "leaving"
         if LEAVING in lease.about:
             return "draining" if seats else "drained"
@@ -188,11 +198,11 @@ class FleetService:
         """Move a seat of this node to `node`. Return whether anything changes, and a note.
 
         The target can be changed until the seat's running turn ends."""
-        owner, own = self.owner_of(handle), self._node.node_id
+        owner, own = self.owner_of(handle), self._core.node_id
         if owner is None:
             raise NodeRefused(f"{handle} is on no node now: `crewlet why {handle}` says why")
-        moved = await self._node.runtime.move(handle, node)
-        if moved.already and not self._node.runtime.info.draining:
+        moved = await self._runtime().move(handle, node)
+        if moved.already and not self._runtime().info.draining:
             return False, moved.refused
         if moved.refused:
             raise NodeRefused(f"{moved.refused}; `crewlet node ls` lists the nodes")
@@ -203,12 +213,12 @@ class FleetService:
     async def drain(self) -> str:
         """Release all seats and acquire none until `undrain`. The process keeps running."""
         self._check_serving()
-        before = self._node.runtime.info.draining
-        self._node.edge.draining = True
-        self._node.runtime.set_draining(on=True)
+        before = self._runtime().info.draining
+        self._edge.draining = True
+        self._runtime().set_draining(on=True)
         if before:
             return "already draining; `crewlet node ls` shows the progress"
-        own, rows = self._node.node_id, await self.nodes()
+        own, rows = self._core.node_id, await self.nodes()
         others = [row.id for row in rows if row.state == "serving" and row.id != own]
         if not others:
             return "its seats stop when their turns end: no other node can take them"
@@ -217,10 +227,10 @@ class FleetService:
     async def undrain(self) -> str:
         """Acquire seats again."""
         self._check_serving()
-        if not self._node.runtime.info.draining:
-            return f"{self._node.node_id} is not drained"
-        self._node.edge.draining = False
-        self._node.runtime.set_draining(on=False)
+        if not self._runtime().info.draining:
+            return f"{self._core.node_id} is not drained"
+        self._edge.draining = False
+        self._runtime().set_draining(on=False)
         return "it takes its share of the seats again"
 
     async def relabel(self, changed: Mapping[str, str]) -> Mapping[str, str]:
@@ -232,14 +242,14 @@ class FleetService:
                 raise NodeRefused(f"{name[:SHOWN]!r} is not a valid label name: {rule}")
             if value and (not value.isprintable() or value != value.strip()):
                 raise NodeRefused(f"the value of {name} must be one line without outer spaces")
-        labels = {**self._node.runtime.info.labels, **changed}
+        labels = {**self._runtime().info.labels, **changed}
         labels = {name: value for name, value in sorted(labels.items()) if value}
-        self._node.runtime.set_labels(labels)
+        self._runtime().set_labels(labels)
         return labels
 
     def _check_serving(self) -> None:
-        if self._node.stopping.is_set():
-            raise NodeRefused(f"{self._node.node_id} is stopping; start it again with `crewlet up`")
+        if self._core.stopping.is_set():
+            raise NodeRefused(f"{self._core.node_id} is stopping; start it again with `crewlet up`")
 
     def _now(self) -> float:
-        return self._node.clock.monotonic()
+        return self._core.clock.monotonic()

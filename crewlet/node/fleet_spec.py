@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Coroutine, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import structlog
 
@@ -17,13 +17,12 @@ from actors.machines.placement import WORKERS, Demand, Strategy
 from crewlet.company import Company, NodeSettings
 from crewlet.company.node_file import NODE_ROLES
 from crewlet.domains.register import used_by
+from crewlet.node.core import NodeCore
 from crewlet.node.dead_letter_alarm import DeadLetterAlarm
-from crewlet.node.retire import Retirement
+from crewlet.node.pauses import PauseWatch
+from crewlet.node.router_takeover import RouterTakeover
 from crewlet.node.seat_factory import SeatFactory
 from crewlet.schedule.scheduler import Scheduler
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 Run = Callable[[SeatLease], Coroutine[Any, Any, None]]
 """A singleton's task. It runs until it is cancelled, and checks its lease before each action that
@@ -51,7 +50,7 @@ class Singletons:
         self._runs = {WORKER + name: run for name, run in runs.items()}
         self._of_logs = {WORKER + name: run for name, run in (of_logs or {}).items()}
 
-    def openings(self, *, with_logs: bool = False) -> list[Placeable]:
+    def placeables(self, *, with_logs: bool = False) -> list[Placeable]:
         of_logs = [Placeable(name, ANY_DATA_NODE) for name in self._of_logs if with_logs]
         return [*(Placeable(name, ANY_WORKER) for name in self._runs), *of_logs]
 
@@ -62,16 +61,12 @@ class Singletons:
 
 
 def singletons_of(
-    node: Node, leases: LeaseStore, cache: LeaseCache, more: Mapping[str, Run]
+    core: NodeCore, more: Mapping[str, Run], of_logs: Mapping[str, Run]
 ) -> Singletons:
-    """Return the singletons that every node has, and those in `more`."""
-    store, clock = node.broker.store, node.clock
-    scheduler = Scheduler(node.current.get, node.queue, store, clock, node.node_id)
-    retirement = Retirement(node, leases, cache)
-    alarm = DeadLetterAlarm(node.current.get, node.broker, node.queue, clock)
-    own = {"retirement": retirement.run, "scheduler": scheduler.run, "dead-letters": alarm.run}
-    of_logs = {"wakes": node.wakes.duty.run, "trim": node.retention.trim}
-    return Singletons({**more, **own}, of_logs=of_logs)
+    """Return the singletons that need only the core, and those in `more` and `of_logs`."""
+    scheduler = Scheduler(core.current.get, core.queue, core.broker.store, core.clock, core.node_id)
+    alarm = DeadLetterAlarm(core.current.get, core.broker, core.queue, core.clock)
+    return Singletons({**more, "scheduler": scheduler.run, "dead-letters": alarm.run}, of_logs)
 
 
 def has_data(settings: NodeSettings) -> bool:
@@ -86,72 +81,78 @@ def _roles_of(settings: NodeSettings) -> tuple[str, ...]:
     return tuple(role for role in NODE_ROLES if role != DATA)
 
 
-class FleetSpecBuilder:
-    """`alone`: the node is the only client of its broker. `seal`: see `FleetSpec`."""
+class FleetListener:
+    """Passes the events of the fleet actors on to the parts that they concern."""
 
     def __init__(
         self,
-        node: Node,
-        store: LeaseStore,
-        cache: LeaseCache,
-        seat_factory: SeatFactory,
-        singletons: Singletons,
-        strategy: Strategy,
-        *,
-        alone: bool,
-        seal: str,
+        core: NodeCore,
+        takeover: RouterTakeover,
+        pause_watch: PauseWatch,
+        on_id_taken: Callable[[], None],
     ) -> None:
-        self._node = node
-        self._store = store
-        self._cache = cache
+        self._core = core
+        self._takeover = takeover
+        self._pause_watch = pause_watch
+        self._on_id_taken = on_id_taken
+
+    def on_event(self, event: str, about: Mapping[str, object]) -> None:
+        """Runs inside an actor, so it must not block or raise."""
+        match event:
+            case "id_taken":
+                log.critical("node_id_taken", node=self._core.node_id, by=about.get("owner"))
+                self._on_id_taken()
+            case "node_died" if not self._core.alone:
+                self._takeover.node_died(str(about["node"]))
+            case "seat_established":
+                self._core.turns.seat_arrived(str(about["handle"]))
+                self._pause_watch.established(str(about["handle"]))
+
+
+class FleetSpecBuilder:
+    """Tells the fleet actors which seats and singletons exist, and prepares those they acquire."""
+
+    def __init__(self, core: NodeCore, seat_factory: SeatFactory, singletons: Singletons) -> None:
+        self._core = core
         self._seat_factory = seat_factory
         self._singletons = singletons
-        self._strategy = strategy
-        self._alone = alone
-        self._seal = seal
         self._cached: tuple[Company, list[Placeable]] | None = None
 
-    def spec(self) -> FleetSpec:
-        settings = self._node.settings
+    def spec(
+        self,
+        store: LeaseStore,
+        cache: LeaseCache,
+        listener: FleetListener,
+        strategy: Strategy,
+        seal: str,
+    ) -> FleetSpec:
+        settings = self._core.settings
         return FleetSpec(
-            store=self._store,
-            cache=self._cache,
+            store=store,
+            cache=cache,
             node=settings.node.id,
             owner=f"{settings.node.id}:{secrets.token_hex(6)}",
             seats=self._placeables,
             prepare=self._prepare,
             roles=_roles_of(settings),
             labels=settings.node.labels,
-            facts=self._node.current.facts(),
+            facts=self._core.current.facts(),
             timing=settings.lease,
-            strategy=self._strategy,
-            seal=self._seal,
-            settle_s=0.0 if self._alone else SETTLE_S,
-            tell=self._on_fleet,
-            protocol=self._node.protocol,
+            strategy=strategy,
+            seal=seal,
+            settle_s=0.0 if self._core.alone else SETTLE_S,
+            tell=listener.on_event,
+            protocol=self._core.protocol,
         )
 
     def _placeables(self) -> list[Placeable]:
         """Return seats and singletons. Cached per company: every placement pass calls this."""
-        company = self._node.company
+        company = self._core.company
         if self._cached is None or self._cached[0] is not company:
             seats = [Placeable(seat.handle, seat.demand) for seat in company.agents()]
-            singletons = self._singletons.openings(with_logs=bool(used_by(company)))
+            singletons = self._singletons.placeables(with_logs=bool(used_by(company)))
             self._cached = company, [*seats, *singletons]
         return self._cached[1]
 
     async def _prepare(self, name: str) -> SeatSpec | SingletonSpec:
         return self._singletons.spec(name) or await self._seat_factory.prepare(name)
-
-    def _on_fleet(self, event: str, about: Mapping[str, object]) -> None:
-        """React to a fleet event. Runs inside an actor, so it must not block or raise."""
-        match event:
-            case "id_taken":
-                log.critical("node_id_taken", node=self._node.node_id, by=about.get("owner"))
-                self._node.lost = True
-                self._node.stopping.set()
-            case "node_died" if not self._alone:
-                self._node.takeover.node_died(str(about["node"]))
-            case "seat_established":
-                self._node.turns.seat_arrived(str(about["handle"]))
-                self._node.pause_watch.established(str(about["handle"]))

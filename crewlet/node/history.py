@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors.machines.lease_cache import LeaseCache
 from crewlet import topics
@@ -14,12 +14,11 @@ from crewlet.history.reader import FleetHistory
 from crewlet.history.roster import Departures
 from crewlet.history.scatter import Scatter
 from crewlet.history.wire import SECOND
+from crewlet.node.core import NodeCore
 from crewlet.node.custody import has_handed_over
 from crewlet.node.data_folder import DataFolder
 from crewlet.record.rows import micros
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
+from crewlet.record.store import EventStore
 
 DEPARTURES: Final = "departures.json"
 
@@ -29,35 +28,39 @@ def subject_of(node_id: str) -> str:
 
 
 async def start_history(
-    node: Node, leases: LeaseCache, folder: DataFolder | None, closers: AsyncExitStack
+    core: NodeCore,
+    record: EventStore,
+    leases: LeaseCache,
+    folder: DataFolder | None,
+    closers: AsyncExitStack,
 ) -> FleetHistory:
     """Start answering. Call it before the node takes its lease, which makes others ask it."""
-    local = LocalHistory(node.record, node.clock.monotonic)
+    local = LocalHistory(record, core.clock.monotonic)
     departures = Departures(None if folder is None else folder.path / DEPARTURES)
 
     def members() -> list[Member]:
-        others = [lease for lease in leases.sessions() if lease.node != node.node_id]
-        started = micros(node.clock.now()) - int(node.clock.monotonic() * SECOND)
+        others = [lease for lease in leases.sessions() if lease.node != core.node_id]
+        started = micros(core.clock.now()) - int(core.clock.monotonic() * SECOND)
         ended = (
             (lease.node, lease.epoch, started + int(leases.seen_at(lease.node) * SECOND))
             for lease in others
             if lease.released and not has_handed_over(lease)
         )
         present = (Member(lease.node) for lease in others if not lease.released)
-        return [Member(node.node_id), *present, *departures.members(ended)]
+        return [Member(core.node_id), *present, *departures.members(ended)]
 
     async def send(peer: str, body: bytes, within_s: float) -> Sequence[bytes]:
-        return await node.broker.ask(subject_of(peer), body, wanted=1, within_s=within_s)
+        return await core.broker.ask(subject_of(peer), body, wanted=1, within_s=within_s)
 
     def unit_of(handle: str) -> str:
-        seat = node.company.seat(handle)
+        seat = core.company.seat(handle)
         return "" if seat is None else "/".join(seat.unit_path)
 
-    served = await node.broker.serve(subject_of(node.node_id), local.serve)
+    served = await core.broker.serve(subject_of(core.node_id), local.serve)
     closers.push_async_callback(served.close)
     closers.callback(members)  # saves the departures that no read has looked at
     return FleetHistory(
-        lambda: Scatter(node.node_id, local, send, node.clock, members()),
-        node.clock.monotonic,
+        lambda: Scatter(core.node_id, local, send, core.clock, members()),
+        core.clock.monotonic,
         unit_of,
     )

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from crewlet.live.tabs import RunQuery, Socket, Tab
-    from crewlet.node.node import Node
 
 
 class LiveStream:
-    """Without a client it has no subscription, task or state, and has imported nothing."""
+    """Without a client it has no subscription, task or state, and has imported nothing.
 
-    def __init__(self, node: Node) -> None:
-        self._node = node
+    `feed` sends frames to the given tabs until it is cancelled."""
+
+    def __init__(self, feed: Callable[[Sequence[Tab]], Coroutine[None, None, None]]) -> None:
+        self._run_feed = feed
         self._tabs: list[Tab] = []
         self._feed: asyncio.Task[None] | None = None
         self._feeds: set[asyncio.Task[None]] = set()
@@ -27,7 +29,6 @@ class LiveStream:
     async def serve(self, socket: Socket, query: RunQuery) -> None:
         """Serve an accepted WebSocket until it closes."""
         from crewlet.live.tabs import RESTARTING, Tab
-        from crewlet.node.live_feed import LiveFeed
 
         if self._stopped:
             await socket.close(RESTARTING)
@@ -35,7 +36,7 @@ class LiveStream:
         tab = Tab(socket, query)
         self._tabs.append(tab)
         if self._feed is None or self._feed.done():
-            self._feed = asyncio.create_task(LiveFeed(self._node, self._tabs).run())
+            self._feed = asyncio.create_task(self._run_feed(self._tabs))
             self._feeds.add(self._feed)
             self._feed.add_done_callback(self._feeds.discard)
         try:

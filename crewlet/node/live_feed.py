@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 from msgspec.structs import replace
@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from actors.admin import Caller, Refused
 from actors.ports import BrokerError
 from crewlet import topics
+from crewlet.alarms import Alarm
 from crewlet.broker.port import Subscription
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
@@ -25,11 +26,9 @@ from crewlet.live.projection import FEED, SERIES_S, Projection
 from crewlet.live.seat_states import with_state
 from crewlet.live.tabs import Tab, fan_out
 from crewlet.node.dead_letters import by_seat
+from crewlet.node.parts import NodeParts
 from crewlet.node.seats import SeatRow, mail_of, rows_of
 from crewlet.node.verbs.peers import with_remote_states
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 TICK_S: Final = 0.25
 LISTING_S: Final = 5.0
@@ -53,9 +52,12 @@ log = structlog.get_logger(__name__)
 class LiveFeed:
     """Each source has its own loop, so that a slow one delays no delta."""
 
-    def __init__(self, node: Node, tabs: Sequence[Tab]) -> None:
+    def __init__(
+        self, node: NodeParts, tabs: Sequence[Tab], alarms: Callable[[], Awaitable[Sequence[Alarm]]]
+    ) -> None:
         self._node = node
         self._tabs = tabs
+        self._alarms = alarms
         seats = (
             LiveSeat(handle=seat.handle, name=seat.name, unit=seat.unit, state="unknown")
             for seat in node.company.agents()
@@ -103,7 +105,7 @@ class LiveFeed:
     async def _read_alarms(self) -> None:
         if self._node.clock.monotonic() >= self._alarms_at:
             self._alarms_at = self._node.clock.monotonic() + ALARMS_S
-            self._projection.alarms = tuple(await self._node.api.desk.local("alarms", {}))
+            self._projection.alarms = tuple(await self._alarms())
 
     # -- the history ------------------------------------------------------------------
 
@@ -169,7 +171,7 @@ class LiveFeed:
         if whole:
             self._list_at = node.clock.monotonic() + LISTING_S
             self._projection.company = node.company.name
-            mail = await mail_of(node, topics.INBOXES) if node.broker.connected else None
+            mail = await mail_of(node.broker, topics.INBOXES) if node.broker.connected else None
             await _logged(self._count_dead(broker_answers=mail is not None))
             stale = self._projection.begin_listing() + stale
             seats = list(node.company.agents())
@@ -177,7 +179,7 @@ class LiveFeed:
             mail, seats = {}, [seat for handle in stale if (seat := node.company.seat(handle))]
         else:
             return
-        rows = await rows_of(node, seats, mail or {})
+        rows = await rows_of(node.seats, seats, mail or {})
         if mail is not None:
             rows = await with_remote_states(node, rows, _CALLER)
         for handle in stale:

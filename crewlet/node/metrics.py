@@ -17,13 +17,21 @@ import structlog
 
 from crewlet.alarms import CODES
 from crewlet.alarms.facts import Backlog, FleetFacts
+from crewlet.history.reader import FleetHistory
+from crewlet.node.alarms import NodeAlarms
+from crewlet.node.core import NodeCore
+from crewlet.node.fleet import FleetService
+from crewlet.record.store import EventStore
+from crewlet.statelog.service import StateLogService
 from crewlet.statelog.status import CopyStatus
 from crewlet.telemetry import instruments as names
 from crewlet.telemetry.metrics import Counts, Values
 from crewlet.version import __version__
+from crewlet.web.refusals import Refusals
 
 if TYPE_CHECKING:
-    from crewlet.node.node import Node
+    from opentelemetry.metrics import Meter
+
     from crewlet.node.survey import Mail
 
 REFRESH_S: Final = 15.0
@@ -32,25 +40,53 @@ REFRESH_S: Final = 15.0
 log = structlog.get_logger(__name__)
 
 
-class NodeMetrics:
-    """Runs a task only if there is a meter."""
+class MetricValues:
+    """Counts the events that the node publishes, and holds the last reading of the gauges."""
 
-    def __init__(self, node: Node) -> None:
-        self._node = node
-        self._counts = Counts()
-        self._read: Values = {}
-        self._reading: asyncio.Task[None] | None = None
-        self._refreshing: asyncio.Task[None] | None = None
-        node.queue.add_listener(self._counts.on_publish)
-        if node.telemetry.meter is not None:
+    def __init__(self, core: NodeCore, meter: Meter | None) -> None:
+        self.counts = Counts()
+        self.reading: Values = {}
+        core.queue.add_listener(self.counts.on_publish)
+        if meter is not None:
             from crewlet.telemetry.meter import connect
 
-            self._counts.forward = connect(node.telemetry.meter, node.node_id, self._values)
+            self.counts.forward = connect(meter, core.node_id, self.all)
+
+    def all(self) -> Values:
+        """Also runs in the exporter's thread: `dict.copy` is atomic, and `reading` is replaced."""
+        counters = {one: series.copy() for one, series in self.counts.counters.items()}
+        return {**self.reading, **counters}
+
+
+class NodeMetrics:
+    """Reads the gauges into `values`. Runs a task only if there is a meter."""
+
+    def __init__(
+        self,
+        core: NodeCore,
+        values: MetricValues,
+        alarms: NodeAlarms,
+        fleet: FleetService,
+        refusals: Refusals,
+        record: EventStore,
+        history: FleetHistory,
+        state_logs: StateLogService,
+    ) -> None:
+        self._core = core
+        self._values = values
+        self._alarms = alarms
+        self._fleet = fleet
+        self._refusals = refusals
+        self._record = record
+        self._history = history
+        self._state_logs = state_logs
+        self._reading: asyncio.Task[None] | None = None
+        self._refreshing: asyncio.Task[None] | None = None
 
     def start(self, closers: AsyncExitStack) -> None:
         """Call this once the node's seats run."""
         closers.push_async_callback(self._stop)
-        if self._counts.forward is not None:
+        if self._values.counts.forward is not None:
             self._refreshing = asyncio.create_task(self._refresh_always())
 
     async def exposition(self) -> bytes:
@@ -58,12 +94,7 @@ class NodeMetrics:
         from crewlet.telemetry.prometheus import exposition
 
         await self._refresh()
-        return exposition(self._values(), self._counts.histograms)
-
-    def _values(self) -> Values:
-        """Also called in the exporter's thread: `dict.copy` is atomic, and `_read` is replaced."""
-        counters = {one: series.copy() for one, series in self._counts.counters.items()}
-        return {**self._read, **counters}
+        return exposition(self._values.all(), self._values.counts.histograms)
 
     async def _stop(self) -> None:
         """Keep the counters for the last export. The gauges of a stopped node would be wrong."""
@@ -71,7 +102,7 @@ class NodeMetrics:
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
-        self._read = self._totals()
+        self._values.reading = self._totals()
 
     async def _refresh_always(self) -> None:
         while True:
@@ -88,26 +119,26 @@ class NodeMetrics:
         await asyncio.shield(self._reading)
 
     async def _take_reading(self) -> None:
-        node, survey = self._node, self._node.alarms.survey
+        core, survey = self._core, self._alarms.survey
         mail = await survey.mail()
         own, fleet, states = await asyncio.gather(
             survey.of_node(mail, ages=True),
             self._fleet_facts(mail),
-            survey.states(survey.seats_of(node.node_id)),
+            survey.states(survey.seats_of(core.node_id)),
         )
         seats = Counter({"idle": 0, "working": 0, **Counter(states.values())})
-        alarms, backlogs = list(node.alarms.of_node(own)), list(own.backlogs or ())
+        alarms, backlogs = list(self._alarms.of_node(own)), list(own.backlogs or ())
         shared: Values = {}
         if fleet is not None:
             unowned = (seat.handle for seat in survey.seats_of(None))
             seats.update(
                 "unplaceable" if one in fleet.unplaceable else "no_owner" for one in unowned
             )
-            alarms += node.alarms.of_fleet(fleet)
+            alarms += self._alarms.of_fleet(fleet)
             backlogs += fleet.backlogs
             shared = {names.DEAD_LETTERS: {(): fleet.dead.count if fleet.dead else 0}}
         raised = Counter(alarm.code for alarm in alarms)
-        self._read = {
+        self._values.reading = {
             **self._totals(),
             **shared,
             **({} if mail is None else self._mail(backlogs)),
@@ -116,17 +147,17 @@ class NodeMetrics:
             names.RUNNING: {(): len(own.turns)},
             names.RECORD_SIZE: {(): own.record.bytes},
             names.ALARM: {(code,): raised[code] for code in CODES},
-            names.INFO: {(node.node_id, node.company.name, __version__): 1},
+            names.INFO: {(core.node_id, core.company.name, __version__): 1},
         }
 
     async def _fleet_facts(self, mail: Mail | None) -> FleetFacts | None:
         """Return None unless this node reports for the fleet."""
-        if mail is None or not await reports_for_fleet(self._node):
+        if mail is None or not await reports_for_fleet(self._fleet, self._core.node_id):
             return None
-        return await self._node.alarms.survey.of_fleet(mail, ages=True)
+        return await self._alarms.survey.of_fleet(mail, ages=True)
 
     def _mail(self, backlogs: Sequence[Backlog]) -> Values:
-        now = self._node.clock.now()
+        now = self._core.clock.now()
         oldest = min((one.oldest for one in backlogs if one.oldest is not None), default=now)
         return {
             names.WAITING: {(): sum(one.waiting for one in backlogs)},
@@ -136,15 +167,15 @@ class NodeMetrics:
 
     def _totals(self) -> Values:
         """Return the counters that other parts of the node keep."""
-        node, record = self._node, self._node.record.health()
+        record = self._record.health()
         return {
-            names.REFUSED: {(row.source, row.code): row.count for row in node.edge.refusals.rows()},
+            names.REFUSED: {(row.source, row.code): row.count for row in self._refusals.rows()},
             names.WRITTEN: {(): record.written},
             names.DROPPED: {(): record.dropped},
-            names.READS: {(): node.history.reads},
-            names.PARTIAL: {(): node.history.partial},
-            names.LOG_READS: {**node.state_logs.reads},
-            names.LOG_WRITES: {**node.state_logs.writes},
+            names.READS: {(): self._history.reads},
+            names.PARTIAL: {(): self._history.partial},
+            names.LOG_READS: {**self._state_logs.reads},
+            names.LOG_WRITES: {**self._state_logs.writes},
         }
 
 
@@ -160,6 +191,6 @@ def _of_copies(copies: Sequence[CopyStatus]) -> Values:
     }
 
 
-async def reports_for_fleet(node: Node) -> bool:
-    live = (row.id for row in await node.fleet.nodes() if row.state not in ("silent", "gone"))
-    return min(live, default="") == node.node_id
+async def reports_for_fleet(fleet: FleetService, node_id: str) -> bool:
+    live = (row.id for row in await fleet.nodes() if row.state not in ("silent", "gone"))
+    return min(live, default="") == node_id

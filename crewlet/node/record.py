@@ -4,35 +4,33 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import AsyncExitStack
-from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors.system import VirtualTime
 from crewlet.broker.retained import Retaining
+from crewlet.node.core import NodeCore
 from crewlet.node.custody import hand_over, take_custody
 from crewlet.record.refill import Refill
 from crewlet.record.store import EventStore
 
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
-
 FOLDER: Final = "record"
 
 
-def open_record(node: Node, data: Path | None, closers: AsyncExitStack) -> EventStore:
-    """Return a store that receives what the node publishes. Without `data` it is in memory."""
+def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
+    """Return a store that receives what the node publishes. Without a folder it is in memory."""
+    data = core.data
     virtual = isinstance(asyncio.get_running_loop(), VirtualTime)
-    store = EventStore(None if data is None else data / FOLDER, node.clock, threads=not virtual)
+    store = EventStore(None if data is None else data / FOLDER, core.clock, threads=not virtual)
     closers.push_async_callback(store.stop)
-    stream = node.settings.stream
+    stream = core.settings.stream
     if stream.leaf is not None:
-        hand_over(node, store, data, closers)
+        hand_over(core, store, closers)
         return store
     if stream.cluster is not None and stream.cluster.leaf_port:
-        take_custody(node, store, data, closers)
-    node.queue.add_recorder(store.add)
-    if data is not None and isinstance(node.broker, Retaining):
-        refill = Refill(store, node.broker, node.node_id)
+        take_custody(core, store, closers)
+    core.queue.add_recorder(store.add)
+    if data is not None and isinstance(core.broker, Retaining):
+        refill = Refill(store, core.broker, core.node_id)
         closers.push_async_callback(_cancel, asyncio.create_task(refill.run(), name="refill"))
     return store
 

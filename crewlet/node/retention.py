@@ -1,4 +1,4 @@
-"""Gives each of a node's replicas its keeper, and runs the duty `worker:trim`."""
+"""Gives each of a node's replicas its keeper, and runs the singleton `worker:trim`."""
 
 from __future__ import annotations
 

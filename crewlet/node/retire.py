@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 from msgspec.structs import replace
@@ -27,13 +27,14 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import SeatRetired, SeatRetirementScheduled
 from crewlet.events.ids import derived_id
+from crewlet.node.core import NodeCore
+from crewlet.node.fleet import FleetService
+from crewlet.node.reconcile import RevisionReconciler
 from crewlet.revisions import retirement
 from crewlet.revisions.retirement import Retire, SeatRecord, next_step
 from crewlet.revisions.roster import WORK_S, Known
+from crewlet.runs.runs import Runs
 from crewlet.wording import counted
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 SWEEP_S: Final = 900.0
 """Interval between sweeps: 15 minutes (docs/contract.md 152)."""
@@ -49,7 +50,7 @@ BOXES: Final = (topics.inbox_of, topics.control_of, topics.reflect_of)
 log = structlog.get_logger(__name__)
 
 
-async def announce_deletion(node: Node, handle: str, record: SeatRecord, mail: int) -> None:
+async def announce_deletion(core: NodeCore, handle: str, record: SeatRecord, mail: int) -> None:
     """Record when a removed seat's mailboxes will be deleted. Warn if they have messages."""
     at = retirement.delete_at(record)
     if at is None:
@@ -61,8 +62,8 @@ async def announce_deletion(node: Node, handle: str, record: SeatRecord, mail: i
     if mail:
         log.warning("seat_retirement_scheduled", seat=handle, mail=mail, at=at.isoformat())
     body = SeatRetirementScheduled(agent_role=handle, delete_at=at, mail=mail, summary=summary)
-    kind, now = types.SEAT_RETIREMENT_SCHEDULED, node.clock.now()
-    await node.queue.record(Event.new(kind, at=now, trace=Trace.root(), body=body))
+    kind, now = types.SEAT_RETIREMENT_SCHEDULED, core.clock.now()
+    await core.queue.record(Event.new(kind, at=now, trace=Trace.root(), body=body))
 
 
 def _is_due_soon(record: SeatRecord, now: datetime) -> bool:
@@ -73,8 +74,20 @@ def _is_due_soon(record: SeatRecord, now: datetime) -> bool:
 class Retirement:
     """`run` is the singleton's task."""
 
-    def __init__(self, node: Node, leases: LeaseStore, cache: LeaseCache) -> None:
-        self._node = node
+    def __init__(
+        self,
+        core: NodeCore,
+        fleet: FleetService,
+        reconcile: RevisionReconciler,
+        runs: Runs,
+        leases: LeaseStore,
+        cache: LeaseCache,
+    ) -> None:
+        self._core = core
+        self._fleet = fleet
+        self._revisions = reconcile.revisions
+        self._roster = reconcile.roster
+        self._runs = runs
         self._leases = leases
         self._cache = cache
 
@@ -92,10 +105,10 @@ class Retirement:
         wanted = await self._wanted()
         if wanted is None:
             return
-        known, boxes = await self._node.reconcile.roster.all(), await self._message_counts()
+        known, boxes = await self._roster.all(), await self._message_counts()
         mail = {handle: sum(counts.values()) for handle, counts in boxes.items()}
         for handle in sorted({*known, *mail, *wanted}):
-            if not own_lease.may_start(self._node.clock.monotonic()):
+            if not own_lease.may_start(self._core.clock.monotonic()):
                 return
             await self._check_seat(handle, known, mail, wanted, own_lease)
             if handle in wanted and topics.inbox_of(handle) not in boxes.get(handle, {}):
@@ -103,16 +116,16 @@ class Retirement:
 
     async def _wanted(self) -> frozenset[str] | None:
         """Return the agent seats of the active revision; None if this node is not at it."""
-        active = await self._node.reconcile.revisions.active()
-        if active is None or not self._node.current.status.is_at(active.revision):
+        active = await self._revisions.active()
+        if active is None or not self._core.current.status.is_at(active.revision):
             log.info("retirement_postponed", error="this node is not at the active revision")
             return None
-        return frozenset(seat.handle for seat in self._node.company.agents())
+        return frozenset(seat.handle for seat in self._core.company.agents())
 
     async def _message_counts(self) -> Mapping[str, Mapping[Mailbox, int]]:
         """Return the number of messages in each mailbox, grouped by seat."""
         found: dict[str, dict[Mailbox, int]] = {}
-        for state in await self._node.broker.list(topics.AGENT):
+        for state in await self._core.broker.list(topics.AGENT):
             if handle := topics.handle_of(state.mailbox.topic):
                 boxes = found.setdefault(handle, {})
                 boxes[state.mailbox] = state.waiting + state.in_flight
@@ -129,18 +142,18 @@ class Retirement:
         last = known.get(handle)
         if last is None and handle in known:
             return  # a later version wrote the record, and this one cannot read it
-        record, now = None if last is None else last.record, self._node.clock.now()
+        record, now = None if last is None else last.record, self._core.clock.now()
         step = next_step(record, wanted=handle in wanted, listed=handle in mail, now=now)
         try:
             if isinstance(step, SeatRecord):
-                await self._node.reconcile.roster.write(handle, step, last)
+                await self._roster.write(handle, step, last)
                 if step.state == "absent":
                     log.info("seat_absent", seat=handle, mail=mail.get(handle, 0))
-                    await announce_deletion(self._node, handle, step, mail.get(handle, 0))
+                    await announce_deletion(self._core, handle, step, mail.get(handle, 0))
             elif isinstance(step, Retire) and last is not None:
                 await self._retire(handle, last, mail.get(handle, 0), own_lease)
             elif record is not None and mail.get(handle) and _is_due_soon(record, now):
-                await announce_deletion(self._node, handle, record, mail[handle])
+                await announce_deletion(self._core, handle, record, mail[handle])
         except Conflict:
             return  # the seat is being registered: the next sweep checks it again
 
@@ -161,10 +174,10 @@ class Retirement:
 
     async def _acquire(self, handle: str, own_lease: SeatLease) -> Lease | None:
         """Acquire the seat lease under this node's session; None if the seat has an owner."""
-        if holder := self._node.fleet.owner_of(handle):
+        if holder := self._fleet.owner_of(handle):
             log.info("absent_seat_still_owned", seat=handle, node=holder)
             return None
-        node, row = self._node.node_id, self._cache.row(SEAT + handle)
+        node, row = self._core.node_id, self._cache.row(SEAT + handle)
         owner = f"{node}{OWNER}"
         lease = claimed_lease(handle, row, owner=owner, node=node, session=own_lease.session_epoch)
         try:
@@ -175,14 +188,14 @@ class Retirement:
 
     async def _destroy(self, handle: str, known: Known, mail: int, own_lease: SeatLease) -> None:
         """Delete the seat's mailboxes. Raises Conflict if the seat was added again meanwhile."""
-        roster, clock, by = self._node.reconcile.roster, self._node.clock, self._node.node_id
+        roster, clock, by = self._roster, self._core.clock, self._core.node_id
         marked = retirement.retiring(known.record, by=by, now=clock.now(), mail=mail)
         mark = await roster.write(handle, marked, known)
         wanted = await self._wanted()
         if wanted is None or handle in wanted:  # added again while the lease was acquired
             await roster.write(handle, retirement.spared(marked), mark)
             return
-        await self._node.runs.end_all(handle, f"the company has no agent {handle} any more")
+        await self._runs.end_all(handle, f"the company has no agent {handle} any more")
         for box in BOXES:
             # A renewed mark is respected for WAIT_S, which is longer than this may take.
             marked = retirement.retiring(marked, by=by, now=clock.now())
@@ -190,8 +203,8 @@ class Retirement:
             if not own_lease.may_settle(clock.monotonic()):
                 log.warning("retirement_aborted", seat=handle)
                 return
-            await self._node.broker.delete(box(handle))
-        await erase_memory(self._node.broker.store, handle)
+            await self._core.broker.delete(box(handle))
+        await erase_memory(self._core.broker.store, handle)
         await self._announce(handle, marked)
         await roster.write(handle, retirement.retired(marked, now=clock.now()), mark)
         log.warning("seat_retired", seat=handle, mail=marked.mail)
@@ -209,11 +222,11 @@ class Retirement:
         event = Event.new(
             types.SEAT_RETIRED,
             id=derived_id(types.SEAT_RETIRED, handle, since.isoformat()),
-            at=self._node.clock.now(),
+            at=self._core.clock.now(),
             trace=Trace.root(),
             body=body,
         )
-        await self._node.queue.record(event)
+        await self._core.queue.record(event)
 
     async def _restore(self, handle: str) -> None:
         """Recreate the mailboxes if the seat was added again during its retirement.
@@ -221,18 +234,18 @@ class Retirement:
         A node that adds a seat waits only a limited time for the retirement to end, so a deletion
         may have hit the new mailboxes."""
         try:
-            last = await self._node.reconcile.roster.of(handle)
+            last = await self._roster.of(handle)
             if last is None or last.record.state != "present":
                 return
             log.error("retired_seat_came_back", seat=handle)
             for box in BOXES:
-                await self._node.broker.ensure(box(handle))
+                await self._core.broker.ensure(box(handle))
         except (CrewletError, BrokerError) as error:
             log.error("retired_seat_not_restored", seat=handle, error=str(error))
 
     async def _recreate_inbox(self, handle: str) -> None:
         """Recreate the missing inbox of a current seat: a delayed deletion can remove it."""
-        if await self._node.broker.ensure(topics.inbox_of(handle)):
+        if await self._core.broker.ensure(topics.inbox_of(handle)):
             log.error("seat_had_no_mailbox", seat=handle)
 
     # -- leases -------------------------------------------------------------------------
@@ -250,6 +263,6 @@ class Retirement:
         connection before it could release it."""
         for row in self._cache.rows():
             if row.owner.endswith(OWNER) and not row.released:
-                if not own_lease.may_settle(self._node.clock.monotonic()):
+                if not own_lease.may_settle(self._core.clock.monotonic()):
                     return
                 await self._release(row)

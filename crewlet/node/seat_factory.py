@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
-from actors.consumer.seat import SeatSpec
+from actors.consumer.seat import CONTROL, INBOX, REFLECT, SeatSpec
 from actors.delivery import Ack, Outcome, Partition
 from actors.ports import ConsumerSpec
 from actors.retry import retry_until_answered
@@ -95,6 +95,10 @@ class SeatFactory:
         if not paused:  # the seat may have been resumed while it was on another node
             self._services.turns.allow_seat(handle)
         return [*own, *paused, *self._services.runs.holds_of(handle)]
+
+    def consumer(self, handle: str, box: str) -> ConsumerSpec:
+        """Return the consumer spec of one of a seat's mailboxes."""
+        return {INBOX: self.inbox, CONTROL: self.control, REFLECT: self.reflect}[box](handle)
 
     def inbox(self, handle: str) -> ConsumerSpec:
         last = self._handler_of(handle)

@@ -29,13 +29,13 @@ class SeatHandlers:
         company: Company,
         turn: Callable[..., Any] | None,
         turns: TurnRegistry,
-        strays: OverdueCalls,
+        overdue_calls: OverdueCalls,
         folder: Path | None,
     ) -> None:
         self._company = company
         self._turn = turn
         self._turns = turns
-        self._overdue_calls = strays
+        self._overdue_calls = overdue_calls
         self._folder = folder
         self._secrets = company.secrets()
         redaction.register(self._secrets)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -16,16 +17,20 @@ from actors.delivery import Mailbox
 from actors.messages import BoxState
 from actors.node import ROUTER
 from actors.ports import BrokerError, MailboxState
+from actors.runtime import SeatRuntime
 from crewlet import topics
+from crewlet.broker.port import CompanyBroker
 from crewlet.company import Contact, Seat
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import decode, types
+from crewlet.node.core import NodeCore
 from crewlet.node.dead_letters import by_seat
+from crewlet.node.fleet import FleetService
 from crewlet.node.removed_seats import RemovedSeat, removed_seats
+from crewlet.revisions.roster import Roster
 from crewlet.turns.outage import BUDGET, SETUP, Outage
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
+from crewlet.turns.provider_health import ProviderHealth
+from crewlet.turns.running import TurnRegistry
 
 AT_A_TIME: Final = 64
 """Seats that are queried concurrently. Thousands at once would delay each other and the node."""
@@ -55,20 +60,33 @@ class SeatRow(Struct, frozen=True, kw_only=True):
     dead: int | None = None
 
 
-async def seat_rows(node: Node) -> list[SeatRow]:
+@dataclass(frozen=True)
+class SeatSources:
+    """The parts of a node that know the state of a seat."""
+
+    node_id: str
+    broker: CompanyBroker
+    turns: TurnRegistry
+    fleet: FleetService
+    runtime: SeatRuntime
+    outages: ProviderHealth
+
+
+async def seat_rows(core: NodeCore, sources: SeatSources) -> list[SeatRow]:
     """Return all rows in the order of the company file."""
-    return await rows_of(node, node.company.seats, await mail_of(node, topics.INBOXES) or {})
+    mail = await mail_of(core.broker, topics.INBOXES)
+    return await rows_of(sources, core.company.seats, mail or {})
 
 
-async def with_history(node: Node, rows: Sequence[SeatRow]) -> list[SeatRow]:
+async def with_history(core: NodeCore, roster: Roster, rows: Sequence[SeatRow]) -> list[SeatRow]:
     """Add what the broker stores: removed seats with messages, dead letters, earlier turns.
 
     If the broker does not answer, the rows stay as they are."""
     try:
-        removed = await removed_seats(node.company, node.reconcile.roster, node.broker)
-        dead = await by_seat(node.broker)
+        removed = await removed_seats(core.company, roster, core.broker)
+        dead = await by_seat(core.broker)
         unknown = any(row.kind == "agent" and row.last_turn is None for row in rows)
-        last = await _last_turns(node) if unknown else {}
+        last = await _last_turns(core.broker) if unknown else {}
     except (BrokerError, StoreUnavailable):
         return list(rows)
     found = [
@@ -101,41 +119,41 @@ def _removed_row(seat: RemovedSeat) -> SeatRow:
     )
 
 
-async def _last_turns(node: Node) -> dict[str, datetime]:
+async def _last_turns(broker: CompanyBroker) -> dict[str, datetime]:
     """Return each seat's last turn among the recorded ones, which outlast a restart."""
     found = {}
-    for _, body in await node.broker.recent(topics.event(types.AGENT_TURN_COMPLETED), TURNS_READ):
+    for _, body in await broker.recent(topics.event(types.AGENT_TURN_COMPLETED), TURNS_READ):
         with contextlib.suppress(CorruptEvent):
             event = decode(body)
             found[event.value("agent_role", str, "")] = event.timestamp
     return found
 
 
-async def mail_of(node: Node, pattern: str) -> Mapping[Mailbox, MailboxState] | None:
+async def mail_of(broker: CompanyBroker, pattern: str) -> Mapping[Mailbox, MailboxState] | None:
     """Return the broker's counts by mailbox; None if it does not answer."""
     with contextlib.suppress(BrokerError):
-        return {state.mailbox: state for state in await node.broker.list(pattern)}
+        return {state.mailbox: state for state in await broker.list(pattern)}
     return None
 
 
 async def rows_of(
-    node: Node, seats: Sequence[Seat], states: Mapping[Mailbox, MailboxState]
+    sources: SeatSources, seats: Sequence[Seat], states: Mapping[Mailbox, MailboxState]
 ) -> list[SeatRow]:
     """Return the rows of `seats`, with the counts in `states`."""
     rows: list[SeatRow] = []
     for start in range(0, len(seats), AT_A_TIME):
         chunk = seats[start : start + AT_A_TIME]
-        rows += await asyncio.gather(*(_row(node, seat, states) for seat in chunk))
+        rows += await asyncio.gather(*(_row(sources, seat, states) for seat in chunk))
     return rows
 
 
-async def seat_row(node: Node, seat: Seat) -> dict[str, Any]:
+async def seat_row(sources: SeatSources, seat: Seat) -> dict[str, Any]:
     """Return the row of one seat as a dict."""
-    mail = await mail_of(node, topics.inbox(seat.handle)) or {}
-    return msgspec.structs.asdict(await _row(node, seat, mail))
+    mail = await mail_of(sources.broker, topics.inbox(seat.handle)) or {}
+    return msgspec.structs.asdict(await _row(sources, seat, mail))
 
 
-async def _row(node: Node, seat: Seat, states: Mapping[Mailbox, MailboxState]) -> SeatRow:
+async def _row(sources: SeatSources, seat: Seat, states: Mapping[Mailbox, MailboxState]) -> SeatRow:
     contact = {
         kind: name for kind in Contact.__struct_fields__ if (name := getattr(seat.contact, kind))
     }
@@ -150,11 +168,11 @@ async def _row(node: Node, seat: Seat, states: Mapping[Mailbox, MailboxState]) -
     if not seat.is_agent:
         return known
     mail = states.get(topics.inbox_of(seat.handle))
-    owner = node.fleet.owner_of(seat.handle) or ""
-    tally = node.turns.tally(seat.handle) if owner in ("", node.node_id) else None
+    owner = sources.fleet.owner_of(seat.handle) or ""
+    tally = sources.turns.tally(seat.handle) if owner in ("", sources.node_id) else None
     return msgspec.structs.replace(
         known,
-        state=await _state(node, seat),
+        state=await _state(sources, seat),
         owner=owner,
         waiting=mail.waiting if mail else None,
         in_flight=mail.in_flight if mail else None,
@@ -163,26 +181,26 @@ async def _row(node: Node, seat: Seat, states: Mapping[Mailbox, MailboxState]) -
     )
 
 
-async def _state(node: Node, seat: Seat) -> str:
+async def _state(sources: SeatSources, seat: Seat) -> str:
     """Describe whether the seat is working and, if not, what blocks it."""
-    owner = node.fleet.owner_of(seat.handle)
-    if owner is not None and owner != node.node_id:
+    owner = sources.fleet.owner_of(seat.handle)
+    if owner is not None and owner != sources.node_id:
         return f"on {owner}"
     try:
-        described = await node.runtime.describe(seat.handle)
+        described = await sources.runtime.describe(seat.handle)
     except TimeoutError:
         return "silent"
     if described is None:
         return "absent"
     box = next(box for box in described.boxes if box.box == INBOX)
-    if turn := node.turns.running(seat.handle):
+    if turn := sources.turns.running(seat.handle):
         if turn.overdue:
             return f"stuck ({turn.turn_id}: {turn.overdue})"
         return f"working ({turn.conversation})"
-    outage = node.outages.holding(seat.handle)
+    outage = sources.outages.holding(seat.handle)
     if outage is not None and outage.hold in box.holds:
         return f"{box_state(box)}: {outage_text(outage)}"
-    state, failure = box_state(box), node.turns.tally(seat.handle).failure
+    state, failure = box_state(box), sources.turns.tally(seat.handle).failure
     return f"failing ({failure})" if failure and state == "idle" else state
 
 
@@ -205,14 +223,14 @@ def box_state(box: BoxState, *, turn: bool = False) -> str:
     waiting for a slot."""
     if not box.attached:
         return box.state
-    if holds := brakes_of(box):
+    if holds := active_holds(box):
         return f"resting ({', '.join(holds)})"
     if box.running:
         return "waiting for a slot" if box.box == INBOX and not turn else "working"
     return {"pulling": "idle"}.get(box.state, box.state)
 
 
-def brakes_of(box: BoxState) -> list[str]:
+def active_holds(box: BoxState) -> list[str]:
     """Return the holds and flags that keep a mailbox from receiving messages."""
     deferred = box.deferred and not box.holds  # a hold defers too, and names the cause
     named = {"quiesced": box.quiesced, "deferred": deferred, "draining": box.paused}

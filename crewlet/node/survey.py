@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
@@ -17,17 +17,18 @@ from crewlet.alarms.facts import Backlog, DeadLetters, FleetFacts, NodeFacts, Re
 from crewlet.alarms.rules import may_stall
 from crewlet.broker.port import DeadLetter
 from crewlet.company import Seat
+from crewlet.history.reader import FleetHistory
 from crewlet.live.frames import LiveSeat
 from crewlet.live.seat_states import with_state
+from crewlet.node.core import NodeCore
+from crewlet.node.current_company import BEHIND
 from crewlet.node.dead_letters import COUNTED
-from crewlet.node.fleet import BEHIND
-from crewlet.node.seats import mail_of, rows_of
+from crewlet.node.seats import SeatSources, mail_of, rows_of
+from crewlet.record.store import EventStore
 from crewlet.redaction import redacted
+from crewlet.statelog.service import StateLogService
 from crewlet.turns.outage import Outage
-from crewlet.web.refusals import UNKNOWN_SOURCE
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
+from crewlet.web.refusals import UNKNOWN_SOURCE, Refusals
 
 Mail: TypeAlias = Mapping[Mailbox, MailboxState]
 
@@ -53,68 +54,81 @@ MAX_REASON: Final = 300
 class Survey:
     """`ages`: also read the oldest message of mailboxes that cannot be stalled, for the gauge."""
 
-    def __init__(self, node: Node) -> None:
-        self._node = node
+    def __init__(
+        self,
+        core: NodeCore,
+        seats: SeatSources,
+        refusals: Refusals,
+        record: EventStore,
+        history: FleetHistory,
+        state_logs: StateLogService,
+    ) -> None:
+        self._core = core
+        self._seats = seats
+        self._refused = refusals
+        self._record = record
+        self._history = history
+        self._state_logs = state_logs
         self._dead: DeadLetters | None = None
         self._recount_at = 0.0
 
     async def mail(self) -> Mail | None:
         """Return the counts of all inboxes; None if the broker does not answer."""
         async with _within(LISTING_S):
-            if self._node.broker.connected:
-                return await mail_of(self._node, topics.INBOXES)
+            if self._core.broker.connected:
+                return await mail_of(self._core.broker, topics.INBOXES)
         return None
 
     def seats_of(self, node_id: str | None) -> list[Seat]:
         """Return the seats of a node, or with None those without a node."""
-        owner_of = self._node.fleet.owner_of
-        return [seat for seat in self._node.company.agents() if owner_of(seat.handle) == node_id]
+        owner_of = self._seats.fleet.owner_of
+        return [seat for seat in self._core.company.agents() if owner_of(seat.handle) == node_id]
 
     async def states(self, seats: Sequence[Seat]) -> dict[str, str]:
         """Return the `why` code of each of this node's `seats`; `unknown` if time ran out."""
         states = {seat.handle: "unknown" for seat in seats}
-        blank = LiveSeat(handle="", node=self._node.node_id)
+        blank = LiveSeat(handle="", node=self._core.node_id)
         async with _within(DETAILS_S):
             for start in range(0, len(seats), DESCRIBED):
-                for row in await rows_of(self._node, seats[start : start + DESCRIBED], {}):
+                for row in await rows_of(self._seats, seats[start : start + DESCRIBED], {}):
                     states[row.handle] = with_state(blank, row.state).state
         return states
 
     async def of_node(self, mail: Mail | None, *, ages: bool = False) -> NodeFacts:
-        node, backlogs = self._node, None
-        seats = self.seats_of(node.node_id)
+        core, backlogs = self._core, None
+        seats = self.seats_of(core.node_id)
         if mail is not None:
             states = await self.states([seat for seat in seats if _has_mail(mail, seat.handle)])
             backlogs = await self._with_ages(self._backlogs(mail, states), ages=ages)
-        reads, partial_reads = node.history.recent_reads()
+        reads, partial_reads = self._history.recent_reads()
         return NodeFacts(
-            node=node.node_id,
-            now=node.clock.now(),
+            node=core.node_id,
+            now=core.clock.now(),
             connected=mail is not None,
-            trouble=node.trouble(),
-            behind=node.current.facts().get(BEHIND, ""),
-            turns=tuple(node.turns.all_running()),
+            trouble=core.trouble(),
+            behind=core.current.facts().get(BEHIND, ""),
+            turns=tuple(core.turns.all_running()),
             outages=self._outages(seats, mail or {}),
             backlogs=backlogs,
             refusals=self._refusals(),
-            record=node.record.health(),
+            record=self._record.health(),
             reads=reads,
             partial_reads=partial_reads,
-            copies=node.state_logs.statuses(),
+            copies=self._state_logs.statuses(),
         )
 
     async def of_fleet(self, mail: Mail, *, ages: bool = False) -> FleetFacts:
-        node, unowned = self._node, self.seats_of(None)
-        barred = {seat.handle: "; ".join(node.fleet.barred(seat.demand)) for seat in unowned}
+        core, fleet, unowned = self._core, self._seats.fleet, self.seats_of(None)
+        barred = {seat.handle: "; ".join(fleet.barred(seat.demand)) for seat in unowned}
         states = {handle: "unplaceable" if why else "no_owner" for handle, why in barred.items()}
         backlogs = self._backlogs(mail, states)
         async with _within(DETAILS_S):
             unrouted, _ = await asyncio.gather(self._unrouted(), self._count_dead())
             backlogs += unrouted
-        nodes = [row for row in await node.fleet.nodes() if row.id != node.node_id]
+        nodes = [row for row in await fleet.nodes() if row.id != core.node_id]
         return FleetFacts(
             backlogs=await self._with_ages(backlogs, ages=ages),
-            now=node.clock.now(),
+            now=core.clock.now(),
             silent=tuple(row.id for row in nodes if row.state == "silent"),
             unplaceable={handle: why for handle, why in barred.items() if why},
             dead=self._dead,
@@ -122,7 +136,7 @@ class Survey:
 
     def _outages(self, seats: Sequence[Seat], mail: Mail) -> dict[str, Outage]:
         """An outage lasts while its hold is lifted for a try, or its alarm would come and go."""
-        outages, found = self._node.outages, {}
+        outages, found = self._seats.outages, {}
         for seat in seats:
             outage = outages.known(seat.handle)
             if outage and (outages.holding(seat.handle) or _has_mail(mail, seat.handle)):
@@ -140,7 +154,7 @@ class Survey:
                 last=row.last,
                 reason=row.reason,
             )
-            for row in self._node.edge.refusals.rows()
+            for row in self._refused.rows()
             if row.source != UNKNOWN_SOURCE
         )
 
@@ -151,7 +165,7 @@ class Survey:
                 waiting=mail[topics.inbox_of(handle)].waiting,
                 in_flight=mail[topics.inbox_of(handle)].in_flight,
                 state=state,
-                last_turn=self._node.turns.tally(handle).last_turn,
+                last_turn=self._core.turns.tally(handle).last_turn,
             )
             for handle, state in states.items()
             if _has_mail(mail, handle)
@@ -160,12 +174,12 @@ class Survey:
     async def _unrouted(self) -> list[Backlog]:
         return [
             Backlog(seat="", waiting=state.waiting, in_flight=state.in_flight)
-            for state in (await mail_of(self._node, topics.INBOUND) or {}).values()
+            for state in (await mail_of(self._core.broker, topics.INBOUND) or {}).values()
             if state.mailbox == topics.inbound() and state.waiting + state.in_flight
         ]
 
     async def _with_ages(self, backlogs: Sequence[Backlog], *, ages: bool) -> tuple[Backlog, ...]:
-        now = self._node.clock.now()
+        now = self._core.clock.now()
         wanted = [one for one in backlogs if ages or may_stall(one, now)]
         wanted.sort(key=lambda one: (not may_stall(one, now), _seconds(one.last_turn)))
         oldest: dict[str, datetime] = {}
@@ -173,7 +187,7 @@ class Survey:
         async def peek(seat: str) -> None:
             mailbox = topics.inbox_of(seat) if seat else topics.inbound()
             with contextlib.suppress(BrokerError):
-                for message in await self._node.broker.peek(mailbox, 1):
+                for message in await self._core.broker.peek(mailbox, 1):
                     oldest[seat] = message.at
 
         async with _within(DETAILS_S):
@@ -183,7 +197,7 @@ class Survey:
 
     async def _count_dead(self) -> None:
         """Count sparingly, because each dead letter is read with its body."""
-        broker, now = self._node.broker, self._node.clock.monotonic()
+        broker, now = self._core.broker, self._core.clock.monotonic()
         newest = await broker.dead_letters(1)
         if not newest:
             self._dead = None

@@ -17,13 +17,13 @@ import structlog
 from opentelemetry import trace as otel
 
 from crewlet.events.trace import root_samplers
+from crewlet.node.core import NodeCore
 from crewlet.telemetry.tracing import SCOPE, Tracing
 from crewlet.telemetry.variables import Signal, captures_content, export_of
 
 if TYPE_CHECKING:
     from opentelemetry.metrics import Meter
 
-    from crewlet.node.node import Node
 
 FLUSH_S: Final = 1.5
 """How long a stop waits for the collector."""
@@ -36,15 +36,15 @@ log = structlog.get_logger(__name__)
 class Telemetry:
     """`tracing` and `meter` are None if nothing receives that signal."""
 
-    def __init__(self, node: Node, closers: AsyncExitStack) -> None:
+    def __init__(self, core: NodeCore, closers: AsyncExitStack) -> None:
         self.tracing: Tracing | None = None
         self.meter: Meter | None = None
-        self._node = node
+        self._core = core
         self._shutdowns: list[Callable[[], object]] = []
         closers.push_async_callback(self._flush)
         if (tracers := _programs(otel.get_tracer_provider()) or self._own("traces")) is not None:
-            self.tracing = Tracing(tracers, node.clock, content=captures_content(os.environ))
-            node.queue.add_listener(self.tracing.on_publish)
+            self.tracing = Tracing(tracers, core.clock, content=captures_content(os.environ))
+            core.queue.add_listener(self.tracing.on_publish)
             root_samplers.append(self.tracing.samples)
             closers.callback(root_samplers.remove, self.tracing.samples)
         if (meters := _programs(_global_meter_provider()) or self._own("metrics")) is not None:
@@ -63,7 +63,7 @@ class Telemetry:
                 from crewlet.telemetry import otlp
 
                 build = otlp.tracer_provider if signal == "traces" else otlp.meter_provider
-                provider = build(otlp.resource_of(self._node.node_id, self._node.company.name))
+                provider = build(otlp.resource_of(self._core.node_id, self._core.company.name))
             except ImportError:
                 problem = "OTLP export needs the extra: pip install 'crewlet[otel]'"
             except Exception as error:  # the company works without its telemetry

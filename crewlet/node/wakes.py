@@ -41,7 +41,7 @@ class NodeWakes:
         self._runtime = runtime
         notifier = Notifier(company, folder.absolute(), Poster(company, service.clock))
         self._notices = PeopleNotices(company, notifier)
-        self.duty = WakeDuty(service, company, queue, store, self._notices.add, self._hand_off)
+        self.singleton = WakeDuty(service, company, queue, store, self._notices.add, self._hand_off)
         self.costs = ItemCosts(service)
         queue.add_listener(self.costs.on_event)
 

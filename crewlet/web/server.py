@@ -14,7 +14,7 @@ import socket
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import h11
 import msgspec
@@ -36,6 +36,9 @@ from crewlet.broker.health import Trouble
 from crewlet.errors import NodeRefused
 from crewlet.web.responses import HttpRefusal, json_response, on_error, refusal, routing_refusal
 from crewlet.web.webhooks import Edge, Limits, Webhooks
+
+Application: TypeAlias = ASGIApp
+"""What a `WebServer` serves, for modules that may not import starlette."""
 
 DEFAULT_LIMITS = Limits()
 

@@ -65,7 +65,7 @@ def test_every_route_with_every_kind_of_token():
 
 def test_the_table_serves_actions_as_acts_only_and_nothing_that_grants_access():
     async def test(node):
-        operations = operations_of(node.node)
+        operations = operations_of(node.node.parts)
         for each in ENDPOINTS:
             operation = operations[each.verb]
             assert each.act == (operation.target is not None), each.verb
@@ -186,7 +186,7 @@ def test_hosts_are_loopback_the_listeners_address_or_configured():
 
 def test_the_cookie_is_secure_behind_https():
     async def test(node):
-        node.node.api._settings = DashboardSettings(url="https://crew.example")
+        node.node.api.port.settings = DashboardSettings(url="https://crew.example")
         body, headers = {"code": await login_code(node)}, {"origin": "https://crew.example"}
         answer = await client(node).post("/session", json=body, headers=headers)
         assert "Secure" in answer.headers["set-cookie"].split("; ")

@@ -9,9 +9,9 @@ import pytest
 from openapi_spec_validator import validate
 
 from actors.admin import Refused, Verb
-from crewlet.api.desk import HISTORY_AT_ONCE
 from crewlet.api.rate import BURST
 from crewlet.api.table import ENDPOINTS
+from crewlet.api.verb_runner import HISTORY_AT_ONCE
 from crewlet.node.verbs.operation import Nothing
 from tests.api.served import client, refusal, token
 from tests.node.operated import COMPANY, on_nodes
@@ -27,7 +27,7 @@ def test_the_socket_rest_and_the_query_frame_give_the_same_rows_and_codes():
         for seat in ("dev", "ops"):  # one of them is on the other node
             rows = {"rows": await node.ask("why", handle=seat)}
             assert (await http.get(f"/seats/{seat}/why")).json() == rows
-            assert json.loads(await api.desk.query(grant, "why", {"handle": seat})) == rows
+            assert json.loads(await api.runner.query(grant, "why", {"handle": seat})) == rows
         for path, verb, args, status in [
             ("/seats/x", "seat.show", {"handle": "x"}, 404),
             ("/dead-letters/17", "dlq.show", {"id": "17"}, 404),
@@ -39,11 +39,11 @@ def test_the_socket_rest_and_the_query_frame_give_the_same_rows_and_codes():
             code = (await node.refused(verb, **args)).code
             assert refusal(await http.get(path)) == (status, code)
             with pytest.raises(Refused) as refused:
-                await api.desk.query(grant, verb, args)
+                await api.runner.query(grant, verb, args)
             assert refused.value.failure.code == code
         for verb in ("seat.pause", "token.ls", "seat.log"):
             with pytest.raises(Refused, match="no question"):
-                await api.desk.query(grant, verb, {"handle": "dev"})
+                await api.runner.query(grant, verb, {"handle": "dev"})
 
     on_nodes(test, "n1", "n2")
 
@@ -121,7 +121,7 @@ def test_history_questions_are_limited_and_a_failure_frees_its_place():
         yield
 
     async def test(node):
-        node.node.api.desk.verbs["history.events"] = Verb(Nothing, slow)
+        node.node.api.runner.verbs["history.events"] = Verb(Nothing, slow)
         http = client(node, await token(node))
         for _ in range(2):
             asked = [http.get("/events") for _ in range(HISTORY_AT_ONCE + 1)]

@@ -92,7 +92,7 @@ def test_the_head_timer_does_not_cut_a_websocket():
 
 def test_a_taken_default_port_is_replaced_and_a_chosen_one_is_refused(monkeypatch):
     async def main(port):
-        monkeypatch.setattr("crewlet.node.api.DASHBOARD_PORT", port)
+        monkeypatch.setattr("crewlet.node.http_ports.DASHBOARD_PORT", port)
         async with listening(DashboardSettings()) as node:
             assert node.node.api.url.startswith("http://127.0.0.1:")
             assert not node.node.api.url.endswith(f":{port}")

@@ -37,7 +37,7 @@ class Operated:
 
     def __init__(self, node: Node) -> None:
         self.node = node
-        self.dispatcher = VerbDispatcher(node, operations_of(node))
+        self.dispatcher = VerbDispatcher(node.parts, operations_of(node.parts))
 
     def rows(self, verb: str, /, **args: object) -> Any:
         """Return the generator of a verb's rows. Invalid arguments raise Refused."""

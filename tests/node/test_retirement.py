@@ -345,11 +345,11 @@ def test_a_lease_left_by_an_earlier_retirement_is_released():
 
     async def test(fleet: Fleet) -> None:
         one = await left_behind(fleet)
-        cache = one.node._lease_cache
+        cache = one.node.parts.lease_cache
         session = cache.row("worker:retirement")
         assert session is not None
         row = cache.row(SEAT + "ops")
-        await one.node._leases.write(
+        await one.node.parts.leases.write(
             claimed_lease("ops", row, owner=f"n1{OWNER}", node="n1", session=session.session)
         )
         await asyncio.sleep(1)

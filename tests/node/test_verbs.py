@@ -120,7 +120,7 @@ async def call(node: Operated, verb: str, args: dict[str, object]) -> list[Row]:
 
 def test_the_matrix_has_every_verb() -> None:
     async def test(node: Operated) -> None:
-        assert set(GOOD) == set(operations_of(node.node))
+        assert set(GOOD) == set(operations_of(node.node.parts))
 
     on_nodes(test)
 
@@ -129,7 +129,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
     """Queries are not recorded (docs/guide/shell.md)."""
 
     async def test(node: Operated) -> None:
-        operations = operations_of(node.node)
+        operations = operations_of(node.node.parts)
         for verb in sorted(GOOD, key=lambda verb: verb in LAST):
             before = len(await node.recorded("operator_acted"))
             await call(node, verb, GOOD[verb])

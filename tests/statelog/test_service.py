@@ -148,7 +148,9 @@ def test_rest_and_the_websocket_share_one_grammar():
             answer = (await other.read(**params)).json()
             assert (answer["level"], len(answer["items"])) == (level, 1)
             assert answer["position"] == {"stream": LOG, "generation": 1, "seq": 1}
-            assert json.loads(await other.node.api.desk.query(viewer, "work.ls", params)) == answer
+            assert (
+                json.loads(await other.node.api.runner.query(viewer, "work.ls", params)) == answer
+            )
         assert (await node.read(max_lag_seconds=0.5)).json()["level"] == "stale"
         assert (await node.read(read_level="linearizable", max_lag_seq=0)).is_success
         assert (await node.one("state.read", verb="work.ls"))["level"] == "linearizable"
@@ -163,10 +165,10 @@ def test_rest_and_the_websocket_share_one_grammar():
         ):
             assert error_of(await node.read(**params)) == (400, "bad_params"), params
             with pytest.raises(Refused) as raised:
-                await node.node.api.desk.query(viewer, "work.ls", params)
+                await node.node.api.runner.query(viewer, "work.ls", params)
             assert raised.value.failure.code == "bad_params"
         with pytest.raises(Refused, match="no question"):
-            await node.node.api.desk.query(viewer, "work.new", {"title": "a"})
+            await node.node.api.runner.query(viewer, "work.new", {"title": "a"})
 
     on_fleet(test)
 

@@ -51,7 +51,7 @@ def test_100_seats_with_three_servers_each_keep_the_lease(tmp_path):
 
         async with node:
             await until(lambda: all(map(node.fleet.owner_of, SEATS)), 120)
-            leases = {lease.resource: lease.epoch for lease in await node._leases.list()}
+            leases = {lease.resource: lease.epoch for lease in await node.parts.leases.list()}
             idle_mb, began = usage()[1], time.monotonic()
             watcher = asyncio.create_task(watch_loop())
             for seat in SEATS:
@@ -62,7 +62,7 @@ def test_100_seats_with_three_servers_each_keep_the_lease(tmp_path):
                 await asyncio.sleep(0.5)
             took_s = time.monotonic() - began
             watcher.cancel()
-            after = {lease.resource: lease.epoch for lease in await node._leases.list()}
+            after = {lease.resource: lease.epoch for lease in await node.parts.leases.list()}
             assert leases.items() <= after.items()
         servers, peak_mb = map(max, zip(*samples, strict=True))
         print(

@@ -63,7 +63,7 @@ class Tracker:
 
 
 async def run_verb(scene: Scene, verb: str, **args: object) -> list[dict[str, Any]]:
-    verbs = VerbDispatcher(scene.node, operations_of(scene.node)).verbs()
+    verbs = VerbDispatcher(scene.node.parts, operations_of(scene.node.parts)).verbs()
     rows = verbs[verb].start(Raw(msgspec.json.encode(args)), Caller(1000, "ann"))
     return [msgspec.json.decode(msgspec.json.encode(row)) async for row in rows]
 

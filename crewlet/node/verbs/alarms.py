@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
 from crewlet.alarms import Alarm
 from crewlet.alarms.rules import ordered
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows
 from crewlet.node.verbs.peers import ask_peer
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 PARTIAL: Final = 4
 """The exit code of a listing that is incomplete."""
@@ -30,7 +28,7 @@ class Report(Struct, frozen=True):
 class AlarmVerbs:
     """Implements `alarms`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

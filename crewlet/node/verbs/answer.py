@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import Struct
 
@@ -17,10 +17,8 @@ from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode, types
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 WATCHED: Final = (types.AGENT_TURN_COMPLETED, types.DEAD_LETTER_STORED, types.TURN_GUARD_BREACH)
 
@@ -87,7 +85,7 @@ class TaskTracker:
 class AnswerVerbs:
     """Implements `answer`, the second half of `crewlet send --wait`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from actors.admin import Caller
 from crewlet.budgets.account import Usage
 from crewlet.budgets.refusals import number
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows, agent_seat
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 
 class OfAnySeat(Struct, frozen=True, forbid_unknown_fields=True):
@@ -41,7 +38,7 @@ class BudgetRow(Struct, frozen=True, kw_only=True):
 class BudgetVerbs:
     """Implements `budget ls`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 from msgspec import Struct
@@ -11,10 +11,8 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from crewlet.a2a.channel import Channel
 from crewlet.errors import AskRefused
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows, agent_seat
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 SHOWN = 64
 
@@ -40,7 +38,7 @@ class Ask(Struct, frozen=True, forbid_unknown_fields=True):
 class ChannelVerbs:
     """Implements `channel ls`, `channel show` and `ask`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

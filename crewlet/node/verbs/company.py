@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping
 from datetime import datetime
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -18,14 +18,14 @@ from crewlet import topics
 from crewlet.domains.register import used_by
 from crewlet.errors import NodeRefused, PublishUnknown
 from crewlet.events import Event, decode, encode
+from crewlet.node.fleet import disk_of
+from crewlet.node.parts import NodeParts
 from crewlet.node.seats import mail_of, rows_of, with_history
+from crewlet.node.send import send_task
 from crewlet.node.verbs.callers import has_insiders_tools
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows, the_handle
 from crewlet.node.verbs.peers import Handles, with_remote_states
 from crewlet.version import __version__
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 BACKLOG: Final = 10_000
 """Events that are buffered for a slow follower. Further ones are dropped, so it blocks nothing."""
@@ -68,7 +68,7 @@ class Events(Struct, frozen=True, forbid_unknown_fields=True):
 class CompanyVerbs:
     """Implements `status`, `drain`, `seats`, `send` and `events`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:
@@ -94,13 +94,13 @@ class CompanyVerbs:
             "company": node.company.name,
             "revision": node.current.status.number or None,
             "seats": len(node.company.agents()),
-            "url": node.url,
+            "url": node.webhook_port.url,
             "broker": "connected" if node.broker.connected else "unreachable",
             "state": await self._state(),
             "note": str(node.trouble() or node.fleet.protocol_conflict()),
             "running": [msgspec.to_builtins(turn) for turn in node.turns.all_running()],
             "refused_webhooks": msgspec.to_builtins(node.edge.refusals.rows()),
-            "disk": msgspec.to_builtins(node.disk()),
+            "disk": msgspec.to_builtins(disk_of(node.data)),
             **{name: msgspec.to_builtins(rows) for name, rows in chats.items() if rows},
             **({"domains": domains} if domains else {}),
         }
@@ -119,23 +119,24 @@ class CompanyVerbs:
 
     async def seats(self, _: Nothing, caller: Caller) -> Rows:
         node = self._node
-        mail = await mail_of(node, topics.INBOXES)
-        rows = await rows_of(node, node.company.seats, mail or {})
+        mail = await mail_of(node.broker, topics.INBOXES)
+        rows = await rows_of(node.seats, node.company.seats, mail or {})
         if mail is not None:  # if the broker is silent, each further request would time out too
-            rows = await with_history(node, await with_remote_states(node, rows, caller))
+            rows = await with_remote_states(node, rows, caller)
+            rows = await with_history(node, node.reconcile.roster, rows)
         for row in rows:
             yield row
 
     async def local_seats(self, args: Handles, caller: Caller) -> Rows:
         """Answer another node's listing with the states of these seats."""
         seats = [seat for handle in args.handles if (seat := self._node.company.seat(handle))]
-        for row in await rows_of(self._node, seats, {}):
+        for row in await rows_of(self._node.seats, seats, {}):
             yield row
 
     async def send(self, args: Send, caller: Caller) -> Rows:
         try:
-            sent = await self._node.send(
-                args.handle, args.text, sender=args.sender, within_s=SEND_S
+            sent = await send_task(
+                self._node, args.handle, args.text, sender=args.sender, within_s=SEND_S
             )
         except NodeRefused as error:
             raise Refused(error.code, str(error)) from None

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import (
     KNOWN,
     SHOWN,
@@ -17,9 +17,6 @@ from crewlet.node.verbs.operation import (
     agent_seat,
     removed_record,
 )
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 
 class ReadLog(Struct, frozen=True, forbid_unknown_fields=True):
@@ -32,7 +29,7 @@ class ReadLog(Struct, frozen=True, forbid_unknown_fields=True):
 class LogVerbs:
     """Implements `seat log`. It reads the store, so any node can answer."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

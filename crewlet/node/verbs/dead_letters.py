@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
 from crewlet.node import dead_letters
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 NAMED = 20
 """Maximum number of ids in an audit event. With more, the event lists none."""
@@ -38,7 +36,7 @@ class Drop(Struct, frozen=True, forbid_unknown_fields=True):
 class DeadLetterVerbs:
     """Implements the `dlq` verbs."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

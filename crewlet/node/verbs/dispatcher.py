@@ -11,7 +11,7 @@ import contextlib
 import secrets
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 import structlog
@@ -25,12 +25,10 @@ from crewlet.broker.port import Subscription
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import OperatorActed
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.callers import started_by_turn
 from crewlet.node.verbs.operation import AnyOperation, Rows
 from crewlet.node.verbs.streaming import StreamedReplies
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 ANSWER_S: Final = 15.0
 """Timeout for another node's reply. The broker deadlines of a verb are shorter, and the timeout of
@@ -92,7 +90,7 @@ class NodeSilent(Refused):
 class VerbDispatcher:
     """Serves a fixed table of verbs on the node's socket and on its broker subject."""
 
-    def __init__(self, node: Node, operations: Mapping[str, AnyOperation]) -> None:
+    def __init__(self, node: NodeParts, operations: Mapping[str, AnyOperation]) -> None:
         self._node = node
         self._operations = dict(operations)
         self._served: Subscription | None = None

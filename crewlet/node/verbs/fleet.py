@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, structs
 
 from actors.admin import Caller
 from actors.node import ROUTER
-from crewlet.node.fleet import Disk, NodeRow
+from crewlet.node.fleet import Disk, NodeRow, disk_of
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows, the_node
 from crewlet.node.verbs.peers import ask_peer
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 
 class OfNode(Struct, frozen=True, forbid_unknown_fields=True):
@@ -36,7 +33,7 @@ class _Status(Struct, frozen=True):
 class FleetVerbs:
     """Implements the `node` verbs, `lease ls` and `names`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:
@@ -60,7 +57,7 @@ class FleetVerbs:
     async def _with_status(self, row: NodeRow, caller: Caller) -> NodeRow:
         """Ask another live node how many turns it runs and how full its disk is."""
         if row.id == self._node.node_id:
-            return structs.replace(row, disk=self._node.disk())
+            return structs.replace(row, disk=disk_of(self._node.data))
         if row.state in ("silent", "gone"):
             return row
         for status in await ask_peer(self._node, row.id, "status", Nothing(), caller, _Status):

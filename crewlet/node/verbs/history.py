@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 from msgspec import Meta, Raw, Struct
@@ -22,12 +22,10 @@ from crewlet.history.coverage import UNRETAINED
 from crewlet.history.cursor import cursor_of, key_of
 from crewlet.history.scatter import WAIT_S
 from crewlet.history.wire import NO_BODY
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.company import BACKLOG, CompanyVerbs, Events
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows
 from crewlet.record.rows import EventRow, Filter, Key, micros, row_of
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 READS: Final[Mapping[str, type[Struct]]] = {
     "events": arguments.EventsArgs,
@@ -79,7 +77,7 @@ class SearchHead(Struct, frozen=True):
 class HistoryVerbs:
     """Implements the `history` verbs."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 from msgspec import Struct
@@ -19,7 +19,8 @@ from crewlet import topics
 from crewlet.broker.port import Waiting
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode
-from crewlet.node.seats import box_state, brakes_of
+from crewlet.node.parts import NodeParts
+from crewlet.node.seats import active_holds, box_state
 from crewlet.node.verbs.operation import (
     AnyOperation,
     Nothing,
@@ -34,9 +35,6 @@ from crewlet.node.verbs.operation import (
 from crewlet.node.verbs.seat import LIFTED_BY, check_reason
 from crewlet.turns.constituent import whatever_of
 from crewlet.turns.outage import HOLDS
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 MOST: Final = 100
 """Maximum number of messages that `inbox peek` shows."""
@@ -88,7 +86,7 @@ class PeekRow(Struct, frozen=True, kw_only=True):
 class InspectionVerbs:
     """Implements `tree`, `ps`, `consumer ls`, `inflight`, `inbox peek` and `tell`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:
@@ -183,7 +181,7 @@ class InspectionVerbs:
             "state": box_state(box, turn=turn),
             "machine": box.state,
             "attached": box.attached,
-            "brakes": brakes_of(box),
+            "brakes": active_holds(box),
             "held": box.held,
             "running": box.running,
         }

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
 from crewlet.agents.memory import SeatMemory
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import (
     SHOWN,
     AnyOperation,
@@ -17,9 +17,6 @@ from crewlet.node.verbs.operation import (
     agent_seat,
     the_handle,
 )
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 
 class ListNotes(Struct, frozen=True, forbid_unknown_fields=True):
@@ -34,7 +31,7 @@ class ForgetNote(Struct, frozen=True, forbid_unknown_fields=True):
 class MemoryVerbs:
     """Implements `seat memory`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import Struct
 
@@ -14,12 +14,10 @@ from crewlet.company import Seat
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import AgentTurnSteered
 from crewlet.events.ids import new_id
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows, agent_seat, the_handle
 from crewlet.turn import Note
 from crewlet.turns.context import NodeTurnContext
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 MAX_CHARACTERS: Final = 8000
 
@@ -43,7 +41,7 @@ class Told(Struct, frozen=True, kw_only=True):
 class NoteVerbs:
     """Implements `seat tell`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

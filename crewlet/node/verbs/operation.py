@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeAlias, TypeVar
+from typing import Any, Final, Generic, Literal, TypeAlias, TypeVar
 
 from msgspec import Struct
 
@@ -13,10 +13,8 @@ from actors.messages import BoxState, Description
 from actors.node import ROUTER
 from crewlet import topics
 from crewlet.company import Company, Seat
+from crewlet.node.parts import NodeParts
 from crewlet.revisions.roster import Known
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 SHOWN: Final = 64
 """Maximum length of user input that an error repeats, in characters."""
@@ -33,7 +31,7 @@ Where: TypeAlias = Literal["here", "owner", "node"]
 `args.node`."""
 
 
-def agent_seat(node: Node, handle: str) -> Seat:
+def agent_seat(node: NodeParts, handle: str) -> Seat:
     """Return the agent seat with this handle. Raises Refused for any other handle."""
     seat = node.company.seat(handle)
     if seat is not None and seat.is_agent:
@@ -46,7 +44,7 @@ def agent_seat(node: Node, handle: str) -> Seat:
     raise Refused("unknown_seat", f"{what}; agent seats: {known} (`crewlet seats` shows all)")
 
 
-async def removed_record(node: Node, handle: str) -> Known | None:
+async def removed_record(node: NodeParts, handle: str) -> Known | None:
     """Return the roster record of a seat that is no longer an agent of the company, if any."""
     seat = node.company.seat(handle)
     if (seat is not None and seat.is_agent) or not topics.is_handle(handle):
@@ -54,7 +52,7 @@ async def removed_record(node: Node, handle: str) -> Known | None:
     return await node.reconcile.roster.of(handle)
 
 
-async def consumer(node: Node, name: str) -> Description:
+async def consumer(node: NodeParts, name: str) -> Description:
     """Describe the consumer of a seat or the router. Raises Refused if it is not on this node."""
     if name != ROUTER:
         agent_seat(node, name)

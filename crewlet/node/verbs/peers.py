@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 from msgspec import Raw, Struct
@@ -14,11 +14,9 @@ from msgspec import Raw, Struct
 from actors.admin import Caller
 from actors.ports import BrokerError
 from crewlet import topics
+from crewlet.node.core import NodeCore
 from crewlet.node.seats import SeatRow
 from crewlet.node.verbs.dispatcher import NodeReply, NodeRequest
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 WAIT_S: Final = 2.0
 """A listing is printed without the details of a node that takes longer."""
@@ -31,7 +29,7 @@ class Handles(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 async def ask_peer(
-    node: Node, peer: str, verb: str, args: Struct, caller: Caller, kind: type[T]
+    node: NodeCore, peer: str, verb: str, args: Struct, caller: Caller, kind: type[T]
 ) -> list[T]:
     """Return the rows of a verb on `peer`; none if it is silent or does not know the verb."""
     body = msgspec.json.encode(NodeRequest(verb, Raw(msgspec.json.encode(args)), caller))
@@ -43,7 +41,9 @@ async def ask_peer(
     return []
 
 
-async def with_remote_states(node: Node, rows: Sequence[SeatRow], caller: Caller) -> list[SeatRow]:
+async def with_remote_states(
+    node: NodeCore, rows: Sequence[SeatRow], caller: Caller
+) -> list[SeatRow]:
     """Fill in the state and the turns of the seats that other nodes run."""
     remote: dict[str, list[str]] = defaultdict(list)
     for row in rows:

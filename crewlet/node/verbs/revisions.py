@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import Struct
 
@@ -12,14 +12,12 @@ from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.coordination.store import Conflict
 from crewlet.errors import ConfigError
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.callers import restricts_agents
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows
 from crewlet.revisions.difference import Difference, difference, listed
 from crewlet.revisions.revision import SHORT, Revision, digest_of
 from crewlet.revisions.store import Active
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 NAMED = 10
 """Maximum number of seats that a note lists. The rest are counted."""
@@ -48,7 +46,7 @@ class Between(Struct, frozen=True, forbid_unknown_fields=True):
 class RevisionVerbs:
     """The node that receives `apply` stores the revision. The others read it from the store."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

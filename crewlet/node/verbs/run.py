@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -14,6 +14,7 @@ from crewlet.approvals.answers import decide
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
 from crewlet.handlers.outcomes import answered
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import (
     SHOWN,
     AnyOperation,
@@ -26,9 +27,6 @@ from crewlet.node.verbs.operation import (
 from crewlet.runs.active import NoRun
 from crewlet.runs.request import Verdict
 from crewlet.runs.state_machine import Run, RunNotice, RunState
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 NOT_FOUND: Final = "not_found"
 
@@ -72,7 +70,7 @@ class RunRow(Struct, frozen=True, kw_only=True):
 class RunVerbs:
     """Implements the `run` verbs."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import Struct
 
 from actors.admin import Caller
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import AnyOperation, Nothing, Operation, Rows
 from crewlet.schedule.entry import Schedule
 from crewlet.schedule.fires import next_fire
 from crewlet.schedule.state import EntryState, ScheduleStateStore
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 LISTED: Final = 3
 """Maximum number of commands that a note lists."""
@@ -42,7 +40,7 @@ class ScheduleRow(Struct, frozen=True):
 class ScheduleVerbs:
     """Implements `schedule ls`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

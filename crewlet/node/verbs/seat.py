@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
@@ -18,9 +18,10 @@ from actors.messages import BoxState
 from crewlet import topics
 from crewlet.coordination.store import Conflict
 from crewlet.errors import StoreUnavailable
+from crewlet.node.parts import NodeParts
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.retire import announce_deletion
-from crewlet.node.seats import box_state, brakes_of, seat_row
+from crewlet.node.seats import active_holds, box_state, seat_row
 from crewlet.node.verbs.operation import (
     AnyOperation,
     Done,
@@ -37,9 +38,6 @@ from crewlet.revisions.retirement import delete_at, kept
 from crewlet.runs.active import RUN
 from crewlet.turns.outage import HOLDS
 from crewlet.turns.steps import NO_HANDLER
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 LONGEST_REASON: Final = 60
 
@@ -90,7 +88,7 @@ class Keep(Struct, frozen=True, forbid_unknown_fields=True):
 class SeatVerbs:
     """Implements the `seat` verbs."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:
@@ -122,7 +120,7 @@ class SeatVerbs:
         described = await self._node.runtime.describe(args.handle)
         boxes = {} if described is None else {box.box: box for box in described.boxes}
         pause, row = await asyncio.gather(
-            self._paused(args.handle), seat_row(self._node, seat)
+            self._paused(args.handle), seat_row(self._node.seats, seat)
         )  # concurrently: if the broker is unreachable, each waits for its timeout
         turn = self._node.turns.running(args.handle) is not None
         owner = row["owner"] or self._node.node_id
@@ -218,7 +216,7 @@ class SeatVerbs:
         box = box_of(described, INBOX)
         if not box.attached:
             return f"it is detached: `crewlet seat attach {handle}`"
-        holds = brakes_of(box)
+        holds = active_holds(box)
         return f"still {', '.join(holds)}" if holds else "mail flows"
 
     # -- attachment and placement -----------------------------------------------------
@@ -242,10 +240,10 @@ class SeatVerbs:
         for name in TAKEN_UP:
             if box_of(described, name).attached:
                 continue
-            consumed = node.consumed(args.handle, name)
+            consumed = node.seat_factory.consumer(args.handle, name)
             await node.broker.ensure(consumed.mailbox)
             if name == INBOX:  # detaching dropped the inbox's holds
-                for hold in await node.holds_of(args.handle):
+                for hold in await node.seat_factory.holds_of(args.handle):
                     await node.runtime.brake(args.handle, INBOX, signals.Hold(hold))
             try:
                 await node.runtime.attach(args.handle, name, consumed)

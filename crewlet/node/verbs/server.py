@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from actors.admin import Caller, Endpoint, Verb
 from crewlet.domains.register import withholds_reads
 from crewlet.domains.tools import AssistantTools
 from crewlet.domains.verbs import READ, WRITE, DomainCall, DomainVerbs
 from crewlet.mcp_server.operator_tools import OperatorTools, serve_operator
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.alarms import AlarmVerbs
 from crewlet.node.verbs.answer import AnswerVerbs
 from crewlet.node.verbs.budget import BudgetVerbs
@@ -41,11 +41,8 @@ from crewlet.node.verbs.webhook import WebhookVerbs
 from crewlet.node.verbs.why import WhyVerbs
 from crewlet.node.verbs.workspace import WorkspaceVerbs
 
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
-
-def operations_of(node: Node) -> Mapping[str, AnyOperation]:
+def operations_of(node: NodeParts) -> Mapping[str, AnyOperation]:
     """Return all operations of a node by verb name."""
 
     async def alive() -> list[str]:
@@ -92,7 +89,7 @@ def _of_domains(verbs: DomainVerbs) -> Mapping[str, AnyOperation]:
 class AdminServer:
     """Serves from `start` to `stop`. Without a data folder it opens no socket."""
 
-    def __init__(self, node: Node, data: Path | None) -> None:
+    def __init__(self, node: NodeParts, data: Path | None) -> None:
         self._dispatcher = VerbDispatcher(node, operations_of(node))
         self._node = node
         self._data = data

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
 from actors.admin import Caller, Refused
 from crewlet.api.tokens import Grant, Kind, Role, name_in
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import SHOWN, AnyOperation, Done, Nothing, Operation, Rows
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 
 class NewToken(Struct, frozen=True, forbid_unknown_fields=True):
@@ -41,7 +39,7 @@ class TokenRow(Struct, frozen=True, kw_only=True):
 
 
 class TokenVerbs:
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:
@@ -53,24 +51,25 @@ class TokenVerbs:
         }
 
     async def create(self, args: NewToken, caller: Caller) -> Rows:
-        tokens = self._node.api.authenticator.tokens
+        tokens = self._node.authenticator.tokens
         grant, secret = await tokens.create(args.name, args.role, args.days * 86400, caller.user)
         yield {**structs.asdict(self._row(grant)), "token": secret}
 
     async def ls(self, args: Nothing, caller: Caller) -> Rows:
-        for row in map(self._row, await self._node.api.authenticator.tokens.all()):
+        for row in map(self._row, await self._node.authenticator.tokens.all()):
             if row.kind == "token" or row.state == "valid":
                 yield row
 
     async def revoke(self, args: OfToken, caller: Caller) -> Rows:
         name = _known_name(args)
-        if not await self._node.api.authenticator.revoke(name):
+        if not await self._node.authenticator.revoke(name):
             why = f"there is no token named {name[:SHOWN]!r}; `crewlet token ls` lists them"
             raise Refused("not_found", why)
         yield Done(target=name, node=self._node.node_id, changed=True, note="revoked")
 
     async def dashboard(self, args: NewLink, caller: Caller) -> Rows:
-        yield {"url": await self._node.api.link(args.role, by=caller.user)}
+        port, tokens = self._node.dashboard_port, self._node.authenticator.tokens
+        yield {"url": await port.link(tokens, args.role, by=caller.user)}
 
     def _row(self, grant: Grant) -> TokenRow:
         fields = structs.asdict(grant)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 from msgspec import Struct
@@ -13,6 +13,7 @@ from actors.admin import Caller, Refused
 from crewlet.company.problems import nearest
 from crewlet.company.tools import ToolServerSpec
 from crewlet.domains.tools import SeatTools
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import (
     SHOWN,
     AnyOperation,
@@ -24,9 +25,6 @@ from crewlet.node.verbs.operation import (
 from crewlet.tools.offer import Offered, by_name, doubts, full_name, offered_by
 from crewlet.tools.tool import Tool, ToolsUnavailable
 from crewlet.tools.toolbox import Toolbox
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 log = structlog.get_logger(__name__)
 
@@ -55,7 +53,7 @@ class CallTool(Struct, frozen=True, forbid_unknown_fields=True):
 class ToolVerbs:
     """Implements the `tools` verbs. They are streams, because a server may take a minute."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import psutil
 from msgspec import Struct
@@ -12,13 +12,11 @@ from msgspec import Struct
 from actors.admin import Caller
 from actors.ports import MailboxState
 from crewlet import topics
+from crewlet.node.parts import NodeParts
 from crewlet.node.seats import SeatRow, mail_of, rows_of
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows
 from crewlet.node.verbs.peers import with_remote_states
 from crewlet.turns.running import WINDOW
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 MIB: Final = 1024 * 1024
 MOST: Final = 100
@@ -34,7 +32,7 @@ class Look(Struct, frozen=True, forbid_unknown_fields=True):
 class TopVerbs:
     """Keeps one `psutil.Process`, because CPU use is measured between two calls on it."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
         self._process = psutil.Process(os.getpid())
 
@@ -44,7 +42,7 @@ class TopVerbs:
     async def top(self, args: Look, caller: Caller) -> Rows:
         """Query only the busiest seats' actors. Counts are None if the broker does not answer."""
         node = self._node
-        counted = await mail_of(node, topics.INBOXES)
+        counted = await mail_of(node.broker, topics.INBOXES)
         mail = counted or {}
         waiting = sum(state.waiting for state in mail.values())
         in_flight = sum(state.in_flight for state in mail.values())
@@ -55,7 +53,7 @@ class TopVerbs:
             (handle for handle in agents if sizes[handle] or handle in turns), key=_by(sizes)
         )
         named = [seat for handle in busy[: _most(args)] if (seat := node.company.seat(handle))]
-        rows = await rows_of(node, named, mail)
+        rows = await rows_of(node.seats, named, mail)
         if counted is not None:
             rows = await with_remote_states(node, rows, caller)
         yield {

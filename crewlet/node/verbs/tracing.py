@@ -10,12 +10,13 @@ import asyncio
 import contextlib
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
 from actors.messages import Stepped
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import (
     AnyOperation,
     Done,
@@ -26,9 +27,6 @@ from crewlet.node.verbs.operation import (
     consumer,
     the_handle,
 )
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 LOOK_S: Final = 2.0
 """After this long without a step, the trace checks that the seat is still on this node."""
@@ -70,7 +68,7 @@ class Watcher:
 class TraceVerbs:
     """All watchers of a seat share one listener in its actor."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
         self._watchers: dict[str, list[Watcher]] = {}
 
@@ -136,7 +134,7 @@ class TraceVerbs:
 class _StepListener:
     """Called by the seat's actor with each step; passes it to the watchers."""
 
-    def __init__(self, node: Node, watchers: list[Watcher]) -> None:
+    def __init__(self, node: NodeParts, watchers: list[Watcher]) -> None:
         self._node = node
         self._watchers = watchers
 

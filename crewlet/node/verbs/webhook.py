@@ -9,7 +9,7 @@ import secrets
 import uuid
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 from urllib.parse import urlsplit
 
 import msgspec
@@ -23,14 +23,12 @@ from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import InboundDelivery, NotificationSkipped
 from crewlet.inbound.explain import why_not_woken
 from crewlet.inbound.recipients import recipients
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.callers import restricts_agents
 from crewlet.node.verbs.operation import SHOWN, AnyOperation, Operation, Rows
 from crewlet.sources import Notification, sample_headers, samples
 from crewlet.sources.generic_rule import ANYBODY, PREFIX
 from crewlet.sources.skip_reasons import ALREADY_ACCEPTED
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 POST_S: Final = 6.0
 ROUTED_S: Final = 7.0
@@ -73,7 +71,7 @@ class Result(Struct, frozen=True, kw_only=True):
 class WebhookVerbs:
     """Implements `webhook test`. The node signs, so the secret never leaves it."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:
@@ -86,7 +84,7 @@ class WebhookVerbs:
         node, company = self._node, self._node.company
         vendor = _vendor(company, args.source)
         sample = _sample(node, vendor, args)
-        if not node.url:
+        if not node.webhook_port.url:
             hint = "choose a node with the role ingress: --on NODE_ID"
             raise Refused("no_listener", f"{node.node_id} does not listen for webhooks; {hint}")
         integration = company.integrations.of(vendor)
@@ -95,7 +93,7 @@ class WebhookVerbs:
         headers = sample_headers.headers(
             vendor, sample, body, node.edge.secret(vendor) or b"", rule
         )
-        url = f"{node.url}/webhooks/{vendor}"
+        url = f"{node.webhook_port.url}/webhooks/{vendor}"
         status, records = await self._deliver(url, headers, body)
         parsed = sources.parse(vendor, {**headers, **node.edge.facts(vendor)}, body)
         found = [one for one in parsed if isinstance(one, Notification)]
@@ -150,7 +148,7 @@ def _vendor(company: Company, source: str) -> str:
     raise Refused("unknown_source", f"{text}; {hint}")
 
 
-def _sample(node: Node, vendor: str, args: Test) -> samples.Sample:
+def _sample(node: NodeParts, vendor: str, args: Test) -> samples.Sample:
     """Fill in the defaults. Without a number, the conversation is new and has no followers."""
     company = node.company
     return samples.Sample(

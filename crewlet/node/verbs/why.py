@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -16,8 +15,9 @@ from crewlet import topics
 from crewlet.a2a.channel import Channel
 from crewlet.company import Seat
 from crewlet.errors import StoreUnavailable
+from crewlet.node.current_company import BEHIND
 from crewlet.node.dead_letters import by_seat
-from crewlet.node.fleet import BEHIND
+from crewlet.node.parts import NodeParts
 from crewlet.node.pauses import Pause
 from crewlet.node.verbs.operation import (
     AnyOperation,
@@ -30,14 +30,11 @@ from crewlet.node.verbs.operation import (
 from crewlet.node.verbs.why_rules import Facts, Reason, reasons, removed
 from crewlet.turns.running import Waker
 
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
-
 
 class WhyVerbs:
     """Implements `why`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

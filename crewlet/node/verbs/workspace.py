@@ -5,16 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from actors.admin import Caller
+from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.budget import OfAnySeat
 from crewlet.node.verbs.operation import AnyOperation, Operation, Rows
-
-if TYPE_CHECKING:
-    from crewlet.node.node import Node
 
 
 class WorkspaceRow(Struct, frozen=True, kw_only=True):
@@ -34,7 +31,7 @@ class WorkspaceRow(Struct, frozen=True, kw_only=True):
 class WorkspaceVerbs:
     """Implements `workspace ls`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     def table(self) -> Mapping[str, AnyOperation]:

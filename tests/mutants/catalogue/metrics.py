@@ -19,7 +19,7 @@ TIER = Tier("metrics")
 def every_node_reports_for_the_fleet(patch: Patches) -> None:
     """Each node reports the dead letters and the seats without a node, so sums are too high."""
 
-    async def always(node: Any) -> bool:
+    async def always(fleet: Any, node_id: str) -> bool:
         return True
 
     patch.set(metrics, "reports_for_fleet", always)

@@ -84,7 +84,7 @@ def unknown_is_absent(patch: Patches) -> None:
     """Retirement uses the node's own copy of the company instead of the active revision."""
 
     async def own(duty: Retirement) -> frozenset[str]:
-        return frozenset(seat.handle for seat in duty._node.company.agents())
+        return frozenset(seat.handle for seat in duty._core.company.agents())
 
     patch.set(Retirement, "_wanted", own)
 
@@ -97,7 +97,7 @@ def retired_while_it_is_worked(patch: Patches) -> None:
     """The retirement singleton takes the seat lease from a node that still works the seat."""
 
     async def taken(duty: Retirement, handle: str, lease: SeatLease) -> Any:
-        name, row = duty._node.node_id, duty._cache.row(SEAT + handle)
+        name, row = duty._core.node_id, duty._cache.row(SEAT + handle)
         claimed = claimed_lease(
             handle, row, owner=name + OWNER, node=name, session=lease.session_epoch
         )

@@ -32,7 +32,9 @@ NO_UID: Final = -1
 """The `uid` of an act that came with a token and not through the node's socket."""
 
 
-class Desk:
+class VerbRunner:
+    """Checks the caller's role, runs the verb and removes secrets from its answer."""
+
     def __init__(self, verbs: Mapping[str, AnyVerb], company: Callable[[], Company]) -> None:
         self.verbs = verbs
         self._company = company

@@ -1,0 +1,54 @@
+"""`NodeCore`: the parts of a node that all its services build on."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from pathlib import Path
+
+from actors.ports import Clock
+from crewlet.broker.health import Trouble, trouble_of
+from crewlet.broker.port import CompanyBroker
+from crewlet.company import Company, NodeSettings
+from crewlet.node.current_company import CurrentCompany
+from crewlet.queue import Publisher
+from crewlet.turns.running import TurnRegistry
+
+
+@dataclass(frozen=True, kw_only=True, eq=False, repr=False)
+class NodeCore:
+    """Exists as soon as the broker answers. Setting `stopping` asks the node's owner to stop it."""
+
+    settings: NodeSettings
+    protocol: int
+    data: Path | None
+    """The data folder, if the node has one."""
+    clock: Clock
+    current: CurrentCompany
+    turns: TurnRegistry
+    stopping: asyncio.Event
+    broker: CompanyBroker
+    queue: Publisher
+
+    @property
+    def node_id(self) -> str:
+        return self.settings.node.id
+
+    @property
+    def company(self) -> Company:
+        """The company that the node runs now."""
+        return self.current.company
+
+    @property
+    def alone(self) -> bool:
+        """Whether this node is the only client of its broker (in this process, or its child)."""
+        return self.settings.stream.alone
+
+    def has_role(self, role: str) -> bool:
+        """A node that lists no roles has all roles."""
+        roles = self.settings.node.roles
+        return not roles or role in roles
+
+    def trouble(self) -> Trouble | None:
+        """Return why the node's embedded broker cannot take new messages; None if it can."""
+        return trouble_of(self.broker)

@@ -1,0 +1,79 @@
+"""A node's two HTTP ports, for webhooks and for the dashboard, and their addresses."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from actors.admin import Refused
+from crewlet.api.origins import WILDCARDS
+from crewlet.api.tokens import Role, Tokens
+from crewlet.company import NodeSettings
+from crewlet.company.node_file import DASHBOARD_PORT, DashboardSettings
+from crewlet.errors import NodeRefused
+from crewlet.web import WebServer
+from crewlet.web.server import Application
+
+LINK_S: Final = 60.0
+
+
+class WebhookPort:
+    """Closed until `open` is called."""
+
+    def __init__(self, settings: NodeSettings) -> None:
+        self._settings = settings.api
+        self._server = WebServer()
+
+    @property
+    def url(self) -> str:
+        """The base URL; empty while the port is closed."""
+        return _url(self._settings.host, self._server.port)
+
+    async def open(self, app: Application) -> None:
+        await self._server.start(app, self._settings.host, self._settings.port)
+
+    async def close(self) -> None:
+        await self._server.stop()
+
+
+class DashboardPort:
+    """The port of the API and the dashboard. Open it only if `settings.enabled`."""
+
+    def __init__(self, settings: NodeSettings) -> None:
+        self.settings = settings.dashboard or DashboardSettings(enabled=False)
+        self._node_id = settings.node.id
+        self._server = WebServer(sockets=True, port_setting="as `dashboard.port` in the node file")
+
+    @property
+    def url(self) -> str:
+        """The dashboard's address; empty while the port is closed."""
+        own = _url(WILDCARDS.get(self.settings.host, self.settings.host), self._server.port)
+        return own and (self.settings.url.rstrip("/") or own)
+
+    async def link(
+        self, tokens: Tokens, role: Role = "operator", valid_s: float = LINK_S, by: str = ""
+    ) -> str:
+        """Return a link that logs one browser in, if it is opened within `valid_s`."""
+        if not self.url:
+            raise Refused(
+                "no_listener",
+                f"{self._node_id} serves no dashboard; write `dashboard: {{enabled: true}}` "
+                "in its node file and restart it",
+            )
+        return f"{self.url}/#code={await tokens.login_code(role, valid_s, by)}"
+
+    async def open(self, app: Application) -> None:
+        """Raises NodeRefused if a port that the settings name is taken."""
+        host, port = self.settings.host, self.settings.port
+        try:
+            await self._server.start(app, host, DASHBOARD_PORT if port is None else port)
+        except NodeRefused:
+            if port is not None:
+                raise
+            await self._server.start(app, host, 0)
+
+    async def close(self) -> None:
+        await self._server.stop()
+
+
+def _url(host: str, port: int) -> str:
+    return f"http://{f'[{host}]' if ':' in host else host}:{port}" if port else ""

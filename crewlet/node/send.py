@@ -1,0 +1,32 @@
+"""Puts a task into a seat's inbox, for `Node.send` and `crewlet send`."""
+
+from __future__ import annotations
+
+from crewlet import topics
+from crewlet.errors import NodeRefused
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import TaskAssigned
+from crewlet.node.core import NodeCore
+from crewlet.node.ingress import check_storage
+from crewlet.queue import Published
+
+
+async def send_task(
+    core: NodeCore, handle: str, text: str, *, sender: str, within_s: float
+) -> Published:
+    """Return once the task is stored. `Node.send` lists the errors."""
+    seat = core.company.seat(handle)
+    if seat is None or not seat.is_agent:
+        known = ", ".join(s.handle for s in core.company.agents()[:20])
+        what = "a human seat, which runs no turns" if seat else "not a seat of this company"
+        raise NodeRefused(f"{handle!r} is {what}; agent seats: {known}")
+    check_storage(core.trouble())
+    event = Event.new(
+        types.TASK_ASSIGNED,
+        at=core.clock.now(),
+        trace=Trace.below_current(),
+        source=sender,
+        payload={"recipient_handle": handle},
+        body=TaskAssigned(handle=handle, text=text, sender=sender),
+    )
+    return await core.queue.publish(topics.inbox(handle), event, within_s=within_s)
