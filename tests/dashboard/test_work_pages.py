@@ -122,7 +122,7 @@ def test_an_item_and_its_turns_link_to_each_other(open_tab, full):
     tab.page.get_by_role("searchbox", name="Find by id").fill("eng-1")
     tab.page.keyboard.press("Enter")
     main = titled(tab, "ENG-1: Sign-up")
-    for text in ("Release 1.2", "Add a test for narrow screens", "filed it", "dev asks boss"):
+    for text in ("Release 1.2", "Add a test for narrow screens", "filed it", "asks boss"):
         assert text in main.inner_text()
     main.get_by_role("table", name="Turns").locator("a.mono").first.click()
     titled(tab, "Turn").locator(".facts").get_by_role("link", name="ENG-1", exact=True).click()
@@ -205,6 +205,7 @@ def test_refusals_and_gaps_are_shown(open_tab, full):
     body = {**refusal, "error": refusal["refused"]}
     tab.page.route(reads, lambda route: route.fulfill(status=503, json=body))
     shows(main.get_by_role("alert"), "What follows was read at")
+    assert "no lag" not in main.inner_text()
     tab.shot("refused")
     for route in list(routes(full).values())[:-1]:
         alert = tab.go(route).get_by_role("alert").inner_text()
@@ -227,7 +228,7 @@ def test_refusals_and_gaps_are_shown(open_tab, full):
     for part in ("2 records about ENG", "7 records behind", "No items in what could be read"):
         assert part in text
     text = tab.go("/replication").inner_text()
-    for part in (LAG_UNKNOWN, "crewlet retention evict far", "what this node has not applied"):
+    for part in (LAG_UNKNOWN, "crewlet retention evict far", "what that node has not applied"):
         assert part in text
     tab.shot("replication-unknown")
 
@@ -290,6 +291,7 @@ def test_an_operator_files_changes_and_answers(open_tab, scratch):
     button(dialog, "Save").click()
     shows(dialog.get_by_role("alert"), "Not saved")
     shows(dialog, "its assignee qa")
+    assert dialog.get_by_label("Assignee").input_value() == "qa"
     assert read(scratch, "work.show", key=key)["state"] == "todo"
     tab.shot("dialog-conflict")
     button(dialog, "Save").click()

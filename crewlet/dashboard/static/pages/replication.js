@@ -16,10 +16,10 @@ const TONES = new Map(
 
 const TERMS = [
   [/^min_age$/, "The log keeps records that are younger than `retention.min_age_days`."],
-  [/^node /, "The log keeps what this node has not applied."],
+  [/^node /, "The log keeps what that node has not applied."],
   [/^wakes$/, "The log keeps records whose wakes are not yet published."],
-  [/^hold of /, "The log keeps everything while this node adopts a copy."],
-  [/^seal on /, "The log keeps everything while this node is sealed."],
+  [/^hold of /, "The log keeps everything while that node adopts a copy."],
+  [/^seal on /, "The log keeps everything while that node is sealed."],
   [/^backup$/, "The log keeps the records after the last `crewlet backup`."],
 ];
 

@@ -64,11 +64,19 @@ function marked(text, query) {
   return parts.map((part, index) => (index % 2 ? html`<mark>${part}</mark>` : part));
 }
 
+/** A snippet is Markdown on one line, where its marks only hinder reading. */
+function withoutMarks(snippet) {
+  return snippet
+    .replace(/\[([^[\]]*)\]\([^\s()]*\)/g, "$1")
+    .replace(/\[\[|\]\]|\*\*|`/g, "")
+    .replace(/(^| )(#{1,6}|>|\|[-:|]*)(?= |$)/g, "");
+}
+
 function Hits({ found: { hits, matched, indexing }, text }) {
   const hit = ({ id, page, snippet, edited }) => html`<li key=${id}>
     <a href=${href("pages", id)}>${marked(page, text)}</a>
     <span class="muted"> · <${Time} at=${edited} /></span>
-    <p dir="auto">${marked(snippet, text)}</p>
+    <p dir="auto">${marked(withoutMarks(snippet), text)}</p>
   </li>`;
   const title = hits.length === HITS ? `The best ${HITS} pages` : counted(hits.length, "page");
   const partial = hits.length > 0 && matched === "some";

@@ -30,22 +30,23 @@ function Lag({ answers }) {
 }
 
 /** A page is made of several answers. It states their weakest level, lowest position, most lag. */
-function Facts({ answers }) {
+function Facts({ answers, failing }) {
   const served = WEAKEST_FIRST.find((name) => answers.some((answer) => answer.level === name));
   const position = answers.map((answer) => answer.position).sort(byPosition)[0];
   const nodes = [...new Set(answers.map((answer) => answer.node))].join(", ");
   const overruled = answers.find((answer) => answer.overruled)?.overruled;
   return html`<span title=${LEVELS.get(served)}>
-      Served at <b>${served}</b>${overruled && `, not ${overruled},`} by <bdi>${nodes}</bdi>
+      ${failing ? "Last served" : "Served"} at <b>${served}</b>
+      ${overruled && `, not ${overruled},`} by <bdi>${nodes}</bdi>
     </span>
     <span class="mono">${token(position)}</span>
-    <${Lag} answers=${answers} />`;
+    ${!failing && html`<${Lag} answers=${answers} />`}`;
 }
 
-function Served({ answers }) {
+function Served({ answers, failing }) {
   const chosen = level.use();
   return html`<div class="served" role="group" aria-label="Consistency">
-    ${answers.length > 0 && html`<${Facts} answers=${answers} />`}
+    ${answers.length > 0 && html`<${Facts} answers=${answers} failing=${failing} />`}
     <label title=${LEVELS.get(chosen)}>
       <span>Read level</span>
       <select value=${chosen} onChange=${(event) => chooseLevel(event.target.value)}>
@@ -89,7 +90,7 @@ export function DomainPage({ domain, of, controls, children, ...head }) {
     return html`<${Page} title=${head.title}><${Card}><${TurnOn} domain=${domain} /><//><//>`;
   }
   return html`<${Page} ...${head}>
-    <${Served} answers=${of.answers} />
+    <${Served} answers=${of.answers} failing=${Boolean(of.error)} />
     ${controls}
     ${of.error && html`<${Refusal} of=${of} />`}
     <${Incomplete} answers=${of.answers} />

@@ -4,7 +4,7 @@ import { useGet } from "../../api.js";
 import { Confirm, Failure, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { useWrite } from "../../domains.js";
-import { html, useRef, useState } from "../../lib.js";
+import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
 import { href, navigate } from "../../router.js";
 import { STATES } from "./work.js";
 
@@ -21,11 +21,11 @@ function Choice({ label, name, options, initial }) {
   return html`<${Field} label=${label}><select name=${name}>${options.map(option)}</select><//>`;
 }
 
-function SeatField({ label, name, initial = "" }) {
+function SeatField({ label, name }) {
   const [wanted, setWanted] = useState(false);
   const seats = useGet(wanted ? "/seats" : null).data?.rows ?? [];
   return html`<${Field} label=${label}>
-      <input name=${name} list="seats-${name}" defaultValue=${initial} autocomplete="off"
+      <input name=${name} list="seats-${name}" autocomplete="off"
         autocapitalize="none" placeholder="A seat's handle" onFocus=${() => setWanted(true)} />
     <//>
     <datalist id="seats-${name}">
@@ -61,15 +61,22 @@ export function NewItem({ projects, project, onClose }) {
   <//>`;
 }
 
-/** Sends only the fields that the operator changed, against the version that the dialog showed. */
+/** Sends only the fields that the operator edited, against the version that the dialog opened with.
+ *  The other fields follow the item. */
 export function ChangeItem({ item, onClose }) {
   const write = useWrite("tracker");
   const [opened] = useState(item);
   const version = useRef(item.version);
-  async function run({ state, assignee, comment }) {
-    const change = { comment };
-    if (state !== opened.state) change.state = state;
-    if (assignee.trim() !== (opened.assignee ?? "")) change.assignee = assignee.trim() || null;
+  const edited = useRef(new Set());
+  const fields = useRef();
+  useLayoutEffect(() => {
+    for (const input of fields.current.querySelectorAll("[name]")) {
+      if (!edited.current.has(input.name)) input.value = item[input.name] ?? "";
+    }
+  }, [item.version]);
+  async function run(values) {
+    const change = { comment: values.comment };
+    for (const name of edited.current) change[name] = values[name].trim() || null;
     version.current ??= item.version;
     try {
       const { outcome } = await write("PATCH", itemPath(item.key), change, version.current);
@@ -81,9 +88,9 @@ export function ChangeItem({ item, onClose }) {
     }
   }
   return html`<${Confirm} title="Change ${item.key}" label="Save" run=${run} onClose=${onClose}>
-    <div class="pairs">
-      <${Choice} label="State" name="state" options=${[...STATES]} initial=${opened.state} />
-      <${SeatField} label="Assignee" name="assignee" initial=${opened.assignee ?? ""} />
+    <div class="pairs" ref=${fields} onInput=${(event) => edited.current.add(event.target.name)}>
+      <${Choice} label="State" name="state" options=${[...STATES]} />
+      <${SeatField} label="Assignee" name="assignee" />
     </div>
     <${Field} label="Comment (optional)"><textarea name="comment" rows="3" /><//>
     ${item.version !== opened.version &&
