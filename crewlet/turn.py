@@ -6,20 +6,22 @@ A command handler reads the turn as JSON on stdin. `crewlet schema turn` prints 
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from datetime import datetime
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, TypeVar, cast
 
 from msgspec import Struct, field
 
 from actors.delivery import Ack, Defer, Nak
+from crewlet.agents.phases import Phase, PhaseRecorder
 from crewlet.errors import AskRefused, NodeRefused
 from crewlet.events.bodies import Basis, WorkItem
+from crewlet.turns.attempt_state import AttemptState, Session
 
 if TYPE_CHECKING:
-    from crewlet.agents.phases import Phase
-    from crewlet.agents.session import AgentSession
     from crewlet.approvals.decision import Parked
     from crewlet.domains.client import AsyncReply, Reply
     from crewlet.domains.page_client import PageClient
@@ -213,6 +215,27 @@ class TurnContext(Protocol):
         """Wait until an operator asks the turn to stop."""
 
 
+class AttemptContext(ABC):
+    """What the context of a node offers in addition to `TurnContext`. It is internal.
+
+    A turn with another context has no notes and no tools, and its phases only count.
+    """
+
+    state: AttemptState
+
+    @abstractmethod
+    def take_notes(self, phase: str, round: int) -> Sequence[Note]:
+        """See `Turn.notes`. Thread-safe."""
+
+    @abstractmethod
+    def phase_recorder(self, turn: Turn) -> PhaseRecorder | None:
+        """None if the node has no agent services."""
+
+    @abstractmethod
+    async def open_session(self, turn: Turn) -> Session | None:
+        """Return the attempt's session, opened; None if the node has no agent services."""
+
+
 class Turn(Struct, frozen=True, kw_only=True, dict=True):
     """One handler call: the events of one conversation in one batch.
 
@@ -262,8 +285,8 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
     @property
     def workspace(self) -> Path | None:
         """The folder of the turn's git checkout; None if the seat has no `workspace`."""
-        opened = self.__dict__.get("workspace")
-        return None if opened is None else Path(opened.path)
+        opened = state_of(self).workspace
+        return None if opened is None else opened.path
 
     def at(self, desk: TurnContext) -> Self:
         """Attach the node's context and return this turn. The context is not in the JSON."""
@@ -296,8 +319,8 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
 
         Each is recorded as delivered, with `phase` and `round`. Unread notes expire with the turn.
         """
-        told = getattr(self.desk, "told", None)
-        return () if told is None else tuple(told.take(phase, round))
+        context = self.desk
+        return context.take_notes(phase, round) if isinstance(context, AttemptContext) else ()
 
     def phase(self, name: str, *, auxiliary: bool = False) -> Phase:
         """Report a part of this turn: `async with turn.phase("plan") as phase:`.
@@ -305,9 +328,17 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         A threaded handler writes `with`. The rounds that it adds are charged to the seat's budgets.
         An `auxiliary` phase, such as a summary, is recorded as spend alone.
         """
-        from crewlet.agents.phases import Phase  # that module imports this one
-
-        return Phase(self, name, auxiliary=auxiliary)
+        context = self.desk
+        return Phase(
+            name,
+            auxiliary=auxiliary,
+            turn_id=self.turn_id,
+            handle=self.seat.handle,
+            traceparent=self.traceparent,
+            phases=state_of(self).phases,
+            context=context,
+            recorder=context.phase_recorder(self) if isinstance(context, AttemptContext) else None,
+        )
 
     def colleagues(self) -> Sequence[SeatView]:
         """Return the agents that this turn may ask, those of the seat's own unit first.
@@ -401,11 +432,13 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
     def _call_domain_blocking(self, name: str, arguments: Mapping[str, Any]) -> Reply:
         return self._blocking(lambda: self._call_domain(name, arguments), name.replace("_", "."))
 
-    async def _session(self) -> AgentSession | None:
-        agents = getattr(self.desk, "agents", None)
-        opener = getattr(agents, "open_session", None)
-        session: AgentSession | None = None if opener is None else await opener(self)
-        return session
+    async def _session(self) -> Session | None:
+        context = self.desk
+        return await context.open_session(self) if isinstance(context, AttemptContext) else None
+
+    @cached_property
+    def _state_outside_node(self) -> AttemptState:
+        return AttemptState()
 
     def _blocking(self, call: Callable[[], Coroutine[Any, Any, _T]], name: str) -> _T:
         if self.desk is None:
@@ -418,6 +451,12 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         if self.desk is None:
             raise AskRefused("cannot ask: no node runs this turn")
         return self.desk
+
+
+def state_of(turn: Turn) -> AttemptState:
+    """Return the state of the turn's attempt. Turns with the same node context share it."""
+    context = turn.desk
+    return context.state if isinstance(context, AttemptContext) else turn._state_outside_node
 
 
 # Released name, repeated from crewlet/compat.py because type checkers cannot read that table.

@@ -17,7 +17,7 @@ from crewlet.events import types
 from crewlet.handlers.openai.reply import Json
 from crewlet.tools.tool import Tool
 from crewlet.turn import Turn
-from crewlet.turns.context import node_context
+from crewlet.turns.context import agents_of
 
 if TYPE_CHECKING:
     from crewlet.approvals.approvals import Approvals
@@ -50,8 +50,7 @@ async def briefing_for(
     turn: Turn, session: AgentSession, system: str, *, tools: bool, asks_people: bool
 ) -> Briefing:
     """`tools` is whether the model can call any. Raises ToolsUnavailable."""
-    context = node_context(turn)
-    agents = None if context is None else context.agents
+    agents = agents_of(turn)
     offered = await session.tools() if tools else ()
     colleagues = turn.colleagues() if tools else ()
     people = agents.approvals if agents is not None and tools and asks_people else None

@@ -20,7 +20,7 @@ from crewlet.handlers.openai.errors import cut
 from crewlet.handlers.openai.reply import Call, Json
 from crewlet.tools.tool import ToolResult
 from crewlet.turn import Turn
-from crewlet.turns.context import node_context
+from crewlet.turns.context import fence_of, node_context
 
 if TYPE_CHECKING:
     from crewlet.approvals.approvals import Approvals
@@ -187,7 +187,7 @@ class CallRunner:
             answer = await people.answer_of(self._turn, run_id)
             return Parked(run_id) if answer is None else ToolResult(answer)
         self._turn.checkpoint()
-        parked = await people.ask_person(self._turn, question)
+        parked = await people.ask_person(self._turn, question, fence=fence_of(self._turn))
         await self._log.set_note(_QUESTION_NOTE, f"{this_call} {parked.run_id}")
         return parked
 

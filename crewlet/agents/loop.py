@@ -27,13 +27,22 @@ from crewlet.agents.history import (
 )
 from crewlet.agents.limits import Limits, Progress
 from crewlet.agents.log_state import tool_message
-from crewlet.agents.phases import current_phase, spend_of
 from crewlet.agents.session import AgentSession
 from crewlet.approvals.decision import Parked
 from crewlet.handlers.openai.markup import is_call_markup
 from crewlet.handlers.openai.reply import Json, ModelError, ModelReply, decoded
 from crewlet.models.messages import RequestSize
-from crewlet.turn import Abandon, Ack, Misconfigured, Nak, Outcome, Suspend, Turn, Unavailable
+from crewlet.turn import (
+    Abandon,
+    Ack,
+    Misconfigured,
+    Nak,
+    Outcome,
+    Suspend,
+    Turn,
+    Unavailable,
+    state_of,
+)
 
 if TYPE_CHECKING:
     from crewlet.models import ModelChain
@@ -122,7 +131,7 @@ class ModelLoop:
 
     def _with_spend(self, progress: Progress) -> Progress:
         """Add what this attempt has spent, also on summaries, to what the earlier ones did."""
-        if (spend := spend_of(self._turn)) is None:
+        if (spend := state_of(self._turn).spend()) is None:
             return progress
         before = self._before
         return replace(
@@ -224,7 +233,7 @@ class ModelLoop:
             return await self._finish("\n".join(self._calls.asked.values()))
         if self._progress.was_cut:
             reason += "; its answer was cut off at the length limit"
-        if (phase := current_phase(self._turn)) is not None:
+        if (phase := state_of(self._turn).current_phase()) is not None:
             phase.fail("no_reply", reason)
         if self._session.wrote:
             await self._log.end(None)

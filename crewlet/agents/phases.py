@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import Any, Final, Protocol, Self, TypeVar
 
 import msgspec
 from msgspec import UNSET, Struct, structs
@@ -24,11 +24,7 @@ from crewlet.events.phases import (
     Spend,
     ToolUse,
 )
-from crewlet.models.charges import agents_of, charge, priced
 from crewlet.redaction import redacted
-
-if TYPE_CHECKING:
-    from crewlet.turn import Turn
 
 MAX_LISTED: Final = 1000
 """An event lists this many rounds and tool calls, so that it fits the broker. Totals count all."""
@@ -41,13 +37,45 @@ _entered: ContextVar[Phase | None] = ContextVar("phase", default=None)
 _unfinished: set[asyncio.Task[None]] = set()
 
 
+class PhaseRecorder(Protocol):
+    """What a node does for the phases of one turn."""
+
+    def now(self) -> datetime: ...
+
+    def publish(self, event: Event) -> None:
+        """Record the event in the background. Call it on the node's loop."""
+
+    async def priced(self, made: Round) -> Round:
+        """Fill in a missing cost."""
+
+    async def charge(self, spend: Spend) -> None:
+        """Count what is already spent in the seat's budgets, also if it passes a limit."""
+
+
+class HasLoop(Protocol):
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop: ...
+
+
 class Phase:
     """One part of a turn. Enter it with `async with`, or with `with` in a threaded handler.
 
-    Its methods may be called from any thread. Outside a node it only counts.
+    Its methods may be called from any thread. Without a `recorder` it only counts. It joins
+    `phases`, the list of its attempt, when it starts.
     """
 
-    def __init__(self, turn: Turn, name: str, *, auxiliary: bool = False) -> None:
+    def __init__(
+        self,
+        name: str,
+        *,
+        auxiliary: bool,
+        turn_id: str,
+        handle: str,
+        traceparent: str,
+        phases: list[Phase],
+        context: HasLoop | None,
+        recorder: PhaseRecorder | None,
+    ) -> None:
         if not isinstance(name, str) or not name.isprintable() or not 0 < len(name) <= MAX_NAME:
             raise ValueError(f"the name of a phase is one line of 1 to {MAX_NAME} characters")
         self.name = name
@@ -55,11 +83,13 @@ class Phase:
         self.iteration = 0
         self.rounds: list[Round] = []
         self.tool_calls: list[ToolUse] = []
-        self.trace = Trace.joined(turn.traceparent)
+        self.trace = Trace.joined(traceparent)
         self.is_open = False
-        self._turn = turn
-        self._context = turn.desk
-        self._agents = agents_of(turn)
+        self._turn_id = turn_id
+        self._handle = handle
+        self._phases = phases
+        self._context = context
+        self._recorder = recorder
         self._started_at = self.now()
         self._uncharged: list[int] = []
         self._lock = threading.Lock()
@@ -144,7 +174,7 @@ class Phase:
         self._refusal = Refusal(_shown(category), self._reason) if kind == "refusal" else None
 
     def now(self) -> datetime:
-        return now_of(self._turn)
+        return datetime.now(UTC) if self._recorder is None else self._recorder.now()
 
     def record(self, event_type: str, body: Callable[..., Struct], **fields: object) -> None:
         """Publish an event about this phase, in a span below it. Call it on the node's loop."""
@@ -182,9 +212,8 @@ class Phase:
     def _register(self) -> None:
         if self.iteration:
             raise RuntimeError("a phase runs once: call `turn.phase` again")
-        phases = self._turn.__dict__.setdefault("phases", [])
-        phases.append(self)
-        self.iteration = phases.index(self) + 1
+        self._phases.append(self)
+        self.iteration = self._phases.index(self) + 1
 
     def _enter(self) -> None:
         self._register()
@@ -210,27 +239,26 @@ class Phase:
 
     def _names(self) -> dict[str, Any]:
         return {
-            "turn_id": self._turn.turn_id,
-            "agent_role": self._turn.seat.handle,
+            "turn_id": self._turn_id,
+            "agent_role": self._handle,
             "phase": self.name,
             "iteration": self.iteration,
         }
 
     def _announce(self) -> None:
         if not self.auxiliary:
-            summary = f"{self._turn.seat.handle}: phase {self.name} started"
+            summary = f"{self._handle}: phase {self.name} started"
             body = AgentPhaseStarted(**self._names(), summary=summary)
             self._publish(types.AGENT_PHASE_STARTED, body, self.trace, self._started_at)
 
     async def _complete(self, ended_at: datetime) -> None:
         """Price and charge the rounds that the handler reported, and publish the phase."""
-        if self._agents is None:
+        if self._recorder is None:
             return
         if reported := tuple(self._uncharged):
-            models = self._agents.company().models
             for index in reported:
-                self.rounds[index] = await priced(self.rounds[index], models)
-            await charge(self._turn, Spend.of(self.rounds[index] for index in reported))
+                self.rounds[index] = await self._recorder.priced(self.rounds[index])
+            await self._recorder.charge(Spend.of(self.rounds[index] for index in reported))
         duration_s = max(0.0, (ended_at - self._started_at).total_seconds())
         if not self.auxiliary:
             body = self._completed(duration_s)
@@ -253,13 +281,13 @@ class Phase:
             error_kind=self._error_kind,
             reason=self._reason,
             refusal=self._refusal or UNSET,
-            summary=f"{self._turn.seat.handle}: {', '.join(filter(None, parts))}",
+            summary=f"{self._handle}: {', '.join(filter(None, parts))}",
         )
 
     def _spent(self, duration_s: float) -> AuxiliarySpend:
-        handle, spend = self._turn.seat.handle, self.spend
+        handle, spend = self._handle, self.spend
         return AuxiliarySpend(
-            turn_id=self._turn.turn_id,
+            turn_id=self._turn_id,
             agent_role=handle,
             purpose=self.name,
             started_at=self._started_at,
@@ -270,23 +298,15 @@ class Phase:
         )
 
     def _publish(self, event_type: str, body: Struct, trace: Trace, at: datetime) -> None:
-        if self._agents is not None:
-            self._agents.queue.record_soon(Event.new(event_type, at=at, trace=trace, body=body))
+        if self._recorder is not None:
+            self._recorder.publish(Event.new(event_type, at=at, trace=trace, body=body))
 
 
-def current_phase(turn: Turn) -> Phase | None:
-    """Return the open phase that the caller runs in, or else the turn's latest open phase."""
-    phases = [one for one in _phases_of(turn) if one.is_open]
+def innermost(phases: Iterable[Phase]) -> Phase | None:
+    """Return the open phase that the caller runs in, or else the latest open one."""
+    running = [one for one in phases if one.is_open]
     entered = _entered.get()
-    return entered if entered in phases else phases[-1] if phases else None
-
-
-def spend_of(turn: Turn) -> Spend | None:
-    """Return the totals of all phases of this attempt, or None if it has no phase."""
-    if not (phases := _phases_of(turn)):
-        return None
-    rounds = (one for phase in phases for one in phase.rounds)
-    return Spend.of(rounds, sum(len(phase.tool_calls) for phase in phases))
+    return entered if entered in running else running[-1] if running else None
 
 
 async def uninterrupted(work: Coroutine[Any, Any, None]) -> None:
@@ -297,21 +317,11 @@ async def uninterrupted(work: Coroutine[Any, Any, None]) -> None:
     await asyncio.shield(task)
 
 
-def now_of(turn: Turn) -> datetime:
-    """The time on the clock of the turn's node."""
-    agents = agents_of(turn)
-    return datetime.now(UTC) if agents is None else agents.clock.now()
-
-
 def in_utc(at: datetime) -> datetime:
     """A time without an offset is taken as UTC, as in the event envelope."""
     with suppress(OverflowError):
         return at.astimezone(UTC) if at.tzinfo else at.replace(tzinfo=UTC)
     return at
-
-
-def _phases_of(turn: Turn) -> tuple[Phase, ...]:
-    return tuple(turn.__dict__.get("phases", ()))
 
 
 def _failure(error: BaseException) -> tuple[str, str]:

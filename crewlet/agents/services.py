@@ -13,13 +13,13 @@ from crewlet.budgets import Budgets
 from crewlet.company import Company
 from crewlet.coordination.store import Store
 from crewlet.queue import Publisher
-from crewlet.tools.tool import ToolSource
+from crewlet.tools.source import ToolSource
 from crewlet.turn import Turn
+from crewlet.turns.attempt_state import Session
 from crewlet.workspaces.service import Workspaces
 
 if TYPE_CHECKING:
     from crewlet.agents.memory import SeatMemory
-    from crewlet.agents.session import AgentSession
     from crewlet.approvals.approvals import Approvals
     from crewlet.outbound import Poster
 
@@ -34,9 +34,13 @@ class AgentServices(Struct, frozen=True, kw_only=True):
     clock: Clock
     data: Path | None = None
     tool_sources: tuple[ToolSource, ...] = ()
-    open_session: Callable[[Turn], Awaitable[AgentSession]] | None = None
+    open_session: Callable[[Turn], Awaitable[Session]] | None = None
     budgets: Budgets | None = None
     workspaces: Workspaces | None = None
     approvals: Approvals | None = None
     poster: Poster | None = None
     memory: SeatMemory | None = None
+
+    def budgets_for(self, turn: Turn) -> Budgets | None:
+        """Return the budgets if one of them covers the turn's seat."""
+        return self.budgets if self.budgets is not None and self.budgets.applies(turn) else None

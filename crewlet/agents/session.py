@@ -21,7 +21,6 @@ from crewlet.agents.log_state import OpenCall, shortened, tool_message
 from crewlet.agents.log_store import LogStore
 from crewlet.agents.long_results import READ_MORE, LongResults
 from crewlet.agents.origins import Origin, origin_of, save_origin
-from crewlet.agents.phases import current_phase
 from crewlet.agents.rows import Begun, Events, Result, Status, Write
 from crewlet.agents.write_rules import (
     MAX_WRITES,
@@ -40,9 +39,10 @@ from crewlet.handlers.openai.prompt import opening
 from crewlet.handlers.openai.reply import Call, decoded
 from crewlet.handlers.outcomes import raised
 from crewlet.statelog.operation_id import derived_op_id
-from crewlet.tools.tool import Tool, ToolResult, ToolSource
-from crewlet.turn import Turn
-from crewlet.turns.context import node_context
+from crewlet.tools.source import ToolSource
+from crewlet.tools.tool import Tool, ToolResult
+from crewlet.turn import Turn, state_of
+from crewlet.turns.context import fence_of, node_context
 
 UNKNOWN: Final = (
     "Outcome unknown: this call was interrupted and may have taken effect. It was not repeated. "
@@ -188,7 +188,7 @@ class AgentSession:
             result = await self._dispatch(call, logged, source)
         if isinstance(result, Parked):
             return result
-        if (phase := current_phase(self._turn)) is not None:
+        if (phase := state_of(self._turn).current_phase()) is not None:
             phase.add_tool_call(call.name, ms=(loop.time() - started) * 1000, failed=result.failed)
         if not whole and call.name != READ_MORE.name:
             result = replace(result, text=self._long_results.first_page(result.text))
@@ -323,7 +323,8 @@ class AgentSession:
         # The key is the same in a rerun, until a write is begun: an approval releases one call.
         key = f"{self.log.id}:{max(self.log.start, *self.log.state.writes, 0)}"
         call = replace(request.call, arguments=json.dumps(request.arguments, ensure_ascii=False))
-        decision = await self._agents.approvals.decide(self._turn, call, key)
+        fence = fence_of(self._turn)
+        decision = await self._agents.approvals.decide(self._turn, call, key, fence=fence)
         if isinstance(decision, Refused):
             return ToolResult(decision.text, failed=True)
         return decision if isinstance(decision, Parked) else None
@@ -341,11 +342,10 @@ async def agent_session(
     The options count only then. With `stored=False` the log is kept in memory, as it is outside a
     node. `render` writes the user message; its turn has only the events that are new to the log.
     """
-    context = node_context(turn)
-    holder = turn.__dict__ if context is None else vars(context)
-    if holder.get("session") is None:
-        holder["session"] = AgentSession(turn, stored=stored)
-    session: AgentSession = holder["session"]
+    state = state_of(turn)
+    session = state.session
+    if not isinstance(session, AgentSession):
+        session = state.session = AgentSession(turn, stored=stored)
     await session.open(render)
     return session
 

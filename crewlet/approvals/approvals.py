@@ -11,6 +11,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from actors.fleet.lease import Fence
 from actors.ports import Clock
 from crewlet.approvals import wording
 from crewlet.approvals.decision import Approved, Decision, Parked, Refused
@@ -20,8 +21,7 @@ from crewlet.runs.events import ENDS
 from crewlet.runs.request import Request
 from crewlet.runs.runs import KEPT, Runs
 from crewlet.runs.state_machine import IllegalInput, Origin, Run, Used
-from crewlet.turn import Turn
-from crewlet.turns.context import node_context
+from crewlet.turn import Turn, state_of
 
 if TYPE_CHECKING:
     from crewlet.handlers.openai.reply import Call
@@ -31,7 +31,10 @@ LARGEST_QUESTION: Final = 256 * 1024
 
 
 class Approvals:
-    """After StoreUnavailable the result of a method is unknown, and a retry is safe."""
+    """After StoreUnavailable the result of a method is unknown, and a retry is safe.
+
+    `fence` is that of the turn's seat. A new question records its epoch.
+    """
 
     def __init__(
         self, runs: Runs, company: Callable[[], Company], clock: Clock, node_id: str
@@ -41,7 +44,9 @@ class Approvals:
         self._clock = clock
         self._node_id = node_id
 
-    async def decide(self, turn: Turn, call: Call, key: str = "") -> Decision:
+    async def decide(
+        self, turn: Turn, call: Call, key: str = "", *, fence: Fence | None
+    ) -> Decision:
         """Return the verdict for this tool and these arguments, or ask for one.
 
         An approval is given to one call. `key` names that call (by default its id), so that the
@@ -59,7 +64,7 @@ class Approvals:
         if run is not None and (decision := await self._use(turn, run, key or call.id)):
             return decision
         request = Request(kind="approval", tool=call.name, arguments=arguments)
-        return await self._ask(turn, run_id, f"{call.name} {arguments}", request)
+        return await self._ask(turn, run_id, f"{call.name} {arguments}", request, fence)
 
     async def _use(self, turn: Turn, run: Run, key: str) -> Approved | Refused | None:
         """Give the verdict to this call. None if it is too old or another call has used it."""
@@ -72,7 +77,7 @@ class Approvals:
             if request.used_in == turn.turn_id or await self._mark(turn, run, key):
                 return Refused(end.text)
             return None
-        given: set[tuple[str, str]] = vars(turn).setdefault("approvals_given", set())
+        given = state_of(turn).approvals_given
         if (run.run_id, end.id) in given or not await self._mark(turn, run, key):
             return None
         given.add((run.run_id, end.id))
@@ -85,14 +90,14 @@ class Approvals:
             return False
         return True
 
-    async def ask_person(self, turn: Turn, question: str) -> Parked:
+    async def ask_person(self, turn: Turn, question: str, *, fence: Fence | None) -> Parked:
         """Ask the seat's approvers. The answer is the body of the event that resumes the turn."""
         question = question.encode("utf-8", "replace").decode()[:LARGEST_QUESTION]
         run_id = run_id_of("question", turn.seat.handle, _scope(turn), question)
         run = await self._runs.find(turn.seat.handle, run_id)
         if run is not None and (not run.over or turn.events[-1].id in run.origin.triggers):
             return Parked(run_id)
-        return await self._ask(turn, run_id, question, Request(kind="question"))
+        return await self._ask(turn, run_id, question, Request(kind="question"), fence)
 
     async def answer_of(self, turn: Turn, run_id: str) -> str | None:
         """The outcome of a question as a sentence; None while it is open."""
@@ -101,9 +106,11 @@ class Approvals:
             return "The question is no longer known; ask again if you still need the answer."
         return None if run.end is None else run.end.text
 
-    async def _ask(self, turn: Turn, run_id: str, text: str, request: Request) -> Parked:
-        company, handle, context = self._company(), turn.seat.handle, node_context(turn)
-        seat, fence = company.seat(handle), None if context is None else context.fence
+    async def _ask(
+        self, turn: Turn, run_id: str, text: str, request: Request, fence: Fence | None
+    ) -> Parked:
+        company, handle = self._company(), turn.seat.handle
+        seat = company.seat(handle)
         origin = Origin(
             turn_id=turn.turn_id,
             node=self._node_id,

@@ -11,10 +11,11 @@ import msgspec
 import structlog
 from msgspec import Meta, Struct
 
-from crewlet.agents.phases import Phase, in_utc, now_of, uninterrupted
+from crewlet.agents.phases import Phase, in_utc, uninterrupted
 from crewlet.events.phases import Amount, Count, Name
 from crewlet.handlers.outcomes import OutcomeFile, Unreadable, reason_of
 from crewlet.turn import Turn
+from crewlet.turns.context import now_of
 
 PHASES: Final = "CREWLET_PHASES"
 PHASE_FILE: Final = "phases"

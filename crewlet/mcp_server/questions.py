@@ -19,7 +19,7 @@ from crewlet.approvals.decision import Parked
 from crewlet.errors import AskRefused
 from crewlet.tools.tool import Tool, ToolResult
 from crewlet.turn import Turn
-from crewlet.turns.context import node_context
+from crewlet.turns.context import agents_of, fence_of
 
 PERSON_ASKED: Final = "A person was asked; end your turn now. The answer will wake you."
 
@@ -58,9 +58,9 @@ class Questions:
         return ToolResult(f"{self._asked[ask]}; end your turn now.")
 
     async def _ask_person(self, turn: Turn, asked: Question) -> ToolResult:
-        context = node_context(turn)
-        approvals = context.agents.approvals if context and context.agents else None
+        agents = agents_of(turn)
+        approvals = None if agents is None else agents.approvals
         if approvals is None:
             raise AskRefused("this node cannot ask a person")
-        self.parked = await approvals.ask_person(turn, asked.question)
+        self.parked = await approvals.ask_person(turn, asked.question, fence=fence_of(turn))
         return ToolResult(PERSON_ASKED)

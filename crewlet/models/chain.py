@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import httpx
 from msgspec import structs
 
-from crewlet.agents.phases import Phase, current_phase
+from crewlet.agents.phases import Phase
 from crewlet.company.endpoint import ModelEndpoint
 from crewlet.company.models import ModelSpec
 from crewlet.events import types
@@ -18,7 +18,7 @@ from crewlet.handlers.openai.reply import Json, ModelError, ModelReply
 from crewlet.models.bench import FALLS_BACK, Benched, benched, chain_error
 from crewlet.models.messages import RequestSize
 from crewlet.models.model import Model, error_kind_of
-from crewlet.turn import Turn
+from crewlet.turn import Turn, state_of
 
 
 class ModelChain:
@@ -66,7 +66,7 @@ class ModelChain:
 
         A failure is returned. Raises BudgetExhausted if a budget has no room for the request.
         """
-        phase = current_phase(turn)
+        phase = state_of(turn).current_phase()
         if phase is None:
             async with turn.phase("model"):
                 return await self.complete(turn, messages, tools)

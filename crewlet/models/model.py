@@ -17,7 +17,6 @@ from crewlet.events.phases import Round
 from crewlet.handlers.openai.client import Client
 from crewlet.handlers.openai.reply import Json, ModelError, ModelReply, Usage, count_at, decoded
 from crewlet.models.any_llm_client import AnyLlmClient
-from crewlet.models.charges import budgets_for
 from crewlet.models.messages import (
     BYTES_PER_TOKEN,
     RequestSize,
@@ -28,6 +27,7 @@ from crewlet.models.messages import (
 )
 from crewlet.models.prices import CONTEXT_TOKENS, PriceList, price_list
 from crewlet.turn import Turn
+from crewlet.turns.context import budgets_for
 
 OUTPUT_TOKENS: Final = 8192
 REASONING_OUTPUT_TOKENS: Final = 32_000

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import functools
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from crewlet.company.models import OWN_CLIENT, ModelSpec, Price
 from crewlet.events.phases import Round
@@ -87,6 +88,16 @@ async def price_list(spec: ModelSpec) -> PriceList:
 async def price_list_by_name(model: str) -> PriceList:
     """Return the prices of a model whose provider is not known."""
     return PriceList(None, await asyncio.to_thread(_listed, model, "", ""))
+
+
+async def priced(made: Round, models: Mapping[str, ModelSpec]) -> Round:
+    """Fill in a missing cost. The round may name its model as the company file does."""
+    if made.cost_usd is not None or not made.tokens or not made.model:
+        return made
+    same = (one for one in models.values() if one.endpoint.model == made.model)
+    spec = models.get(made.model) or next(same, None)
+    prices = await (price_list_by_name(made.model) if spec is None else price_list(spec))
+    return structs.replace(made, cost_usd=prices.cost_usd(made))
 
 
 @functools.lru_cache(maxsize=256)

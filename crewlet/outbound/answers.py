@@ -86,7 +86,7 @@ class PostingTurn:
         if len(events) < len(turn.events):  # a redelivery has brought new messages along
             turn = replace(turn, events=events, digest="").at(self._context)
         # Not opened yet: the handler chooses how the log presents the events.
-        session = self._context.session = AgentSession(turn)
+        session = self._context.state.session = AgentSession(turn)
         started = self._agents.clock.now()
         outcome = await handler(turn)
         if not isinstance(outcome, Ack | Answered | Suspend) or session.log.failure is not None:

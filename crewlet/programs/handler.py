@@ -24,7 +24,7 @@ from crewlet.programs.launcher import Launcher, Places
 from crewlet.programs.preset import Preset
 from crewlet.programs.program_turn import ProgramTurn
 from crewlet.turn import Outcome, Turn
-from crewlet.turns.context import node_context
+from crewlet.turns.context import agents_of
 from crewlet.workspaces import workspace_for
 
 PRESETS: Final[Mapping[str, Preset]] = {"claude": CLAUDE, "codex": CODEX, "gemini": GEMINI}
@@ -75,8 +75,8 @@ class ProgramHandler:
 
     def _home(self, turn: Turn, scratch: Path) -> Path:
         """Create the home folder. Without a data folder it lasts for this turn only."""
-        context = node_context(turn)
-        data = context.agents.data if context and context.agents else None
+        agents = agents_of(turn)
+        data = None if agents is None else agents.data
         homes = (data or scratch).resolve() / HOMES
         homes.mkdir(mode=0o700, exist_ok=True)
         home = homes / turn.seat.handle / self._spec.name

@@ -21,11 +21,11 @@ from crewlet.handlers.handler import allowed_s
 from crewlet.handlers.outcomes import TimedOut, timed_out
 from crewlet.handlers.process import ChildProcess
 from crewlet.mcp_server.address import VARIABLE as MCP_SOCKET
-from crewlet.models.charges import budgets_for, priced
+from crewlet.models.prices import priced
 from crewlet.programs.preset import Job, Preset, Report
 from crewlet.programs.sessions import ProgramSession
 from crewlet.turn import Outcome, Turn
-from crewlet.turns.context import node_context
+from crewlet.turns.context import agents_of, budgets_for
 from crewlet.workspaces import Workspace, sandboxed
 
 MAX_STDOUT_BYTES: Final = 64 * 1024 * 1024
@@ -136,8 +136,8 @@ class Launcher:
             ms=(time.monotonic() - began) * 1000,
             stop_reason="error" if report.error else "stop",
         )
-        context = node_context(self._turn)
-        models = context.agents.company().models if context and context.agents else {}
+        agents = agents_of(self._turn)
+        models = {} if agents is None else agents.company().models
         return await priced(made, models)
 
     def _launch(self, text: str, session_id: str, max_cost_usd: float, *, resume: bool) -> Launch:

@@ -15,7 +15,6 @@ from opentelemetry import trace as otel
 
 from actors.delivery import Ack, Nak
 from actors.ports import Clock
-from crewlet.agents.phases import spend_of
 from crewlet.events import Event, Trace
 from crewlet.queue.decode import event_of
 from crewlet.telemetry.spans import Span, TurnEnd, event_spans, turn_spans
@@ -123,7 +122,7 @@ class Tracing:
             log.exception("span_not_written", turn=attempt.turn.turn_id)
 
     def _end_of(self, attempt: Attempt, result: Settlement | BaseException) -> TurnEnd:
-        at, spend = self._clock.now(), spend_of(attempt.turn)
+        at, spend = self._clock.now(), attempt.context.state.spend()
         if isinstance(result, asyncio.CancelledError):
             return TurnEnd(at=at, outcome="defer", spend=spend)
         if isinstance(result, BaseException):

@@ -1,14 +1,13 @@
-"""A tool, the result of a call, and the interface of everything that provides tools."""
+"""A tool, the result of a call, and the error of a source that cannot list its tools."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Mapping
+from typing import Any
 
 from msgspec import Struct
 
 from crewlet.errors import SeatBlocked
-from crewlet.turn import Turn
 
 
 class Tool(Struct, frozen=True, kw_only=True):
@@ -50,13 +49,3 @@ class ToolsUnavailable(SeatBlocked):
     def __init__(self, reason: str, *, fix: str = "") -> None:
         fix = fix or "check the seat's `tools:`; `crewlet tools ls` tries them"
         super().__init__(reason, fix=fix)
-
-
-class ToolSource(Protocol):
-    """Provides tools to turns. It makes calls; crewlet.agents decides whether they are allowed."""
-
-    async def tools(self, turn: Turn) -> Sequence[Tool]:
-        """Return the seat's tools, sorted by name. Raises ToolsUnavailable."""
-
-    async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
-        """Call one of `tools`. A failure of the tool is returned, not raised."""

@@ -1,10 +1,11 @@
-"""The node services that a running turn can use: asking colleagues and checking for a stop."""
+"""The context that a node gives to a running turn, and the way from a turn to the node's parts."""
 
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
@@ -12,17 +13,19 @@ from msgspec import Struct
 
 from actors.delivery import Ack
 from actors.fleet.lease import Fence
+from crewlet.agents.phase_recorder import NodePhaseRecorder
 from crewlet.errors import AskRefused, TurnStopped
 from crewlet.events import Trace
 from crewlet.events.bodies import WorkItem
 from crewlet.events.ids import work_key
-from crewlet.turn import SeatView, Turn
+from crewlet.turn import AttemptContext, Note, SeatView, Turn
+from crewlet.turns.attempt_state import AttemptState, Session
 from crewlet.turns.running import TurnRegistry
 
 if TYPE_CHECKING:
     from crewlet.agents.notes import NoteQueue
     from crewlet.agents.services import AgentServices
-    from crewlet.agents.session import AgentSession
+    from crewlet.budgets import Budgets
 
 
 class AskOrigin(Struct, frozen=True, kw_only=True):
@@ -53,7 +56,7 @@ class Asks(Protocol):
         """The seats that the turn may ask, nearest first."""
 
 
-class NodeTurnContext:
+class NodeTurnContext(AttemptContext):
     """The `TurnContext` of one turn, valid until the turn ends.
 
     `data` is the node's data folder. `turns` knows whether an operator has asked for a stop.
@@ -76,11 +79,11 @@ class NodeTurnContext:
         self.agents = agents
         self.trace = asker.trace
         self.told: NoteQueue | None = None  # made by the first `seat tell`
-        self.session: AgentSession | None = None  # made by the first `agent_session`
+        self.state = AttemptState()
         self._asker = asker
         self._asks = asks
         self._turns = turns
-        self._asked: Counter[str] = Counter()
+        self._asked: defaultdict[str, int] = defaultdict(int)
         self.refusals: set[str] = set()  # the texts of this turn's AskRefused errors
         self.over = False
 
@@ -97,8 +100,8 @@ class NodeTurnContext:
         except AskRefused as error:
             self.refusals.add(str(error))
             raise
-        if self.session is not None:
-            await self.session.expect(channel)
+        if self.state.session is not None:
+            await self.state.session.expect(channel)
         return Ack(answer=f"asked {handle} on channel {channel}; the answer will wake this seat")
 
     def count_ask(self, handle: str) -> None:
@@ -117,6 +120,17 @@ class NodeTurnContext:
     async def stopping(self) -> None:
         await self._turns.stopping(self._asker.turn_id)
 
+    def take_notes(self, phase: str, round: int) -> Sequence[Note]:
+        return () if self.told is None else tuple(self.told.take(phase, round))
+
+    def phase_recorder(self, turn: Turn) -> NodePhaseRecorder | None:
+        return None if self.agents is None else NodePhaseRecorder(turn, self.agents)
+
+    async def open_session(self, turn: Turn) -> Session | None:
+        if self.agents is None or self.agents.open_session is None:
+            return None
+        return await self.agents.open_session(turn)
+
     def close(self) -> None:
         """End the context, so that code left running by the handler cannot ask for this turn."""
         self.over = True
@@ -127,6 +141,26 @@ class NodeTurnContext:
 def node_context(turn: Turn) -> NodeTurnContext | None:
     """Return the context of a turn that a node runs, or None outside a node."""
     return turn.desk if isinstance(turn.desk, NodeTurnContext) else None
+
+
+def agents_of(turn: Turn) -> AgentServices | None:
+    """Return the services of the turn's node."""
+    return None if (context := node_context(turn)) is None else context.agents
+
+
+def budgets_for(turn: Turn) -> Budgets | None:
+    """Return the node's budgets if one of them covers the turn's seat."""
+    return None if (agents := agents_of(turn)) is None else agents.budgets_for(turn)
+
+
+def fence_of(turn: Turn) -> Fence | None:
+    """Return the fence of the turn's seat; None without a lease."""
+    return None if (context := node_context(turn)) is None else context.fence
+
+
+def now_of(turn: Turn) -> datetime:
+    """Return the time on the clock of the turn's node."""
+    return datetime.now(UTC) if (agents := agents_of(turn)) is None else agents.clock.now()
 
 
 def asker_of(turn: Turn, trace: Trace) -> AskOrigin:

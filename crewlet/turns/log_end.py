@@ -25,7 +25,7 @@ async def end_log(attempt: Attempt, outcome: Outcome | Stopped) -> Settlement | 
     If the log failed during the turn, the outcome may rest on a call that was never made. The
     messages then go back with their attempts, whatever the handler made of the error.
     """
-    session = attempt.context.session
+    session = attempt.context.state.session
     if session is None:
         return None
     # A lost `end` row does no harm: the next turn folds this one as unfinished.

@@ -7,7 +7,6 @@ from datetime import datetime
 from msgspec import UNSET
 
 from actors.delivery import Ack, Nak
-from crewlet.agents.phases import spend_of
 from crewlet.events import Event, types
 from crewlet.events.bodies import (
     AgentTurnCompleted,
@@ -57,7 +56,7 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
     seat, turn = attempt.work.seat, attempt.turn
     outcome = settlement.settled
     reason = _noted(attempt) if isinstance(outcome, Ack) else outcome.reason
-    spend = spend_of(turn)
+    spend = attempt.context.state.spend()
     used = "" if spend is None else str(spend)
     body = AgentTurnCompleted(
         turn_id=turn.turn_id,

@@ -29,7 +29,7 @@ from crewlet.workspaces.checkout import Checkout, Damaged, Origin, remove_tree
 from crewlet.workspaces.clone import BareClone
 from crewlet.workspaces.git import GitFailed, credentials
 from crewlet.workspaces.pull_requests import is_branch_of, own_pull_request
-from crewlet.workspaces.turn import Workspace
+from crewlet.workspaces.workspace import Workspace
 
 SWEEP_S: Final = 6 * 3600.0
 

@@ -2,45 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-from msgspec import Struct
 
 from crewlet.company.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
-from crewlet.turn import Turn
-
-if TYPE_CHECKING:
-    from crewlet.agents.services import AgentServices
-
-
-class Workspace(Struct, frozen=True, kw_only=True):
-    """An open checkout. `env` has the variables that its processes need, such as the git token.
-
-    `readable` and `writable` are the paths that git needs in a sandbox.
-    """
-
-    path: Path
-    branch: str
-    env: Mapping[str, str]
-    readable: tuple[Path, ...] = ()
-    writable: tuple[Path, ...] = ()
-
-    def __repr__(self) -> str:
-        return f"Workspace({str(self.path)!r}, {self.branch!r})"
+from crewlet.turn import Turn, state_of
+from crewlet.turns.context import agents_of
+from crewlet.workspaces.workspace import Workspace
 
 
 def spec_of(turn: Turn) -> WorkspaceSpec | None:
-    agents = _agents_of(turn)
+    agents = agents_of(turn)
     return None if agents is None else agents.company().workspaces.get(turn.seat.handle)
 
 
 def open_workspace(turn: Turn) -> Workspace | None:
     """Return the workspace that `workspace_for` has opened for this turn, if any."""
-    return turn.__dict__.get("workspace")
+    return state_of(turn).workspace
 
 
 @asynccontextmanager
@@ -49,18 +29,19 @@ async def workspace_for(turn: Turn) -> AsyncIterator[Workspace | None]:
 
     Raises SeatBlocked if the repository cannot be fetched.
     """
-    agents, spec = _agents_of(turn), spec_of(turn)
+    agents, spec = agents_of(turn), spec_of(turn)
     if agents is None or spec is None or not spec.repo or open_workspace(turn) is not None:
         yield open_workspace(turn)
         return
     if agents.workspaces is None:
         raise SeatBlocked("a workspace needs a data folder", fix="start the node with `admin=True`")
+    state = state_of(turn)
     async with agents.workspaces.open(turn, spec) as workspace:
-        turn.__dict__["workspace"] = workspace
+        state.workspace = workspace
         try:
             yield workspace
         finally:
-            del turn.__dict__["workspace"]
+            state.workspace = None
 
 
 def sandboxed(
@@ -80,7 +61,7 @@ def sandboxed(
 
     writable, readable, hidden, spec = list(writable), list(readable), [], None
     if turn is not None:
-        agents, spec = _agents_of(turn), spec_of(turn)
+        agents, spec = agents_of(turn), spec_of(turn)
         if (workspace := open_workspace(turn)) is not None:
             writable += workspace.writable
             readable += workspace.readable
@@ -90,8 +71,3 @@ def sandboxed(
             readable.append(agents.workspaces.folder)
     mode = (spec or WorkspaceSpec()).sandbox
     return confined(argv, mode=mode, writable=writable, readable=readable, hidden=hidden)
-
-
-def _agents_of(turn: Turn) -> AgentServices | None:
-    # Not `node_context`: crewlet.turns imports the handlers, which import this module.
-    return getattr(turn.desk, "agents", None)

@@ -15,7 +15,7 @@ from crewlet.company import NodeIdentity, NodeSettings, parse_company
 from crewlet.handlers.openai.reply import Call
 from crewlet.node import Node
 from crewlet.turn import Suspend, Turn
-from crewlet.turns.context import node_context
+from crewlet.turns.context import fence_of, node_context
 from crewlet.web import make_app
 from tests.node.operated import Operated, settled
 from tests.web.scene import SECRET, Scene
@@ -82,7 +82,7 @@ class Office:
 
     async def call(self, turn: Turn, call: Call = MERGE, key: str = ""):
         """Ask for a call as a session does, and return the outcome of the turn."""
-        decision = await approvals(turn).decide(turn, call, key)
+        decision = await approvals(turn).decide(turn, call, key, fence=fence_of(turn))
         if isinstance(decision, Parked):
             return Suspend(decision.run_id)
         if isinstance(decision, Approved):

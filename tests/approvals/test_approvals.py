@@ -73,7 +73,7 @@ def test_an_approval_releases_one_call_with_its_arguments(second: Call, key: str
 def test_the_rerun_of_a_turn_keeps_the_approval_and_a_later_turn_does_not() -> None:
     async def handler(office, turn):
         if turn.events[0].type == "sandbox_run_completed" and turn.attempt == 1:
-            await approvals(turn).decide(turn, MERGE)
+            await approvals(turn).decide(turn, MERGE, fence=None)
             return Nak("died before the call began")
         return await office.call(turn)
 
@@ -215,7 +215,8 @@ def test_a_person_is_reminded_and_silence_becomes_a_refusal(monkeypatch) -> None
 def test_ask_person_is_answered_by_an_approvers_next_message() -> None:
     async def handler(office, turn):
         if turn.text.startswith("@dev"):
-            return Suspend((await approvals(turn).ask_person(turn, "Which branch?")).run_id)
+            parked = await approvals(turn).ask_person(turn, "Which branch?", fence=None)
+            return Suspend(parked.run_id)
         return "done"
 
     async def test(office: Office) -> None:

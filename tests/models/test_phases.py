@@ -8,7 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from actors.system import run_virtual
-from crewlet.agents.phases import current_phase
+from crewlet.turn import state_of
 from tests.models.rig import company_of, running
 
 PRICED = """
@@ -41,9 +41,9 @@ def test_reported_spend_is_priced_totalled_and_charged_even_past_the_limit():
             phase.add_round("main", input_tokens=1000, output_tokens=100, ms=2000)
             phase.add_tool_call("grep", ms=5, failed=True)
             async with turn.phase("summary", auxiliary=True) as inner:
-                assert current_phase(turn) is inner
+                assert state_of(turn).current_phase() is inner
                 inner.add_round("other", input_tokens=5, cost_usd=2.0)
-            assert current_phase(turn) is phase
+            assert state_of(turn).current_phase() is phase
 
     async def test(rig):
         ended = await rig.turn(work)

@@ -260,7 +260,7 @@ def test_a_question_mentions_its_approver_or_is_sent_directly() -> None:
     async def work(turn):
         if turn.events[0].type == "sandbox_run_completed":
             return "merged"
-        parked = await node_context(turn).agents.approvals.ask_person(turn, "Merge?")
+        parked = await node_context(turn).agents.approvals.ask_person(turn, "Merge?", fence=None)
         return Suspend(parked.run_id)
 
     async def test(scene) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crewlet.agents import phases
+from crewlet.agents.phase_recorder import NodePhaseRecorder
 from crewlet.models import chain
 from crewlet.models.bench import Benched
 from tests.mutants.mutant import Patches, Tier
@@ -28,7 +28,7 @@ def failed_model_is_not_benched(patch: Patches) -> None:
 def reported_spend_is_not_charged(patch: Patches) -> None:
     """A handler's own model calls are recorded, but no budget counts them."""
 
-    async def nothing(turn: object, spend: object) -> None:
+    async def nothing(recorder: object, spend: object) -> None:
         return None
 
-    patch.set(phases, "charge", nothing)
+    patch.set(NodePhaseRecorder, "charge", nothing)

@@ -1,0 +1,35 @@
+"""Publishes the phases of a turn on its node, and prices and charges their rounds."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from crewlet.events import Event
+from crewlet.events.phases import Round, Spend
+from crewlet.models.prices import priced
+from crewlet.turn import Turn
+
+if TYPE_CHECKING:
+    from crewlet.agents.services import AgentServices
+
+
+class NodePhaseRecorder:
+    """The `PhaseRecorder` of one turn."""
+
+    def __init__(self, turn: Turn, agents: AgentServices) -> None:
+        self._turn = turn
+        self._agents = agents
+
+    def now(self) -> datetime:
+        return self._agents.clock.now()
+
+    def publish(self, event: Event) -> None:
+        self._agents.queue.record_soon(event)
+
+    async def priced(self, made: Round) -> Round:
+        return await priced(made, self._agents.company().models)
+
+    async def charge(self, spend: Spend) -> None:
+        if (budgets := self._agents.budgets_for(self._turn)) is not None:
+            await budgets.charge(self._turn, tokens=spend.tokens, usd=spend.cost_usd)
