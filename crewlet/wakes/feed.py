@@ -111,6 +111,9 @@ class WakeFeed:
 
     async def _publish_batch(self, replica: Replica, lease: SeatLease) -> tuple[bool, float | None]:
         """Return whether anything was sent, and when to look again if no commit comes."""
+        if not replica.health().following:
+            # A restored broker has an older cursor and ledger, so seats would hear wakes twice.
+            return False, AGAIN_S
         page, sent = await replica.wakes(self._through, BATCH), False
         retained = page.first_retained
         ready = [row for row in page.rows if retained is None or row.position < retained]

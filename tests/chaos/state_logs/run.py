@@ -117,8 +117,12 @@ def _too_few(
 
 
 def _crashes(fleet: LogFleet) -> list[str]:
-    """A node may end by its watchdog after a SIGSTOP, or because it starts without a broker."""
+    """A node may end by its watchdog after a SIGSTOP, or because it starts without a broker.
+
+    A handler may raise, because its read can be refused."""
     found = [f"a node exited with {code}" for code in fleet.exits.keys() - {STALLED, NO_BROKER}]
-    return found + [
-        f"{n.name} logged a traceback" for n in fleet.nodes if b"Traceback" in n.log.read_bytes()
-    ]
+    for node in fleet.nodes:
+        lines = node.log.read_text(errors="replace").splitlines()
+        crashes = [line for line in lines if "Traceback" in line and "handler_raised" not in line]
+        found += [f"{node.name} logged {line}" for line in crashes]
+    return found
