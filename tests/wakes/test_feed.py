@@ -121,3 +121,20 @@ def test_the_singleton_leaves_a_node_whose_copy_does_not_follow() -> None:
         assert scene.woken() == [("dev", "assigned")]
 
     in_scene(test, nodes=("n1", "n2"))
+
+
+def test_a_copy_that_is_ahead_of_a_restored_broker_publishes_no_wakes_again() -> None:
+    async def test(scene) -> None:
+        node, logs = scene.first.node, scene.broker.logs
+        copy = logs.copy("CREWLET_TRACKER_LOG")
+        await scene.new(assignee="dev", wait_s=310)  # the broker and the router forget the id
+        await node.fleet.drain()
+        await asyncio.sleep(5)
+        logs.restore(copy)
+        await node.broker.store.delete(CONFIG, "wakes.tracker")
+        await node.fleet.undrain()
+        await asyncio.sleep(10)
+        # This test keeps the ledger, so a second wake would be skipped.
+        assert not await node.broker.recent("crewlet.events.turn_trigger_skipped", 9)
+
+    in_scene(test)
