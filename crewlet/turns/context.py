@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -83,14 +82,14 @@ class NodeTurnContext(AttemptContext):
         self._asker = asker
         self._asks = asks
         self._turns = turns
-        self._asked: defaultdict[str, int] = defaultdict(int)
+        self._asked: dict[str, int] = {}
         self.refusals: set[str] = set()  # the texts of this turn's AskRefused errors
         self.over = False
 
     async def ask(self, handle: str, brief: str) -> Ack:
         """Ask a colleague. Refused questions are numbered too, so numbers repeat in every rerun."""
-        number = self._asked[handle]
-        self._asked[handle] += 1
+        number = self._asked.get(handle, 0)
+        self._asked[handle] = number + 1
         if self.over:
             raise AskRefused("the turn is over: ask before it ends")
         if self._asks is None:
@@ -106,7 +105,7 @@ class NodeTurnContext(AttemptContext):
 
     def count_ask(self, handle: str) -> None:
         """Skip the number of a question that an earlier attempt asked and this one does not."""
-        self._asked[handle] += 1
+        self._asked[handle] = self._asked.get(handle, 0) + 1
 
     def colleagues(self) -> Sequence[SeatView]:
         return () if self._asks is None else self._asks.colleagues(self._asker)
