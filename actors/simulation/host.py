@@ -8,11 +8,11 @@ from typing import Any, Protocol
 
 from msgspec import Struct
 
+from actors.ports import LeasingBroker
 from actors.runtime import SeatRuntime
 from actors.simulation.history import History
 from actors.simulation.network import NodeLink, SimulatedConnection
 from actors.simulation.process import Process, ProcessClock
-from actors.simulation.simulated_broker import SimulatedBroker
 
 
 class Note(Protocol):
@@ -42,6 +42,12 @@ class BrokerSession(Protocol):
         """Send all rows to the watches again, because they may have missed changes."""
 
 
+class ProcessBroker(LeasingBroker, Protocol):
+    """The broker client of one process."""
+
+    async def stop(self) -> None: ...
+
+
 class Host:
     """`inc` counts the node's processes. `points` has the armed failpoints, each with the passes
     left and the restart delay."""
@@ -56,7 +62,7 @@ class Host:
         self.clock: ProcessClock
         self.connection: SimulatedConnection
         self.office: BrokerSession
-        self.broker: SimulatedBroker
+        self.broker: ProcessBroker
         self.runtime: SeatRuntime | None = None
         self.points: dict[str, tuple[int, float]] = {}
         self.crash: Callable[[float, str], None] = _nothing

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Container, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from actors.consumer.leased_mailbox import (
     LeasedAttachment,
@@ -14,11 +13,9 @@ from actors.consumer.leased_mailbox import (
 )
 from actors.delivery import Delivery, Done, Mailbox, Requeue, Retry, Verdict
 from actors.ports import PUBLISH_S, Attachment, Broker, MailboxState, Receipt
+from actors.simulation.host import Host
 from actors.simulation.simulated_log import SimulatedLog, late
 from actors.simulation.storage import Storage
-
-if TYPE_CHECKING:
-    from actors.simulation.host import Host
 
 
 class _RecordedMailboxes(LeasedMailboxes):

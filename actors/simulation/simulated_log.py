@@ -6,17 +6,15 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors.delivery import Delivery, Mailbox
 from actors.machines.mailbox_order import Attempts, Removal
 from actors.ports import LogState, StoredMessage, Unavailable
 from actors.simulation.history import ATTEMPTS_LOST, REQUEUED
+from actors.simulation.host import Host
 from actors.simulation.network import run_at_once
 from actors.simulation.storage import Storage
-
-if TYPE_CHECKING:
-    from actors.simulation.host import Host
 
 SAVE_S: Final = 2.0
 """Deadline of a confirmed write of attempts, as in the JetStream client."""

@@ -8,7 +8,7 @@ import random
 import re
 import time
 from collections.abc import Collection, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 import msgspec
 import structlog
@@ -20,9 +20,6 @@ from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.pull_budget import BACKLOG_BYTES, PullBudget
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.subscription import NatsMessage, Route, status
-
-if TYPE_CHECKING:
-    from crewlet.broker.jetstream.reconnect import ReconnectRecovery
 
 log = structlog.get_logger(__name__)
 
@@ -81,6 +78,16 @@ WARN_AFTER: Final = 20
 _DELETED: Final = ("consumer deleted", "stream deleted", "consumer not found", "stream not found")
 
 
+class Recovery(Protocol):
+    """What a pull needs of `ReconnectRecovery`."""
+
+    async def gone(self, pull: Pull) -> bool:
+        """Whether the durable was deleted; False if the broker does not answer."""
+
+    async def repair(self, pull: Pull) -> bool:
+        """Requeue lost deliveries and repeat lost verdicts. False if this must be tried again."""
+
+
 class Pull:
     """One attachment to a shared mailbox. It allows one `fetch` at a time, and `recall` beside
     it."""
@@ -93,7 +100,7 @@ class Pull:
         *,
         stream: str,
         consumer: str,
-        recovery: ReconnectRecovery,
+        recovery: Recovery,
         expiry_s: tuple[float, float] = SHARED_EXPIRY_S,
         replicated: bool = False,
         leaves: bool = False,

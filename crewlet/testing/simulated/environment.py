@@ -49,8 +49,8 @@ SNAPSHOT: Final = (LEASES, LEDGER)
 class TwinOffice:
     """The broker's end of one process: its client, and its share of the store."""
 
-    def __init__(self, host: Host, client: MemoryClient, store: StoreOffice) -> None:
-        self._broker = host.broker
+    def __init__(self, broker: SimulatedBroker, client: MemoryClient, store: StoreOffice) -> None:
+        self._broker = broker
         self._client = client
         self.store = store
 
@@ -135,8 +135,8 @@ class MemoryEnvironment:
         store = StoreOffice(host, real, self._peek, self._present, self.fleet.history)
         store.old = lambda: self._old
         self.fleet.world.create_task(_started(client))
-        host.broker = SimulatedBroker(host, client, self.storage)
-        return TwinOffice(host, client, store)
+        broker = host.broker = SimulatedBroker(host, client, self.storage)
+        return TwinOffice(broker, client, store)
 
     def _peek(self, bucket: Bucket, key: str) -> Entry | None:
         return self.broker.shelves.of(bucket).live(key)
