@@ -43,6 +43,7 @@ from tests.mutants.catalogue import (
     schedule,
     seat_stream,
     spending,
+    statelog,
     surfaces,
     teeth,
     toolbox,
@@ -97,6 +98,7 @@ TIERS = (
     spending,
     record,
     traces,
+    statelog,
     surfaces,
     wakes,
 )

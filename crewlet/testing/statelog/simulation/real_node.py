@@ -39,6 +39,7 @@ from crewlet.testing.statelog.simulation.world import World
 
 REGISTER: Final = (DomainSpec(name=NAME, stream=REGISTERS.stream, barrier=topics.state_barrier),)
 
+DISK_ERROR: Final = "an injected disk error"
 SNAPSHOT_S: Final = 3.0
 
 BUILDS: Final = {
@@ -192,7 +193,7 @@ class RealNode(Machine):
         if life.alive:
             self.world.step(self.name)
         if not life.alive or self.world.disk_fails(self.name):
-            raise apsw.IOError("disk I/O error")
+            raise apsw.IOError(DISK_ERROR)
 
     def _committed(self, replica: Replica, file: MemoryFile) -> None:
         at, health = schema.checkpoint(schema.Reading(file.db)), replica.health()

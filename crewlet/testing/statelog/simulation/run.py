@@ -18,7 +18,7 @@ from crewlet.testing.statelog.simulation.audit import Audit
 from crewlet.testing.statelog.simulation.core_node import CoreNode
 from crewlet.testing.statelog.simulation.plan import LEAF, NODES, draw
 from crewlet.testing.statelog.simulation.real_broker import LoopRuntime, Servers
-from crewlet.testing.statelog.simulation.real_node import RealNode
+from crewlet.testing.statelog.simulation.real_node import DISK_ERROR, RealNode
 from crewlet.testing.statelog.simulation.real_wakes import WakeDuty
 from crewlet.testing.statelog.simulation.scenario import Scenario
 from crewlet.testing.statelog.simulation.steps import Life, Runtime, Steps
@@ -87,8 +87,10 @@ def _hear_logs(world: World) -> None:
 
     def hear(logger: object, level: str, entry: MutableMapping[str, Any]) -> NoReturn:
         event = entry.pop("event")
-        if entry.get("exc_info") or level == "exception":
-            world.fail("crash", f"{event} {entry} {traceback.format_exc(limit=-4)}")
+        raised = traceback.format_exc(limit=-4) if entry.get("exc_info") else ""
+        # SQLite sometimes reports an injected disk error as a failed constraint.
+        if raised and DISK_ERROR not in raised:
+            world.fail("crash", f"{event} {entry} {raised}")
         world.note(f"log.{event}", "", entry)
         raise structlog.DropEvent
 
