@@ -8,7 +8,7 @@ from typing import Final
 from crewlet.events import types
 from crewlet.inbound.recipients import UNKNOWN_SENDER, CompanyLike
 from crewlet.sources.generic_rule import PREFIX
-from crewlet.sources.native import is_native
+from crewlet.sources.native import FROM_OUTSIDER, is_native
 from crewlet.sources.registry import accounts
 from crewlet.turn import TurnEvent
 
@@ -37,8 +37,9 @@ def from_insiders(
 def _is_insider(event: TurnEvent, company: CompanyLike) -> bool:
     if event.type != types.EXTERNAL_NOTIFICATION:
         return event.type in _INTERNAL
-    if is_native(event.source):  # only seats and operators can write there
-        return True
+    if is_native(event.source):
+        # Only seats and operators can write there, but an outsider could have a seat wake itself.
+        return not event.metadata.get(FROM_OUTSIDER)
     # The sender of a custom webhook is a field of its payload, not an account that was verified.
     if event.sender in ("", UNKNOWN_SENDER) or event.source.startswith(PREFIX):
         return False

@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from crewlet.agents.insiders import from_insiders
 from crewlet.company import Company
 from crewlet.domains.calls import OP_ID, OP_ID_SCHEMA, decoded, operator, refusal_of, take_op_id
 from crewlet.domains.parts import Access, DomainTool
@@ -47,8 +48,10 @@ class SeatTools:
         tool = next((tool for tool, _ in self._allowed(handle) if tool.name == name), None)
         if tool is None:
             return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
-        by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id)
-        return await _call(tool, arguments, self._service, self._company(), by, "seat")
+        company = self._company()
+        outsider = not from_insiders(turn.events, company)
+        by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
+        return await _call(tool, arguments, self._service, company, by, "seat")
 
     def _allowed(self, handle: str) -> list[tuple[DomainTool, str]]:
         company, allowed = self._company(), []

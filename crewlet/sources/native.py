@@ -21,6 +21,11 @@ NAMES: Final = (TRACKER, PAGES)
 
 POSITION: Final = "trigger_position"
 
+OUTSIDERS_SEAT: Final = "outsiders_seat"
+"""In a change's metadata: the seat that caused it, if an outsider had woken that seat."""
+FROM_OUTSIDER: Final = "from_outsider"
+"""In an event's metadata: its own recipient is that seat."""
+
 FOLLOWED: Final = "followed"
 UNBLOCKED: Final = "unblocked"
 UNCLAIMED: Final = "unclaimed"
@@ -131,5 +136,7 @@ def for_seat(notification: Notification, handle: str) -> Notification:
     if not is_native(notification.source):
         return notification
     metadata = {key: value for key, value in notification.metadata.items() if key != "reasons"}
+    if metadata.pop(OUTSIDERS_SEAT, "") == handle:
+        metadata[FROM_OUTSIDER] = True
     metadata["reason"] = reason_for(notification, handle) or "route"
     return structs.replace(notification, metadata=metadata)

@@ -19,12 +19,13 @@ class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The writer of a record. `role` is SEAT, OPERATOR or SYSTEM.
 
     `seat` is the handle that the author acts as, if any: an agent's own, or an operator's human
-    seat. `turn` is the id of an agent's turn."""
+    seat. `turn` is the id of an agent's turn, and `outsider` says that an outsider woke it."""
 
     name: str
     role: str
     seat: str = ""
     turn: str = ""
+    outsider: bool = False
 
 
 class Envelope(Struct, frozen=True, kw_only=True):

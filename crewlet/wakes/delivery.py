@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from crewlet.company import Company
-from crewlet.sources.native import TRACKER, UNCLAIMED, Change, Delivery
+from crewlet.sources.native import OUTSIDERS_SEAT, TRACKER, UNCLAIMED, Change, Delivery
 from crewlet.statelog.domain import Wake
 from crewlet.statelog.envelope import Author
 from crewlet.statelog.position import Position
@@ -22,7 +22,7 @@ def delivery_of(
             text=wake.text,
             to=wake.to or _lead(source, wake, company),
             progress=wake.progress,
-            metadata=wake.metadata,
+            metadata={**wake.metadata, OUTSIDERS_SEAT: by.seat} if by.outsider else wake.metadata,
         )
         for wake in wakes
     )

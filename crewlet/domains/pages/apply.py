@@ -86,7 +86,6 @@ def _revise(
     new = replace(
         new,
         version=old.version + 1,
-        review_sent=old.review_sent if record.owner is None and record.review_by is None else 0,
         creator=old.creator if old.version else by.name,
         created=old.created if old.version else stored.at_us,
         author=by.name,
@@ -94,6 +93,8 @@ def _revise(
         edited=stored.at_us,
         stamp=stamp(stored.position),
     )
+    if record.owner is not None or record.review_by is not None:
+        new = replace(new, review_sent=0, outsiders_seat=by.seat if by.outsider else "")
     if (text := record.text) is not None:
         known, before = tables.one(
             "SELECT origins, text FROM body WHERE page = ? AND version = ?",

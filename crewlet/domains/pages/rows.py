@@ -16,7 +16,9 @@ SHOWN: Final = 260
 
 
 class Page(Struct, frozen=True):
-    """A row of the table `page`, in the order of its columns."""
+    """A row of the table `page`, in the order of its columns.
+
+    `outsiders_seat` is the seat that last set the review, if an outsider had woken it."""
 
     id: str
     space: str = ""
@@ -36,6 +38,7 @@ class Page(Struct, frozen=True):
     turn: str = ""
     edited: int = 0
     stamp: int = 0
+    outsiders_seat: str = ""
 
     @property
     def address(self) -> str:

@@ -37,4 +37,5 @@ SCHEMA: Final = (
     # An inactive row keeps an author who has unfollowed from following again by editing.
     """CREATE TABLE follower (page TEXT, handle TEXT, active INTEGER NOT NULL,
       PRIMARY KEY (page, handle)) WITHOUT ROWID""",
+    "ALTER TABLE page ADD COLUMN outsiders_seat TEXT NOT NULL DEFAULT ''",
 )

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
 from crewlet.domains.pages.records import PageRecord, Text
 from crewlet.domains.pages.rows import Page
+from crewlet.sources.native import OUTSIDERS_SEAT
 from crewlet.statelog.domain import Wake
 
 MAX_PASSAGE_CHARS: Final = 1500
@@ -43,7 +46,10 @@ def review_due(page: Page) -> Wake:
         f"{page.address} (page {page.id}) is due for review by {page.review_by}, and you own it. "
         "Check that it is still correct and fix what is not. Then move review_by or clear it."
     )
-    return _wake(page, "page.review_due", text, {page.owner: "review_due"})
+    wake = _wake(page, "page.review_due", text, {page.owner: "review_due"})
+    if not page.outsiders_seat:
+        return wake
+    return replace(wake, metadata={**wake.metadata, OUTSIDERS_SEAT: page.outsiders_seat})
 
 
 def _wake(page: Page, event_type: str, text: str, to: Mapping[str, str]) -> Wake:
