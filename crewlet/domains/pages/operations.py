@@ -97,9 +97,10 @@ def _unknown_space(access: Access, text: str) -> Rejected:
 
 
 def _default_space(access: Access) -> str:
-    spaces = list(access.company.spaces)
-    own = access.company.space_of(access.by.seat) if access.by.seat else ""
-    return own or (spaces[0] if len(spaces) == 1 else "")
+    """Return the caller's innermost space, else the company's own or its only one, else ''."""
+    spaces = access.company.spaces
+    outermost = [key for key, area in spaces.items() if not area.unit_path or len(spaces) == 1]
+    return access.company.space_of(access.by.seat) or next(iter(outermost), "")
 
 
 def _check_seats(access: Access, args: CreatePage | ChangePage) -> None:
