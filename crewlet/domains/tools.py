@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from typing import Any, Final
+from typing import Any
 
-import msgspec
 from msgspec.structs import replace
 
 from crewlet.agents.insiders import from_insiders
@@ -15,6 +14,7 @@ from crewlet.domains.calls import OP_ID, OP_ID_SCHEMA, decoded, operator, refusa
 from crewlet.domains.parts import Access, DomainTool
 from crewlet.domains.register import used_by, withholds_reads
 from crewlet.domains.replies import reply_of, tool_text
+from crewlet.domains.tool_schema import schema_of
 from crewlet.statelog.answers import Surface, Written
 from crewlet.statelog.domain import Rejected
 from crewlet.statelog.envelope import SEAT, Author
@@ -22,8 +22,6 @@ from crewlet.statelog.refusals import BadParams, LogRefusal
 from crewlet.statelog.service import StateLogService
 from crewlet.tools.tool import Tool, ToolResult
 from crewlet.turn import Turn
-
-_DEFINITIONS: Final = "#/$defs/"
 
 
 class SeatTools:
@@ -121,10 +119,7 @@ async def _call(
 
 @cache
 def described(tool: DomainTool) -> Tool:
-    """The tool with its JSON schema. It has no references, which some providers refuse."""
-    schema = msgspec.json.schema(tool.args)
-    parameters = _resolved(schema, schema.pop("$defs", {}))
-    parameters.pop("description", None)
+    parameters = schema_of(tool.args)
     if tool.writes:
         parameters["properties"] = {**parameters["properties"], OP_ID: OP_ID_SCHEMA}
     return Tool(
@@ -136,18 +131,3 @@ def described(tool: DomainTool) -> Tool:
         key_argument=OP_ID if tool.writes else "",
         operation=tool.writes,
     )
-
-
-def _resolved(schema: Any, definitions: Mapping[str, Any]) -> Any:
-    if isinstance(schema, list):
-        return [_resolved(each, definitions) for each in schema]
-    if not isinstance(schema, dict):
-        return schema
-    own = {name: _resolved(each, definitions) for name, each in schema.items() if name != "$ref"}
-    if isinstance(choices := own.get("enum"), list) and all(type(one) is str for one in choices):
-        own.setdefault("type", "string")  # some providers refuse a schema without a type
-    if "$ref" not in schema:
-        return own
-    target = _resolved(definitions[schema["$ref"].removeprefix(_DEFINITIONS)], definitions)
-    target.pop("title", None)
-    return {**target, **own}

@@ -160,9 +160,8 @@ def _creation(args: PageWrite, followers: Followers | None) -> CreatePage:
 TOOLS: Final = (
     DomainTool(
         name="page_search",
-        description="Search the company's knowledge base (policies, runbooks, decisions). Use it "
-        "before you ask a colleague or write a new page. Give a few keywords; put an exact phrase "
-        "in double quotes. Hits come best first with a snippet; read one with page_get. "
+        description="Search the company's knowledge base (policies, runbooks, decisions) before "
+        'you ask a colleague or write a new page. Give a few keywords, or a "quoted phrase". '
         '`matched: "some"` means that no page has all the words. `indexing: true` means that '
         "the newest text is not searchable yet: check page_list before you write it anew.",
         args=SearchPages,
@@ -170,8 +169,7 @@ TOOLS: Final = (
     ),
     DomainTool(
         name="page_list",
-        description="List the pages of the knowledge base, without their text. Unlike search it "
-        "includes a page that was written a moment ago. If `next` is set, pass it as `after`.",
+        description="List the pages of the knowledge base, without their text.",
         args=PageList,
         run=_list,
     ),

@@ -64,29 +64,24 @@ async def _whole(access: Access, args: Get) -> Answer[Any]:
 TOOLS: Final = (
     DomainTool(
         name="work_list",
-        description="List items of the company's tracker: open ones, most urgent first, unless you "
-        "filter otherwise. `mine` is your work, `asked_of_me` has questions that wait for your "
-        "answer, and `unassigned` with `blocked: false` is work that you can take. `text` searches "
-        "titles and bodies: do that before you file something that may exist. `waits_for` names "
-        "the open items that block one. If `next` is not null, pass it as `after` for more.",
+        description="List items of the company's tracker; by default the open ones, most urgent "
+        "first. `unassigned` with `blocked: false` is work that you can take. Search with `text` "
+        "before you file something that may exist. `waits_for` names an item's open blockers.",
         args=ListItems,
         run=operations.list_items,
     ),
     DomainTool(
         name="work_get",
-        description="Read one item of the tracker: its body, latest comments, open `questions`, "
-        "parent, children, blockers, latest changes and what its turns have cost. Read an item "
-        "before you work on it. If a text ends in a `[cut: ...]` mark, ask for it with `whole`.",
+        description="Read an item with its comments, open questions, links, changes and cost. Do "
+        "so before you work on it. If a text ends in `[cut: ...]`, ask for it with `whole`.",
         args=Get,
         run=get,
     ),
     DomainTool(
         name="work_create",
-        description="File an item in the tracker and return its key. The assignee is woken with "
-        "the title and body and knows nothing else, so make the body complete. Use `parent` for a "
-        "part of a larger item, and `blocked_by` for work that must wait: its assignee is woken "
-        "again when the last blocker ends. You follow what you file and are woken when it "
-        "changes, so do not poll.",
+        description="File an item in the tracker. The assignee is woken with the title and body "
+        "and knows nothing else, and again when its last blocker ends. Changes to what you file "
+        "wake you, so do not poll.",
         args=Create,
         run=operations.create,
         writes=True,
@@ -96,20 +91,17 @@ TOOLS: Final = (
         description="Change an item. Give only what changes; null clears a field. To start on free "
         'work send `take: true` with `state: "doing"`: if that is refused as `taken`, the '
         "colleague in `by` has it, so leave it. To finish, set `state` to `review` or `done` and "
-        "say the result in `comment`. `assignee` hands it on. Lists take an object, never a bare "
-        'list: `labels: {"add": ["bug"]}`, `blocked_by: {"remove": ["ENG-3"]}`, '
-        '`followers: {"remove": ["me"]}`, or `{"set": [...]}`.',
+        "say the result in `comment`. Lists take `add` and `remove`, or `set`, never a bare list: "
+        '`followers: {"remove": ["me"]}`.',
         args=Update,
         run=operations.update,
         writes=True,
     ),
     DomainTool(
         name="work_comment",
-        description="Comment on an item. Each comment wakes its assignee and followers, so write "
-        "only what is news and never just thanks. `ask` puts a question to one colleague, with "
-        "`options` if it is a decision; it stays open until answered, and the answer wakes you, so "
-        "end your turn instead of waiting. To answer a question, give its comment number as "
-        "`answers`, and `choice` if it has options.",
+        description="Comment on an item, ask a colleague or answer a question. Each comment wakes "
+        "the assignee and followers, so write only news and never just thanks. The answer to your "
+        "question wakes you, so end your turn instead of waiting.",
         args=Comment,
         run=operations.comment,
         writes=True,

@@ -1,0 +1,56 @@
+"""Makes a tool's JSON schema. A model reads it in every round, so it is kept short. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+_DEFINITIONS: Final = "#/$defs/"
+_NULL: Final = {"type": "null"}
+_NO_LIMIT: Final = 10**9
+"""A bound from here on only protects the store."""
+
+
+def schema_of(args: type[Struct]) -> dict[str, Any]:
+    """The schema has no references, which some providers refuse.
+
+    It leaves out what tells a model nothing. The call still checks everything."""
+    schema = msgspec.json.schema(args)
+    return _short(schema, schema.pop("$defs", {}))
+
+
+def _short(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> dict[str, Any]:
+    own = dict(schema)
+    if "$ref" in own:
+        target = definitions[own.pop("$ref").removeprefix(_DEFINITIONS)]
+        own = {k: v for k, v in target.items() if k not in ("title", "description")} | own
+    if "anyOf" in own:
+        own |= _choices(own.pop("anyOf"), definitions, has_default="default" in own)
+    elif "properties" in own:
+        own["properties"] = {k: _short(v, definitions) for k, v in own["properties"].items()}
+    elif "items" in own:
+        own["items"] = _short(own["items"], definitions)
+    if "enum" in own and all(type(one) is str for one in own["enum"]):
+        own.setdefault("type", "string")  # some providers refuse a schema without a type
+    return {name: value for name, value in own.items() if _informs(name, value)}
+
+
+def _choices(
+    given: list[Any], definitions: Mapping[str, Any], *, has_default: bool
+) -> dict[str, Any]:
+    """Keep null only where it clears a field. A list is cleared with `set`."""
+    choices = [_short(one, definitions) for one in given]
+    if has_default or any(one.get("type") == "object" for one in choices):
+        choices = [one for one in choices if one != _NULL]
+    return choices[0] if len(choices) == 1 else {"anyOf": choices}
+
+
+def _informs(name: str, value: object) -> bool:
+    if name in ("default", "required", "minimum"):
+        return bool(value)
+    if name in ("maximum", "exclusiveMaximum"):
+        return isinstance(value, int) and value < _NO_LIMIT
+    return name not in ("minLength", "maxLength")
