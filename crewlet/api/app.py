@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cache, partial
 from typing import Final
+from urllib.parse import quote, unquote
 
 from starlette.exceptions import HTTPException
 from starlette.requests import HTTPConnection, Request
@@ -13,7 +14,7 @@ from starlette.routing import Route, Router, WebSocketRoute
 from starlette.types import Receive, Scope, Send
 
 from actors.admin import Refused
-from crewlet.api.domains import status_and_headers, write_args
+from crewlet.api.domains import path_args, status_and_headers, write_args
 from crewlet.api.guard import Login, error_response, guarded, json_body
 from crewlet.api.openapi import document
 from crewlet.api.origins import Origins
@@ -94,7 +95,15 @@ class _DomainRoutes:
         if domain.name not in self._routers:
             routes = _routes(self._runner, self._login, endpoints)
             self._routers[domain.name] = Router(routes, redirect_slashes=False, default=_not_found)
-        return await self._routers[domain.name](scope, receive, send)
+        routed = {**scope, "path": _with_escaped_slashes(scope)}
+        return await self._routers[domain.name](routed, receive, send)
+
+
+def _with_escaped_slashes(scope: Scope) -> str:
+    """The path with `%2F` kept, so that `eng%2FTitle` is one segment. `path_args` undoes it."""
+    raw = scope.get("raw_path") or quote(scope["path"]).encode()
+    segments = raw.partition(b"?")[0].decode("latin-1").split("/")
+    return "/".join(unquote(one).replace("%", "%25").replace("/", "%2F") for one in segments)
 
 
 def _routes(runner: VerbRunner, login: Login, endpoints: Sequence[Endpoint]) -> list[Route]:
@@ -131,7 +140,7 @@ async def _serve_verb(
         if not await login.authenticator.confirmed(grant):
             raise unauthorized()
     else:
-        args = dict(request.path_params)
+        args = path_args(request) if endpoint.domain else dict(request.path_params)
         for name, value in request.query_params.multi_items():
             if name in args:
                 raise Refused("bad_args", f"{name[:64]!r} is given twice", exit=2)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any, Final
+from urllib.parse import unquote
 
 import msgspec
 from starlette.requests import Request
@@ -13,11 +14,16 @@ from crewlet.domains.parts import DomainVerb
 IF_MATCH: Final = "if_match"
 
 
+def path_args(request: Request) -> dict[str, Any]:
+    """The arguments in a domain's path, whose segments are routed with `/` and `%` escaped."""
+    return {name: unquote(value) for name, value in request.path_params.items()}
+
+
 def write_args(request: Request, verb: DomainVerb, body: object) -> dict[str, Any]:
     """Join a write's body, its path and `If-Match`. Raises Refused if two of them disagree."""
     if not isinstance(body, dict):
         raise Refused("bad_args", "the body must be a JSON object", exit=2)
-    outside = dict(request.path_params)
+    outside = path_args(request)
     if (version := request.headers.get("if-match", "*").strip()) != "*":
         if IF_MATCH not in verb.args.__struct_encode_fields__:
             raise Refused("bad_args", f"{verb.name} takes no If-Match", exit=2)

@@ -23,7 +23,11 @@ MERGES: Final = 3
 """How often `edit` merges with changes that others saved meanwhile."""
 
 file_option = click.option(
-    "-f", "--file", type=click.File("rb"), help="Take the text from this file; - is standard input."
+    "-F",
+    "-f",
+    "--file",
+    type=click.File("rb"),
+    help="Take the text from this file; - is standard input.",
 )
 
 
