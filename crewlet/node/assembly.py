@@ -216,7 +216,7 @@ async def _start_logs(
         runner.service,
         core.current.get,
         core.queue,
-        core.broker.store,
+        core.broker,
         folder=core.current.folder,
         others=shared.fleet.others,
         runtime=runtime,

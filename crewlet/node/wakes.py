@@ -9,13 +9,14 @@ from typing import Final
 from actors.fleet.lease import WORKER
 from actors.runtime import SeatRuntime
 from crewlet.approvals.notify import Notifier
+from crewlet.broker.port import CompanyBroker
 from crewlet.company import Company
-from crewlet.coordination.store import Store
 from crewlet.outbound import Poster
 from crewlet.queue import Publisher
 from crewlet.statelog.service import StateLogService
 from crewlet.wakes.costs import ItemCosts
 from crewlet.wakes.duty import WakeDuty
+from crewlet.wakes.lost_costs import LostCosts
 from crewlet.wakes.people import PeopleNotices
 
 SINGLETON: Final = f"{WORKER}wakes"
@@ -31,7 +32,7 @@ class NodeWakes:
         service: StateLogService,
         company: Callable[[], Company],
         queue: Publisher,
-        store: Store,
+        broker: CompanyBroker,
         *,
         folder: Path,
         others: Callable[[], Awaitable[Sequence[str]]],
@@ -41,8 +42,11 @@ class NodeWakes:
         self._runtime = runtime
         notifier = Notifier(company, folder.absolute(), Poster(company, service.clock))
         self._notices = PeopleNotices(company, notifier)
-        self.singleton = WakeDuty(service, company, queue, store, self._notices.add, self._hand_off)
         self.costs = ItemCosts(service)
+        sweep = LostCosts(self.costs, broker, service.clock).run
+        self.singleton = WakeDuty(
+            service, company, queue, broker.store, self._notices.add, self._hand_off, sweep
+        )
         queue.add_listener(self.costs.on_event)
 
     async def _hand_off(self) -> None:

@@ -1,10 +1,10 @@
-"""The singleton `worker:wakes`: a feed for each log, and the reviews of pages."""
+"""The singleton `worker:wakes`: a feed for each log, the reviews of pages, and lost costs."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 import structlog
@@ -31,7 +31,8 @@ log = structlog.get_logger(__name__)
 class WakeDuty:
     """Create it before the service runs a domain. `published` is called with each delivery.
 
-    `hand_off` moves the singleton to another data node, if there is one."""
+    `hand_off` moves the singleton to another data node, if there is one. `sweep` runs beside the
+    feeds."""
 
     def __init__(
         self,
@@ -41,8 +42,10 @@ class WakeDuty:
         store: Store,
         published: Callable[[Delivery], None],
         hand_off: Callable[[], Awaitable[None]],
+        sweep: Callable[[SeatLease], Coroutine[Any, Any, None]],
     ) -> None:
         self._hand_off = hand_off
+        self._sweep = sweep
         self._service = service
         self._company = company
         self._feeds = {
@@ -57,6 +60,7 @@ class WakeDuty:
                 group.create_task(feed.run(lease))
             group.create_task(watch_reviews(self._service, self._company, lease))
             group.create_task(self._watch_copies())
+            group.create_task(self._sweep(lease))
 
     async def _watch_copies(self) -> None:
         """Other nodes answer the reads of a broken copy, so only its wakes would show the fault."""

@@ -63,6 +63,27 @@ def test_a_cost_that_is_stored_but_refused_counts_once_and_delays_no_turn(monkey
     in_scene(test, spend)
 
 
+def test_the_cost_of_a_turn_whose_node_died_is_recorded_once_by_the_next(monkeypatch) -> None:
+    async def test(scene) -> None:
+        await scene.new(assignee="dev")
+        monkeypatch.setattr(scene.first.node.state_logs, "write", dies_at_a_cost(scene))
+        await scene.comment("more")
+        await scene.replace_node("n2")
+        assert (await scene.item()).cost.turns == 1
+        await asyncio.sleep(300)
+        cost = (await scene.item()).cost
+        assert (cost.turns, cost.tokens) == (2, 200)
+        assert scene.first.node.state_logs.writes["tracker", "applied"] == 2  # each is swept once
+
+    def dies_at_a_cost(scene):
+        write = scene.first.node.state_logs.write
+        return lambda command, *args, **more: (
+            asyncio.Event().wait() if command.name == "turn" else write(command, *args, **more)
+        )
+
+    in_scene(test, spend)
+
+
 def test_an_answer_is_posted_once_and_closes_the_question() -> None:
     async def handler(scene, turn):
         if "yourself" in turn.text:
