@@ -20,6 +20,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "turns": "from a webhook to a settled turn: rate and latency, beside DBOS and Temporal",
     "agents": "a model round, a tool call and a log, beside pydantic-ai and openai-agents",
     "record": "the event store: its write rate, its cost in a publish and a turn, and a page",
+    "statelog": "reads, writes and catching up of the tracker's log, beside etcd and Redis",
     "completion": "the fenced write that records a finished turn",
     "idle": "CPU and memory of idle seats",
     "boot": "start and stop of a node with a thousand seats",

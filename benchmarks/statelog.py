@@ -1,0 +1,41 @@
+"""What a state log costs: reads, writes, catching up, and waking a seat, all with the tracker.
+
+The limits are an acknowledged append and bare SQLite. etcd and Redis run beside them where they are
+installed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from dataclasses import dataclass
+
+from benchmarks import statelog_catch_up, statelog_rates, statelog_wake
+from benchmarks.report import Report
+from benchmarks.statelog_rates import Rounds
+
+
+@dataclass(frozen=True)
+class Size:
+    servers: tuple[int, ...]
+    rounds: Rounds
+    wakes: int
+    records: int
+
+
+FULL = Size(servers=(1, 3), rounds=Rounds(count=7, span_s=0.1), wakes=60, records=1_000_000)
+QUICK = Size(servers=(1,), rounds=Rounds(count=1, span_s=0.005), wakes=2, records=500)
+
+
+def run(*, quick: bool) -> Report:
+    report = Report("statelog")
+    size = QUICK if quick else FULL
+    for servers in size.servers:
+        print(f"statelog: reads and writes, R{servers}", file=sys.stderr)
+        asyncio.run(statelog_rates.measure(report, servers, size.rounds))
+    statelog_rates.name_missing(report)
+    print("statelog: wakes", file=sys.stderr)
+    asyncio.run(statelog_wake.measure(report, size.wakes))
+    print(f"statelog: catching up {size.records:,} records", file=sys.stderr)
+    asyncio.run(statelog_catch_up.measure(report, size.records))
+    return report
