@@ -68,7 +68,7 @@ class Batch(Struct, kw_only=True):
 
 
 class _RolledBack(Exception):
-    """A statement of the domain ended the whole transaction."""
+    """The whole transaction must run again, with a savepoint for each record."""
 
 
 def apply_batch(
@@ -95,16 +95,17 @@ def apply_retained(db: apsw.Connection, domain: Domain) -> Batch:
 
 def _transaction(db: apsw.Connection, domain: Domain, run: Callable[[Fold], None]) -> Batch:
     failures: dict[Mark, Exception] = {}
+    savepoints = False  # they cost a seventh of a batch, and few records need to be undone
     while True:
         db.execute("BEGIN IMMEDIATE")
         try:
-            fold = Fold(db, domain, failures)
+            fold = Fold(db, domain, failures, savepoints=savepoints)
             run(fold)
             batch = fold.finish()
             db.execute("COMMIT")
             return batch
         except _RolledBack:
-            continue  # `failures` now names the record, so it is not run again
+            savepoints = True  # a record that raised is in `failures`, and is not run again
         finally:
             if db.in_transaction:
                 with contextlib.suppress(apsw.Error):  # keep the error that led here
@@ -115,9 +116,15 @@ class Fold:
     """One transaction of an applier."""
 
     def __init__(
-        self, db: apsw.Connection, domain: Domain, failures: dict[Mark, Exception]
+        self,
+        db: apsw.Connection,
+        domain: Domain,
+        failures: dict[Mark, Exception],
+        *,
+        savepoints: bool,
     ) -> None:
         self._db = db
+        self._savepoints = savepoints
         self._tables = schema.Writing(db)
         self._domain = domain
         start = schema.checkpoint(self._tables)
@@ -265,19 +272,22 @@ class Fold:
         """Write a record's rows and its ledger entry. Return None if the domain's code raised."""
         if mark in self._batch.failures:
             return None
-        self._db.execute("SAVEPOINT record")
+        if self._savepoints:
+            self._db.execute("SAVEPOINT record")
         try:
             entry = self._effect(record, own, mark, at_us)
-        except FAULTS:
+        except (*FAULTS, _RolledBack):
             raise
         except Exception as error:
             self._batch.failures[mark] = error
-            if not self._db.in_transaction:
+            if not (self._savepoints and self._db.in_transaction):
                 raise _RolledBack from error
             self._db.execute("ROLLBACK TO record; RELEASE record")
             return None
+        if self._savepoints:
+            self._db.execute("RELEASE record")
         self._db.execute(
-            "RELEASE record; INSERT OR REPLACE INTO log_ledger VALUES (?, ?, ?, ?, ?, ?, ?)",
+            "INSERT OR REPLACE INTO log_ledger VALUES (?, ?, ?, ?, ?, ?, ?)",
             (record.op, *mark, entry.subject, entry.request, entry.verdict, entry.result),
         )
         return entry
@@ -291,10 +301,14 @@ class Fold:
             self._open_or_close_gate(own, mark)
             return LedgerEntry(mark, record.subject, record.request, "applied", b"{}")
         stored = Stored(record, Position(self._domain.stream, *mark), at_us)
+        changes = self._db.total_changes()
         try:
             applied = self._domain.apply(self._tables, stored)
         except Rejected as no:
-            self._db.execute("ROLLBACK TO record")
+            if self._savepoints:
+                self._db.execute("ROLLBACK TO record")
+            elif self._db.total_changes() != changes or not self._db.in_transaction:
+                raise _RolledBack from no
             result = msgspec.json.encode((no.reason, str(no), no.details))
             return LedgerEntry(mark, record.subject, record.request, "rejected", result)
         self._keep(stored, applied)

@@ -132,6 +132,23 @@ def test_a_rejection_undoes_its_rows_and_is_repeated_from_the_ledger():
     assert (copy.read(LIST, Under()), len(copy.log)) == ({}, 1)
 
 
+@pytest.mark.parametrize("writes_first", [True, False])
+def test_a_rejection_within_a_batch_undoes_only_its_own_record(copy, writes_first):
+    def apply(tables, stored):
+        if stored.position.seq % 2:
+            return REGISTERS.apply(tables, stored)
+        if writes_first:
+            REGISTERS.apply(tables, stored)
+        raise Rejected("no", "not this one")
+
+    for key in "aabca":
+        copy.write(BUMP, Amount(key))
+    other = copy.replayed(with_apply(apply))
+    assert other.read(LIST, Under()) == {"a": 2, "b": 1}
+    verdicts = [row[0] for row in other.tables.all("SELECT verdict FROM log_ledger ORDER BY seq")]
+    assert verdicts == ["applied", "rejected", "applied", "rejected", "applied"]
+
+
 def test_a_record_decided_before_an_eviction_never_counts_after_it(copy):
     late = copy.propose(BUMP, Amount("a"))
     evict(copy, "tester")
