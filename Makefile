@@ -122,7 +122,7 @@ chaos-logs: $(STAMP)
 
 # All benchmarks take about half an hour. The extra `bench` installs the systems to compare with.
 # BENCH selects benchmarks; QUICK=--quick only checks that they run.
-BENCH ?= actors machine pull publish turns agents completion boot handoff simulate idle fleet
+BENCH ?= actors machine pull publish turns agents statelog completion boot handoff simulate idle fleet
 QUICK ?=
 bench: $(STAMP)
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[bench]'

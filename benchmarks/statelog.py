@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from dataclasses import dataclass
+from typing import Final
 
 from benchmarks import statelog_catch_up, statelog_rates, statelog_wake
 from benchmarks.report import Report
@@ -23,8 +24,8 @@ class Size:
     records: int
 
 
-FULL = Size(servers=(1, 3), rounds=Rounds(count=7, span_s=0.1), wakes=60, records=1_000_000)
-QUICK = Size(servers=(1,), rounds=Rounds(count=1, span_s=0.005), wakes=2, records=500)
+FULL: Final = Size(servers=(1, 3), rounds=Rounds(count=7, span_s=0.1), wakes=60, records=1_000_000)
+QUICK: Final = Size(servers=(1,), rounds=Rounds(count=1, span_s=0.005), wakes=2, records=500)
 
 
 def run(*, quick: bool) -> Report:
