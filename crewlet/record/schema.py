@@ -88,10 +88,16 @@ def entry_of(event: Event, body: bytes) -> Entry | None:
     return Entry(
         micros(row.at),
         row,
-        zlib.compress(body, 1) if len(body) > COMPRESS_ABOVE else body,
+        _compressed(body) if len(body) > COMPRESS_ABOVE else body,
         str(item or ""),
         tuple((model, Spend.of(rounds)) for model, rounds in spend.items()),
     )
+
+
+def _compressed(body: bytes) -> bytes:
+    """With zlib's default `memLevel`, getting its memory takes longer than compressing an event."""
+    compressor = zlib.compressobj(1, memLevel=6)
+    return compressor.compress(body) + compressor.flush()
 
 
 def packed(digits: str) -> bytes | str | None:

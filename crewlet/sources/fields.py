@@ -43,18 +43,26 @@ def obj(payload: object, *path: str) -> Payload:
 
 def text(payload: object, *path: str) -> str:
     """Return the whole string at `path`, or ''."""
-    value = at(payload, *path)
+    return _text(payload, path)
+
+
+def _text(value: object, path: tuple[str, ...]) -> str:
+    """Repeats the loop of `at`, because one webhook makes a hundred of these calls."""
+    for key in path:
+        if not isinstance(value, dict):
+            return ""
+        value = value.get(key)
     return value if isinstance(value, str) else ""
 
 
 def short(payload: object, *path: str) -> str:
     """Return the first MAX_TEXT characters of the string at `path`."""
-    return text(payload, *path)[:MAX_TEXT]
+    return _text(payload, path)[:MAX_TEXT]
 
 
 def name(payload: object, *path: str) -> str:
     """Return the string at `path` if it is printable, trimmed and at most 255 characters."""
-    value = text(payload, *path)
+    value = _text(payload, path)
     fits = len(value) <= _MAX_NAME and value.isprintable() and value.strip() == value
     return value if fits else ""
 
@@ -86,7 +94,7 @@ def names(payload: object, path: Iterable[str], key: str) -> list[str]:
 
 def moment(payload: object, *path: str) -> str:
     """Return the RFC 3339 time at `path` unchanged, or '' if it is not valid."""
-    value = short(payload, *path)
+    value = _text(payload, path)[:MAX_TEXT]
     if not value:
         return ""
     try:
