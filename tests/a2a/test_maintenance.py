@@ -18,7 +18,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.turns.completed import CompletedTurn
 from tests.a2a.test_channel import OPEN
-from tests.inbound.inbound_bench import START, Bench, letter, on_a_bench
+from tests.inbound.inbound_bench import START, Bench, on_a_bench, received
 
 COMPANY = """
 name: Company T
@@ -99,7 +99,7 @@ class Fixture:
 
 
 def asked(channel: Channel) -> ReceivedMessage:
-    return letter(wakes.request(channel))
+    return received(wakes.request(channel))
 
 
 def with_fixture(play: Callable[[Fixture], Awaitable[None]]) -> None:

@@ -20,9 +20,9 @@ from tests.agents.sessions import COMPANY, Board, call, calling, event, on_seat
 @pytest.mark.certifies(312)
 @on_seat
 async def test_a_model_must_have_read_of_an_unknown_outcome_before_it_may_repeat_the_call(seat):
-    first, twin, chosen = (call("comment", id, text="x") for id in ("c1", "c2", "c3"))
+    first, repeat, chosen = (call("comment", id, text="x") for id in ("c1", "c2", "c3"))
     session = await seat.open("a")
-    await session.log.append(calling(first, twin))
+    await session.log.append(calling(first, repeat))
     await seat.die_in(session, first)
     session = await seat.open("a")
     assert session.wrote and "outcome unknown" in session.log.summary()

@@ -58,7 +58,7 @@ def test_a_peer_that_is_not_installed_is_named(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.parametrize(("conversations", "steps"), [(1, 1 + 3 * 2), (20, 1 + 3 * 21)])
-def test_a_consumer_takes_a_step_for_each_drain_and_each_turn(
+def test_a_consumer_takes_a_step_for_each_batch_and_each_turn(
     conversations: int, steps: int
 ) -> None:
     assert machine.consume(3, conversations) == steps

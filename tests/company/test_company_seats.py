@@ -81,8 +81,8 @@ def test_resolve_depends_only_on_the_company(company: Company) -> None:
     assert ops is not None
     assert company.resolve("ops") == company.resolve("Ops Lead") == ops
     assert company.resolve(ops.agent_id) == ops
-    for nobody in ("", "OPS", "ops lead", "nobody", "Octo"):
-        assert company.resolve(nobody) is None
+    for unknown in ("", "OPS", "ops lead", "nobody", "Octo"):
+        assert company.resolve(unknown) is None
 
 
 def test_a_shared_role_name_resolves_to_no_seat() -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from actors.fleet.lease import Fence
 from actors.ports import Receipt
-from crewlet.broker import request_server as desk
+from crewlet.broker import request_server
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.memory import client as memory_client
 from crewlet.broker.memory import log as memory_log
@@ -28,7 +28,7 @@ from crewlet.broker.memory.store import MemoryStore, MemoryWatch, Shelf
 from crewlet.broker.request_server import ReplyCollector
 from crewlet.coordination.store import LEASES, Bucket, Conflict
 from crewlet.testing.conformance import broker_cases, leased_cases, store_cases
-from tests.conformance import twin_run
+from tests.conformance import memory_run
 
 CASES = {case.name: case for case in (*broker_cases, *leased_cases, *store_cases)}
 Plant = Callable[[pytest.MonkeyPatch], None]
@@ -158,11 +158,11 @@ _write, _record, _pump = Shelf.write, MemoryStore.record, MemoryWatch._pump
 _hand_back, _bury, _publish = MemoryMailbox.hand_back, MemoryBroker.bury, MemoryBroker.publish
 
 PLANTS: dict[str, tuple[Plant, str]] = {
-    "a hand-back goes behind": (
+    "a requeue goes behind": (
         _replace(MemoryMailbox, "hand_back", _hand_back_behind),
         "a_hand_back_is_confirmed_at_the_head",
     ),
-    "a hand-back is free": (
+    "a requeue is not counted": (
         _replace(MemoryMailbox, "hand_back", _free_hand_back),
         "the_count_rises_by_one_and_outlives_the_client",
     ),
@@ -190,7 +190,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(memory_mailbox, "ACK_WINDOW_S", 60.0),
         "the_ack_window_is_thirty_minutes",
     ),
-    "the broker's limit is the budget": (
+    "the broker's limit is the delivery limit": (
         _replace(memory_mailbox, "MAX_DELIVER", 25),
         "the_broker_bounds_deliveries_above_the_budget",
     ),
@@ -202,7 +202,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(memory_log.Namespace, "known", lambda self, message_id, now: None),
         "a_repeated_message_id_is_stored_once",
     ),
-    "a letter is stored twice": (
+    "a dead letter is stored twice": (
         _replace(MemoryBroker, "bury", _bury_without_end),
         "given_up_twice_it_is_stored_once",
     ),
@@ -230,7 +230,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         ),
         "a_pattern_over_every_namespace_is_refused",
     ),
-    "a handler's failure is everybody's": (
+    "a handler's failure reaches other subscribers": (
         _replace(MemoryBroadcasts, "tell", _tell_inline),
         "a_handler_that_raises_hurts_nobody",
     ),
@@ -270,19 +270,19 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(MemoryStore, "record", _record_over),
         "of_racing_completions_one_is_recorded",
     ),
-    "a watch does not say what was there": (
+    "a watch omits the initial rows": (
         _replace(MemoryWatch, "again", lambda self, entries: None),
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
-    "a watch tells the last first": (
+    "a watch reports in reverse": (
         _replace(MemoryWatch, "_pump", _pump_backwards),
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
-    "a watch tells of no deletion": (
+    "a watch omits deletions": (
         _replace(Shelf, "remove", lambda self, key: self._entries.pop(key, None)),
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
-    "a closed watch is told on": (
+    "a closed watch keeps reporting": (
         _replace(MemoryWatch, "end", lambda self: None),
         "a_closed_watch_hears_nothing",
     ),
@@ -294,19 +294,19 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(memory_store, "checked_key", lambda key: key),
         "a_bad_key_is_refused_by_every_verb",
     ),
-    "only the first who serves is asked": (
+    "only the first responder is asked": (
         _replace(MemoryRequestReply, "serve", _serve_alone),
         "every_server_answers_across_clients",
     ),
     "answers come one after another": (
-        _replace(desk, "AT_A_TIME", 1),
+        _replace(request_server, "AT_A_TIME", 1),
         "a_slow_question_delays_no_other_of_its_server",
     ),
     "any number of answers at a time": (
-        _replace(desk, "AT_A_TIME", 10**9),
+        _replace(request_server, "AT_A_TIME", 10**9),
         "sixty_four_answers_at_a_time_and_the_rest_waits",
     ),
-    "closing cuts": (
+    "closing cancels replies in progress": (
         _replace(MemoryServed, "close", _close_at_once),
         "closing_waits_for_the_answers_under_way",
     ),
@@ -314,7 +314,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(MemoryServed, "close", _never_close),
         "a_closed_server_is_no_longer_asked",
     ),
-    "a question is mail": (
+    "a request is stored as a message": (
         _replace(MemoryClient, "ask", _ask_by_mail),
         "a_mailbox_of_the_same_name_neither_sees_nor_answers",
     ),
@@ -322,7 +322,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(ReplyCollector, "end", lambda self: None),
         "an_asker_has_as_many_answers_as_it_wants_and_at_once",
     ),
-    "the sweep takes what is out": (
+    "the sweep takes messages in flight": (
         _replace(MemoryMailbox, "stuck", _sweep_everything),
         "nothing_is_swept_while_anything_is_in_flight",
     ),
@@ -343,9 +343,9 @@ PLANTS: dict[str, tuple[Plant, str]] = {
 
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("plant", PLANTS)
-def test_the_case_sees_the_plant(plant: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_case_detects_the_fault(plant: str, monkeypatch: pytest.MonkeyPatch) -> None:
     spoil, name = PLANTS[plant]
-    twin_run.run(CASES[name])
+    memory_run.run(CASES[name])
     spoil(monkeypatch)
     with pytest.raises((AssertionError, LookupError, ValueError, TimeoutError, RuntimeError)):
-        twin_run.run(CASES[name])
+        memory_run.run(CASES[name])

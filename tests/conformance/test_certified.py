@@ -9,29 +9,29 @@ import pytest
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.settings import Kind
 from crewlet.testing.conformance import broker_cases, leased_cases, store_cases
-from tests.conformance import test_real, test_twin, twin_run
+from tests.conformance import memory_run, test_memory, test_real
 
-RUN_AS = {"memory": "twin", "nats": "external", "embedded": "embedded"}
+RUN_AS = {"memory": "memory", "nats": "external", "embedded": "embedded"}
 """The suite's name for each value of `stream.type`."""
 
 
 @pytest.mark.certifies(2)
 def test_every_kind_of_the_settings_is_certified() -> None:
     assert set(get_args(Kind)) == set(RUN_AS)
-    assert set(RUN_AS.values()) == {"twin", *test_real.LINES}
+    assert set(RUN_AS.values()) == {"memory", *test_real.LINES}
 
 
 @pytest.mark.certifies(2)
 def test_all_run_the_same_cases() -> None:
     """Every broker runs every case, except those that need real restarts or virtual time."""
-    everybody = {
+    common = {
         case.name for case in (*broker_cases, *leased_cases, *store_cases) if case.needs is None
     }
-    twin = {one.id for one in test_twin.CASES}
-    assert everybody <= twin
+    in_memory = {one.id for one in test_memory.CASES}
+    assert common <= in_memory
     for broker in test_real.LINES:
         ids = {one.id.removeprefix(f"{broker}-") for one in test_real.CASES}
-        assert everybody <= ids
+        assert common <= ids
 
 
 def test_each_table_reads_only_its_own_kind_of_mailbox(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -44,7 +44,7 @@ def test_each_table_reads_only_its_own_kind_of_mailbox(monkeypatch: pytest.Monke
 
     def epochs_of(case):
         epochs.clear()
-        twin_run.run(case)
+        memory_run.run(case)
         return epochs
 
     monkeypatch.setattr(MemoryClient, "fetch", noting)

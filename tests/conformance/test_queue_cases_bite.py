@@ -21,7 +21,7 @@ from crewlet.queue import batch, event_queue
 from crewlet.queue.event_queue import EventQueue
 from crewlet.queue.publisher import Publisher
 from crewlet.testing.conformance import queue_cases
-from tests.conformance import queue_twin
+from tests.conformance import queue_memory
 
 CASES = {case.name: case for case in queue_cases}
 Plant = Callable[[pytest.MonkeyPatch], None]
@@ -50,20 +50,20 @@ def _unquiesce_and_lift(machine: Consumer, given: signals.Unquiesce) -> None:
     Consumer._on_unquiesce(machine, given)
 
 
-def _by_arrival(letters: Sequence[ReceivedMessage]) -> Sequence[Partition]:
-    keys = dict.fromkeys(letter.key for letter in letters)
-    return [Partition(key, tuple(one for one in letters if one.key == key)) for key in keys]
+def _by_arrival(messages: Sequence[ReceivedMessage]) -> Sequence[Partition]:
+    keys = dict.fromkeys(message.key for message in messages)
+    return [Partition(key, tuple(one for one in messages if one.key == key)) for key in keys]
 
 
-def _slide(gathered: BatchCollector, letters: Any, now: float, options: BatchOptions) -> None:
-    _add(gathered, letters, now, options)
-    gathered._deadline = now + options.window_s
+def _slide(collector: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
+    _add(collector, messages, now, options)
+    collector._deadline = now + options.window_s
 
 
 def _first_options(
-    gathered: BatchCollector, letters: Any, now: float, options: BatchOptions
+    collector: BatchCollector, messages: Any, now: float, options: BatchOptions
 ) -> None:
-    _add(gathered, letters, now, gathered.__dict__.setdefault("first", options))
+    _add(collector, messages, now, collector.__dict__.setdefault("first", options))
 
 
 def _fold_each(partition: Partition) -> batch.Batch:
@@ -99,7 +99,7 @@ _add, _batch_of = BatchCollector.add, event_queue.batch_of
 PLANTS: dict[str, tuple[Plant, str]] = {
     "a hold holds nothing": (_on(signals.Hold, _nothing), "a_hold_buffers_in_the_mailbox"),
     "one lift lifts all": (_on(signals.Lift, _lift_all), "a_hold_ends_with_its_last_reason"),
-    "a quiesce is nothing": (_on(signals.Quiesce, _nothing), "quiesce_and_unquiesce"),
+    "a quiesce has no effect": (_on(signals.Quiesce, _nothing), "quiesce_and_unquiesce"),
     "an unquiesce lifts holds": (
         _on(signals.Unquiesce, _unquiesce_and_lift),
         "unquiesce_leaves_the_holds",
@@ -112,15 +112,15 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(EventQueue, "pause_delivery", _no_pause),
         "pause_delivery_blocks_dispatch_but_accepts_publish",
     ),
-    "nobody is waited for": (
+    "running handlers are not waited for": (
         _replace(EventQueue, "wait_for_handlers", _no_handlers),
         "wait_for_handlers_counts_those_that_run",
     ),
-    "a stop leaves mail in hand": (
+    "a stop leaves messages in flight": (
         _replace(SeatRuntime, "drain", _no_drain),
         "stop_hands_back_what_it_cuts",
     ),
-    "no budget is ever spent": (
+    "the delivery limit is never reached": (
         _replace(budget, "is_last_delivery", lambda delivery: False),
         "exhausted_redeliveries_dead_letter_the_event",
     ),
@@ -149,7 +149,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(event_queue, "batch_of", _fold_each),
         "a_batch_at_mixed_counts_reports_each_and_the_smallest",
     ),
-    "no key is one key": (
+    "keyless events share a key": (
         _replace(batch, "_key_of", lambda event, key: "all"),
         "a_key_that_fails_merges_nothing",
     ),
@@ -157,7 +157,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         _replace(Publisher, "_tell", _tell_and_raise),
         "a_listener_that_fails_prevents_nothing",
     ),
-    "no listener is told": (
+    "no listener is called": (
         _replace(Publisher, "_tell", lambda self, topic, event: None),
         "a_publish_listener_sees_every_publish",
     ),
@@ -170,9 +170,9 @@ PLANTS: dict[str, tuple[Plant, str]] = {
 
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("plant", PLANTS)
-def test_the_case_sees_the_plant(plant: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_case_detects_the_fault(plant: str, monkeypatch: pytest.MonkeyPatch) -> None:
     spoil, name = PLANTS[plant]
-    queue_twin.run(CASES[name])
+    queue_memory.run(CASES[name])
     spoil(monkeypatch)
     with pytest.raises((AssertionError, LookupError, ValueError, TimeoutError, RuntimeError)):
-        queue_twin.run(CASES[name])
+        queue_memory.run(CASES[name])

@@ -8,7 +8,7 @@ import pytest
 
 from crewlet.broker.settings import Kind
 from crewlet.testing.conformance import broker_cases, queue_cases, store_cases
-from tests.conformance import test_queue_real, test_queue_twin
+from tests.conformance import test_queue_memory, test_queue_real
 from tests.conformance.test_certified import RUN_AS
 
 EVERYBODY = {case.name for case in queue_cases if case.needs != "virtual_time"}
@@ -17,19 +17,19 @@ EVERYBODY = {case.name for case in queue_cases if case.needs != "virtual_time"}
 @pytest.mark.certifies(2)
 def test_every_kind_of_the_settings_is_certified() -> None:
     assert set(get_args(Kind)) == set(RUN_AS)
-    assert set(RUN_AS.values()) == {"twin", *test_queue_real.LINES}
+    assert set(RUN_AS.values()) == {"memory", *test_queue_real.LINES}
 
 
 @pytest.mark.certifies(2)
 def test_all_run_the_same_cases() -> None:
     """Every broker runs every case, except that 30 minutes of backoff run only in memory."""
-    assert {one.id for one in test_queue_twin.CASES} == {case.name for case in queue_cases}
+    assert {one.id for one in test_queue_memory.CASES} == {case.name for case in queue_cases}
     ids = {one.id for one in test_queue_real.CASES}
     assert ids == {f"{broker}-{name}" for broker in test_queue_real.LINES for name in EVERYBODY}
 
 
-def test_what_a_broker_does_not_keep_is_a_case_with_a_reason() -> None:
-    for known in (test_queue_real.KNOWN, test_queue_twin.KNOWN):
+def test_every_known_failure_names_a_case_and_a_reason() -> None:
+    for known in (test_queue_real.KNOWN, test_queue_memory.KNOWN):
         assert set(known) <= EVERYBODY
         assert all(len(reason) > 40 for reason in known.values())
 

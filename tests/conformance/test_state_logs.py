@@ -8,7 +8,7 @@ import pytest
 
 from crewlet.broker.memory import MemoryBroker
 from crewlet.testing.conformance import log_cases
-from tests.conformance import twin_run
+from tests.conformance import memory_run
 from tests.conformance.real_harness import RealHarness
 from tests.conformance.test_cluster_real import members
 from tests.conformance.test_leaf_real import leaf
@@ -31,7 +31,7 @@ def test_in_memory(case):
     for seed, duplicates_first in enumerate((False, True)):
         broker = MemoryBroker()
         broker.logs.duplicates_first = duplicates_first
-        twin_run.run(case, seed=seed, broker=broker)
+        memory_run.run(case, seed=seed, broker=broker)
 
 
 @pytest.mark.parametrize(

@@ -16,11 +16,11 @@ from tests.broker.real import serving
 Play = Callable[[Store, Store], Awaitable[None]]
 """The body of a test. It gets the stores of two nodes."""
 
-both = pytest.mark.parametrize("kind", ["twin", "jetstream"])
+both = pytest.mark.parametrize("kind", ["memory", "jetstream"])
 
 
 def run(kind: str, folder: Path, play: Play) -> None:
-    if kind == "twin":
+    if kind == "memory":
         for seed in range(3):
             run_virtual(lambda: _in_memory(play), seed=seed)
     else:

@@ -54,7 +54,7 @@ def test_an_unchanged_row_is_not_written(tmp_path):
         assert await update(spy, lambda _: (7, False)) == Updated(7, revision, written=False)
         assert spy.calls == ["get", "get"]
 
-    run("twin", tmp_path, play)
+    run("memory", tmp_path, play)
 
 
 def test_a_known_row_replaces_only_the_first_read(tmp_path):
@@ -65,7 +65,7 @@ def test_a_known_row_replaces_only_the_first_read(tmp_path):
         assert (await update(spy, known=stale)).value == 3
         assert spy.calls == ["create", "update", "update", "get", "update"]
 
-    run("twin", tmp_path, play)
+    run("memory", tmp_path, play)
 
 
 def test_too_many_conflicts_raise_store_unavailable(tmp_path):
@@ -76,7 +76,7 @@ def test_too_many_conflicts_raise_store_unavailable(tmp_path):
         assert spy.calls.count("get") == 3
         assert (await one.get(CONFIG, "n")).value == b"0"
 
-    run("twin", tmp_path, play)
+    run("memory", tmp_path, play)
 
 
 def test_a_write_with_an_unknown_result_is_not_repeated(tmp_path):
@@ -88,4 +88,4 @@ def test_a_write_with_an_unknown_result_is_not_repeated(tmp_path):
             await update(Spy(one, create=lose_the_reply))
         assert (await one.get(CONFIG, "n")).value == b"1"
 
-    run("twin", tmp_path, play)
+    run("memory", tmp_path, play)

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 
 from crewlet.testing import run_virtual
 from tests.differential.pace import Followed, Pace, Recorded
-from tests.differential.worlds import Real, Twin, World
+from tests.differential.worlds import InMemory, Real, World
 
 SHOWN: Final = 400
 
@@ -68,12 +68,12 @@ class Bench:
 
         times, wanted = self._runner.run(on_the_server())
 
-        async def on_the_twin() -> list[Any]:
-            player = make(Twin(), Followed(times), prefix)
+        async def in_memory() -> list[Any]:
+            player = make(InMemory(), Followed(times), prefix)
             await player.play(script)
             return player.lines
 
-        return parted(wanted, run_virtual(on_the_twin))
+        return parted(wanted, run_virtual(in_memory))
 
 
 def parted(wanted: list[Any], seen: list[Any]) -> str | None:

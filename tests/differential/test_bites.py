@@ -45,7 +45,7 @@ IN_ORDER: Final[Script] = (
 )
 
 FAULTS: Final[dict[str, tuple[str, Callable[..., Any], Script]]] = {
-    "a hand-back overtakes those before it": (
+    "a requeue overtakes earlier ones": (
         "hand_back",
         _last_first,
         IN_ORDER,

@@ -24,7 +24,7 @@ Ping: TypeAlias = Callable[[], Awaitable[None]]
 SETTLED_S: Final = 0.2
 """nats-server stores delivery counts with a short delay, and an earlier kill loses a count."""
 
-NOBODY_S: Final = 0.03
+QUIET_S: Final = 0.03
 """How long to wait for a parked fetch that is not expected to finish."""
 
 _FAR: Final = 1 << 40
@@ -57,7 +57,7 @@ class World(Protocol):
         """Wait as long as a delivery currently takes. `ping` sends a message and awaits it."""
 
 
-class Twin:
+class InMemory:
     """`MemoryBroker` in virtual time."""
 
     quiet_s: Final = 1e-4
@@ -88,7 +88,7 @@ class Twin:
 class Real:
     """A dedicated nats-server that runs many scripts in sequence."""
 
-    quiet_s: Final = NOBODY_S
+    quiet_s: Final = QUIET_S
 
     def __init__(self, server: MortalServer) -> None:
         self._server = server

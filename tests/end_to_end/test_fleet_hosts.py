@@ -65,7 +65,7 @@ def test_three_hosts_are_three_members_of_one_cluster() -> None:
     assert len({(one.name, one.peers, one.secret_file) for one in clusters}) == 1
     for at, cluster in enumerate(clusters, 1):
         assert cluster.peers[at - 1] == f"{HOSTS[f'HOST_{at}']}:{cluster.port}"
-        assert cluster.host == "0.0.0.0", "nobody outside of the container reaches it"
+        assert cluster.host == "0.0.0.0", "loopback is unreachable from other containers"
 
 
 def test_the_ports_that_are_published_are_those_that_are_listened_on() -> None:

@@ -144,7 +144,9 @@ class Colleagues:
         return [SeatView(handle="qa", name="Quality", goal="Nothing ships broken")]
 
 
-def at_a_desk(asks: Asks, play: Callable[[Turn, TurnRegistry], Awaitable[Outcome]]) -> Outcome:
+def run_with_context(
+    asks: Asks, play: Callable[[Turn, TurnRegistry], Awaitable[Outcome]]
+) -> Outcome:
     async def main() -> Outcome:
         from crewlet.events import Trace
 
@@ -168,7 +170,7 @@ def test_a_question_ends_the_turn_and_a_refusal_goes_to_the_model() -> None:
         async with models.serving():
             return await build_handler(HandlerSpec(openai=endpoint(models.url)))(turn)
 
-    outcome = at_a_desk(colleagues, play)
+    outcome = run_with_context(colleagues, play)
     assert isinstance(outcome, Ack) and "asked qa" in (outcome.answer or "")
     assert colleagues.asked == [("qa", "Is 1.2 fit to go?")]
     assert models.seen[1]["messages"][3]["content"] == "refused: there is no seat nobody"
@@ -191,7 +193,7 @@ def test_an_operator_stops_the_turn_between_two_rounds() -> None:
         assert len(models.seen) == 2
         return Ack()
 
-    at_a_desk(Colleagues(), play)
+    run_with_context(Colleagues(), play)
 
 
 # -- outages --------------------------------------------------------------------------

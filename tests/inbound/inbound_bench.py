@@ -13,7 +13,7 @@ from crewlet import topics
 from crewlet.events import Event, Trace, decode, encode
 from crewlet.inbound.followers import Followers
 from crewlet.queue import Publisher
-from crewlet.queue import decode as letters
+from crewlet.queue import decode as decoding
 from crewlet.testing import MemoryBroker, run_virtual
 from crewlet.turns.ledger import Ledger
 
@@ -84,12 +84,12 @@ def event(id: str, *, key: str = "chat:C1", minute: int = 0, text: str = "hello"
     )
 
 
-def letter(event: Event, position: int = 1, count: int | None = 1) -> ReceivedMessage:
+def received(event: Event, position: int = 1, count: int | None = 1) -> ReceivedMessage:
     box = topics.inbox_of("dev")
-    return letters.read(Delivery(box, encode(event), count, position, f"{position}/{count}"))
+    return decoding.read(Delivery(box, encode(event), count, position, f"{position}/{count}"))
 
 
 def partition(*events: Event, count: int | None = 1) -> Partition:
     """Build a partition of one conversation, as a consumer would."""
-    made = tuple(letter(one, position, count) for position, one in enumerate(events, 1))
+    made = tuple(received(one, position, count) for position, one in enumerate(events, 1))
     return Partition(made[0].key, made)

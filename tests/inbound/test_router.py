@@ -26,7 +26,7 @@ from crewlet.events.bodies import (
 )
 from crewlet.events.ids import derived_id
 from crewlet.inbound.router import Router
-from crewlet.queue import decode as letters
+from crewlet.queue import decode as decoding
 from crewlet.sources.skip_reasons import (
     NO_PARSER,
     NO_SEAT,
@@ -101,7 +101,7 @@ class RouterRig:
         )
 
     async def route(self, event: Event) -> Outcome:
-        one = letters.read_alone(Delivery(topics.inbound(), encode(event), 1, 1, "1"))
+        one = decoding.read_alone(Delivery(topics.inbound(), encode(event), 1, 1, "1"))
         return await self.router.run(Partition(one.key, (one,)))
 
     async def waiting(self) -> dict[str, int]:
@@ -155,7 +155,7 @@ def test_a_notification_carries_the_keys_time_and_trace_of_its_delivery() -> Non
         cause = delivery()
         await rig.route(cause)
         (wake,) = await rig.bench.mail(topics.inbox_of("dev"))
-        assert letters.partition_key(wake) == letters.conversation_identity(wake) == CONVERSATION
+        assert decoding.partition_key(wake) == decoding.conversation_identity(wake) == CONVERSATION
         assert (wake.timestamp, wake.source) == (START, "github")
         assert wake.trace.trace_id == cause.trace.trace_id
         assert wake.trace.parent_span_id == cause.trace.span_id

@@ -51,7 +51,7 @@ def _run(names: Sequence[str], jobs: int) -> int:
         caught = 0
         for verdict in (future.result() for future in verdicts):
             caught += verdict.caught
-            print(f"{verdict.word:<9} {verdict.mutant.name:<36} {verdict.why[:120]}", flush=True)
+            print(f"{verdict.result:<9} {verdict.mutant.name:<36} {verdict.why[:120]}", flush=True)
     finally:
         campaign.end()
     differences = baseline.differences(MUTANTS.values())

@@ -31,15 +31,15 @@ _PLUGINS: Final = (
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """`word` is "caught" or names the problem. `why` is the test's failure, or other detail."""
+    """`result` is "caught" or names the problem. `why` is the test's failure, or other detail."""
 
     mutant: Mutant
-    word: str
+    result: str
     why: str = ""
 
     @property
     def caught(self) -> bool:
-        return self.word == CAUGHT
+        return self.result == CAUGHT
 
 
 class Campaign:
@@ -82,18 +82,18 @@ def judged(mutant: Mutant, report: Report) -> Verdict:
     if report.broken:
         return Verdict(mutant, "broken", f"the patch itself raised: {report.broken[0]}")
     failed = report.failed
-    blind = [case for case in mutant.cases if not _among(case, set(failed))]
-    if not blind:
+    not_failed = [case for case in mutant.cases if not _among(case, set(failed))]
+    if not not_failed:
         hung = [test for test in failed.values() if test.error.startswith("Failed: Timeout")]
         if hung:
             return Verdict(mutant, "hung", f"{hung[0].id}: timed out instead of failing")
-        if astray := [test for test in failed.values() if "Warning:" in test.error.split()[0]]:
-            return Verdict(mutant, "elsewhere", astray[0].error)
+        if warned := [test for test in failed.values() if "Warning:" in test.error.split()[0]]:
+            return Verdict(mutant, "elsewhere", warned[0].error)
         return Verdict(mutant, CAUGHT, next(iter(failed.values())).error)
     others = [test for test in report.tests if test.outcome != "passed"]
     if not report.tests or others:
         return Verdict(mutant, "elsewhere", others[0].error if others else "the run was aborted")
-    return Verdict(mutant, "survived", blind[0])
+    return Verdict(mutant, "survived", not_failed[0])
 
 
 def run(cases: tuple[str, ...], mutant: str) -> Report:

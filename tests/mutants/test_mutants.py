@@ -20,20 +20,20 @@ from tests.mutants.report import Report, Test
 
 PROMISED = """
     free-defer head-replay-after-nak headroom-folded-by-max linger-slides detach-drops-the-pull
-    hold-keyed-by-topic-only budget-off-by-one unconfirmed-nak dead-letter-without-term
-    partition-stands-by-arrival ack-before-completion ledger-is-not-asked defer-omitted
-    defer-by-republish rest-handed-back-in-reverse failure-returns-at-the-head backoff-is-flat
-    cancelled-fetch-is-not-unsubscribed max-deliver-is-the-budget dead-letter-after-term
-    publish-before-ensure one-failure-naks-the-drain newest-conversation-first
+    hold-keyed-by-topic-only delivery-limit-off-by-one unconfirmed-nak dead-letter-without-term
+    partition-is-sorted-by-arrival ack-before-completion ledger-is-not-checked defer-omitted
+    defer-by-republish rest-is-requeued-in-reverse failure-returns-at-the-head backoff-is-flat
+    cancelled-fetch-is-not-unsubscribed max-deliver-equals-delivery-limit dead-letter-after-term
+    publish-before-ensure one-failure-naks-the-batch newest-conversation-first
     hold-ignored-while-collecting handler-exceptions-escape
 """
 
 EACH_TIME = (
     "free-defer",
-    "budget-off-by-one",
+    "delivery-limit-off-by-one",
     "headroom-folded-by-max",
     "hold-keyed-by-topic-only",
-    "ledger-is-not-asked",
+    "ledger-is-not-checked",
     "newest-conversation-first",
 )
 
@@ -77,7 +77,7 @@ def test_every_test_that_a_mutant_names_exists() -> None:
     assert found.returncode == 0, found.stdout[-2000:] + found.stderr[-2000:]
 
 
-# -- planting -------------------------------------------------------------------------
+# -- patching -------------------------------------------------------------------------
 
 
 class Thing:
@@ -158,7 +158,7 @@ PASSED = Test("b.py::u", "call", "passed")
 
 
 @pytest.mark.parametrize(
-    ("report", "word"),
+    ("report", "result"),
     [
         (Report(FAILED), "caught"),
         (Report([FAILED[0], PASSED]), "elsewhere"),
@@ -173,15 +173,15 @@ PASSED = Test("b.py::u", "call", "passed")
     ids=lambda given: given if isinstance(given, str) else "",
 )
 def test_a_mutant_is_caught_only_if_its_tests_fail_in_their_calls(
-    report: Report, word: str
+    report: Report, result: str
 ) -> None:
-    assert judged(ONE, report).word == word
+    assert judged(ONE, report).result == result
 
 
 def test_a_test_that_fails_without_the_mutant_catches_nothing() -> None:
     campaign = Campaign(1)
     campaign._run_clean = lambda cases: Report(FAILED)  # type: ignore[method-assign]
-    assert campaign.judge(ONE).result().word == "unclean"
+    assert campaign.judge(ONE).result().result == "unclean"
     campaign.end()
 
 
@@ -189,7 +189,7 @@ def test_an_unknown_name_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     assert command.main(["no-such-fault"]) == 2
     assert "no-such-fault" in capsys.readouterr().err
     assert command.main(["--list", "free-defer"]) == 0
-    assert "free-defer (twin; contract 12, 40)" in capsys.readouterr().out
+    assert "free-defer (memory-broker; contract 12, 40)" in capsys.readouterr().out
 
 
 # -- running --------------------------------------------------------------------------
@@ -222,7 +222,7 @@ def test_a_sample_mutant_is_caught(name: str) -> None:
     campaign = Campaign(1)
     verdict = campaign.judge(MUTANTS[name]).result()
     campaign.end()
-    assert verdict.caught, f"{verdict.word}: {verdict.why}"
+    assert verdict.caught, f"{verdict.result}: {verdict.why}"
 
 
 @pytest.mark.long

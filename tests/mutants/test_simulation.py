@@ -15,7 +15,7 @@ from tests.mutants.mutant import Mutant
 from tests.simulation.planned import played
 from tests.simulation.test_table import PROMISED
 
-TIERS = ("simulation", "promises", "teeth")
+TIERS = ("simulation", "promises", "invariants")
 SEEN = [mutant for mutant in MUTANTS.values() if mutant.tier in TIERS]
 
 

@@ -55,7 +55,7 @@ class Bench:
         return [decode(delivery.body) for delivery in deliveries]
 
 
-def on_the_twin(play: Callable[[Bench], Coroutine[Any, Any, None]]) -> None:
+def run_in_memory(play: Callable[[Bench], Coroutine[Any, Any, None]]) -> None:
     async def main() -> None:
         bench = Bench()
         await bench.client.start()
@@ -66,7 +66,7 @@ def on_the_twin(play: Callable[[Bench], Coroutine[Any, Any, None]]) -> None:
 
 
 @pytest.mark.certifies(48, 175, 207)
-def test_an_event_is_stamped_on_a_copy_stored_and_told() -> None:
+def test_a_stamped_copy_is_stored_and_passed_to_listeners() -> None:
     async def play(bench: Bench) -> None:
         made = event()
         published = await bench.queue.publish(BOX.topic, made)
@@ -76,7 +76,7 @@ def test_an_event_is_stamped_on_a_copy_stored_and_told() -> None:
         assert bench.heard == [(BOX.topic, published.event)]
         assert await bench.stored() == [published.event]
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(175)
@@ -85,11 +85,11 @@ def test_an_origin_is_never_written_over() -> None:
         relayed = event().stamped("far-away")
         assert (await bench.queue.publish(BOX.topic, relayed)).event is relayed
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(207)
-def test_listeners_hear_after_the_broker_has_the_event_and_not_before() -> None:
+def test_listeners_are_called_after_the_event_is_stored() -> None:
     async def play(bench: Bench) -> None:
         waiting: list[int] = []
         box = bench.broker.mailbox(BOX)
@@ -100,12 +100,12 @@ def test_listeners_hear_after_the_broker_has_the_event_and_not_before() -> None:
             await bench.queue.publish(BOX.topic, event("e2"), within_s=1.0)
         assert waiting == [1]
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(207)
 @pytest.mark.parametrize("failure", [RuntimeError("boom"), asyncio.CancelledError()])
-def test_what_a_listener_raises_stays_with_it(failure: BaseException) -> None:
+def test_a_failing_listener_does_not_fail_the_publish(failure: BaseException) -> None:
     async def play(bench: Bench) -> None:
         def failing(topic: str, event: Event) -> None:
             raise failure
@@ -117,18 +117,18 @@ def test_what_a_listener_raises_stays_with_it(failure: BaseException) -> None:
         assert published.receipt.position == 1
         assert after == ["e1"]
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(208)
-def test_listeners_hear_what_no_mailbox_covers() -> None:
+def test_listeners_are_called_for_a_topic_without_a_mailbox() -> None:
     async def play(bench: Bench) -> None:
         await bench.queue.publish(topics.event("nobody"), event())
         with pytest.raises(NoMailbox):
             await bench.queue.publish(topics.inbox("nobody"), event())
         assert [topic for topic, _ in bench.heard] == [topics.event("nobody")]
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 # -- unknown --------------------------------------------------------------------------
@@ -153,7 +153,7 @@ class Forgetful(MemoryClient):
 
 @pytest.mark.certifies(48)
 @pytest.mark.parametrize("message_id", ["", "m1"])
-def test_a_lost_answer_is_asked_for_again_under_the_same_id(message_id: str) -> None:
+def test_a_publish_with_a_lost_reply_is_retried_under_its_id(message_id: str) -> None:
     async def play(bench: Bench) -> None:
         client = Forgetful(bench.broker, "n2")
         client.lost, client.ids = 3, []
@@ -165,7 +165,7 @@ def test_a_lost_answer_is_asked_for_again_under_the_same_id(message_id: str) -> 
         assert published.receipt == Receipt(position=1, duplicate=True)
         assert len(bench.heard) == len(await bench.stored()) == 1
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(48, 50)
@@ -180,11 +180,11 @@ def test_a_publish_waits_for_a_broker_that_comes_back() -> None:
         assert asyncio.get_running_loop().time() < 15.0
         assert len(await bench.stored()) == 1
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(50)
-def test_after_the_deadline_it_is_unknown_under_an_id_that_can_be_tried_again() -> None:
+def test_a_timed_out_publish_is_unknown_and_can_be_retried() -> None:
     async def play(bench: Bench) -> None:
         bench.broker.down = True
         with pytest.raises(PublishUnknown) as raised:
@@ -193,11 +193,11 @@ def test_after_the_deadline_it_is_unknown_under_an_id_that_can_be_tried_again() 
         assert 3.0 <= asyncio.get_running_loop().time() <= 5.0
         assert bench.heard == []
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(50, 71)
-def test_a_client_that_has_stopped_is_no_broker_that_does_not_answer() -> None:
+def test_a_stopped_client_is_not_treated_as_an_outage() -> None:
     async def play(bench: Bench) -> None:
         await bench.client.stop()
         with pytest.raises(NotLive):
@@ -205,11 +205,11 @@ def test_a_client_that_has_stopped_is_no_broker_that_does_not_answer() -> None:
         assert asyncio.get_running_loop().time() == 0.0
         assert bench.heard == []
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(48)
-def test_after_a_lost_answer_a_stopped_client_does_not_say_that_nothing_happened() -> None:
+def test_a_stop_after_a_lost_reply_leaves_the_result_unknown() -> None:
     """NotLive means that the verb changed nothing; the first try may have stored the event."""
 
     async def play(bench: Bench) -> None:
@@ -225,7 +225,7 @@ def test_after_a_lost_answer_a_stopped_client_does_not_say_that_nothing_happened
         assert raised.value.message_id == "e1"
         assert len(await bench.stored()) == 1
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(49)
@@ -238,7 +238,7 @@ def test_an_event_that_is_too_large_is_refused_before_anything_is_sent() -> None
             await bench.queue.publish(BOX.topic, event("e2", body={"text": "x" * MAX_EVENT_BYTES}))
         assert [told.id for _, told in bench.heard] == ["e1"]
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 # -- the record -----------------------------------------------------------------------
@@ -251,7 +251,7 @@ def test_a_record_goes_onto_the_topic_of_its_type() -> None:
         assert [topic for topic, _ in bench.heard] == [topics.event("turn.guard_breach")]
         assert len(await bench.client.recent(topics.EVENTS, 9)) == 1
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.parametrize(
@@ -267,7 +267,7 @@ def test_a_record_goes_onto_the_topic_of_its_type() -> None:
     ],
     ids=["down", "stopped", "space", "wildcard", "long", "surrogate", "large"],
 )
-def test_a_record_that_cannot_be_kept_holds_nobody_up(
+def test_a_record_that_cannot_be_stored_does_not_block_its_caller(
     down: bool, stopped: bool, recorded: Event
 ) -> None:
     async def play(bench: Bench) -> None:
@@ -278,10 +278,10 @@ def test_a_record_that_cannot_be_kept_holds_nobody_up(
         assert asyncio.get_running_loop().time() <= 10.0
         assert bench.heard == []
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
-def test_flush_waits_for_what_goes_on_behind_the_callers_back() -> None:
+def test_flush_waits_for_background_publishes() -> None:
     async def play(bench: Bench) -> None:
         assert await bench.queue.flush(0.0)
         bench.queue.record_soon(event("e1"))
@@ -290,10 +290,10 @@ def test_flush_waits_for_what_goes_on_behind_the_callers_back() -> None:
         assert await bench.queue.flush(5.0)
         assert [told.id for _, told in bench.heard] == ["e1", "e2"]
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
-def test_flush_gives_up_at_its_bound_and_says_so() -> None:
+def test_flush_reports_its_timeout() -> None:
     async def play(bench: Bench) -> None:
         bench.broker.down = True
         bench.queue.record_soon(event())
@@ -304,11 +304,11 @@ def test_flush_gives_up_at_its_bound_and_says_so() -> None:
         assert bench.heard == []  # the write was cancelled and did not continue
         assert await bench.queue.flush(0.0)
 
-    on_the_twin(play)
+    run_in_memory(play)
 
 
 @pytest.mark.certifies(46, 209)
-def test_a_subscriber_sees_what_matches_from_now_on_and_no_corrupt_bytes() -> None:
+def test_a_subscriber_gets_later_matching_events_and_no_corrupt_ones() -> None:
     async def play(bench: Bench) -> None:
         seen: list[str] = []
         await bench.queue.record(event("before"))
@@ -322,4 +322,4 @@ def test_a_subscriber_sees_what_matches_from_now_on_and_no_corrupt_bytes() -> No
         await bench.queue.record(event("late"))
         assert seen == ["after"]
 
-    on_the_twin(play)
+    run_in_memory(play)

@@ -98,4 +98,4 @@ def test_the_oldest_revisions_are_deleted(tmp_path: Path):
         assert kept[-1].number == KEPT + 5 and kept[0].number == 6
         assert len(kept) == KEPT
 
-    run("twin", tmp_path, play)
+    run("memory", tmp_path, play)

@@ -57,7 +57,7 @@ def test_a_seat_that_comes_back_waits_for_the_end_of_its_retirement(tmp_path: Pa
         await back
         assert await state(here, "ops") == "present"
 
-    run("twin", tmp_path, play)
+    run("memory", tmp_path, play)
 
 
 @pytest.mark.certifies(153)
@@ -72,7 +72,7 @@ def test_a_stale_retiring_mark_is_overwritten_after_the_wait(tmp_path: Path):
             await there.write("ops", retired(mark.record, now=NOW), mark)
         assert await state(there, "ops") == "present"
 
-    run("twin", tmp_path, play)
+    run("memory", tmp_path, play)
 
 
 @pytest.mark.certifies(153)
@@ -92,4 +92,4 @@ def test_a_rewritten_retiring_mark_restarts_the_wait(tmp_path: Path):
         await asyncio.sleep(2)
         assert back.done() and await state(here, "ops") == "present"
 
-    run("twin", tmp_path, play)
+    run("memory", tmp_path, play)

@@ -77,10 +77,10 @@ def delivered(seq: int, t: float = 2.0, dc: int = 1, announced: int = 0) -> list
 def started(seq: int, t: float = 3.0, dc: int = 1, key: str = "k", **more: Any) -> list[Line]:
     stamp = more.pop("stamp", float(seq))
     code = more.pop("code", "dev")
-    letter = {"msg": f"m{seq}", "seq": seq, "dc": dc, "sent": stamp, "code": code}
+    message = {"msg": f"m{seq}", "seq": seq, "dc": dc, "sent": stamp, "code": code}
     return [
         at(t, "turn_start", **n1(seat="dev", fence=7, key=key, pos=1, sent=t)),
-        at(t, "turn_letter", **n1(seat="dev", **letter)),
+        at(t, "turn_letter", **n1(seat="dev", **message)),
     ]
 
 

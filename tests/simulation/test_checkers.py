@@ -62,7 +62,7 @@ GOOD: dict[str, list[Line]] = {
         at(2.0, "lift", **n1(seat="dev", code="op")),
         *started(1),
     ],
-    "S8 nobody there, and told so": [at(1.0, "pub_none", seat="nobody", msg="x")],
+    "S8 no mailbox, and the publish is refused": [at(1.0, "pub_none", seat="nobody", msg="x")],
     "S10 the ledger could not be read": [
         *published(1), *delivered(1), *started(1), *completed(1), *ended(),
         *delivered(1, t=5.0, dc=2), *started(1, t=5.5, dc=2, code="unread"),
@@ -149,7 +149,7 @@ BAD: dict[str, tuple[str, list[Line]]] = {
         "S1",
         [at(1.0, "session", **n1(dc=2, sent=0.9)), at(2.0, "session", **n1(dc=1, sent=1.9))],
     ),
-    "released by somebody else": ("S1", [at(1.0, "release", **n2(seat="dev", fence=8, dc=1))]),
+    "released by another node": ("S1", [at(1.0, "release", **n2(seat="dev", fence=8, dc=1))]),
     "granted while a session stands": (
         "S2",
         [at(9.0, "grant", **n2(seat="dev", fence=9, dc=2, pos=1))],
@@ -292,7 +292,7 @@ BAD: dict[str, tuple[str, list[Line]]] = {
             *started(2, key="b"),
         ],
     ),
-    "letters out of order": (
+    "messages out of order": (
         "S17",
         [
             *published(1), *published(2), *delivered(1), *delivered(2), *started(2),
@@ -330,7 +330,7 @@ BAD: dict[str, tuple[str, list[Line]]] = {
         "S20",
         [*published(1), at(2.0, "ensure", seat="dev", code="again", pos=0)],
     ),
-    "a delete that leaves mail to nobody": (
+    "a delete that orphans messages": (
         "S20",
         [*published(1), at(2.0, "delete", seat="dev", pos=0)],
     ),

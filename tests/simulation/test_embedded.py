@@ -301,11 +301,11 @@ def test_an_invariant_with_a_wrong_return_type_is_named():
 def test_the_reported_decisions_name_their_node_and_reproduce_the_violation():
     """The same decisions, played again, and no line of the text is a riddle."""
 
-    def nobody_is_killed(record: Record) -> None:
+    def no_node_is_killed(record: Record) -> None:
         killed = (record.kind, record.code) == ("fault", "crash") and record.key != "drill"
         assert not killed, f"{record.node} was killed"
 
-    mine = {"mine": nobody_is_killed}
+    mine = {"mine": no_node_is_killed}
     with pytest.raises(Promise, match=r"mine at .* was killed") as caught:
         simulate(COMPANY, quick, seeds=range(9), minutes=1, invariants=mine)
     (decision,) = caught.value.plan.decisions
@@ -370,9 +370,9 @@ def test_a_company_is_named_by_its_file_as_for_a_node(tmp_path: Path):
 
 
 def test_a_company_without_seats_has_nothing_to_simulate():
-    nobody = parse_company("name: Nobody\nroles: [{name: Boss, handle: boss, kind: human}]\n")
+    no_agents = parse_company("name: Nobody\nroles: [{name: Boss, handle: boss, kind: human}]\n")
     with pytest.raises(ValueError, match="no agent"):
-        simulate(nobody, quick, seeds=[0])
+        simulate(no_agents, quick, seeds=[0])
 
 
 def test_speeds_are_measured():

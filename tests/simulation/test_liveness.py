@@ -37,10 +37,10 @@ def test_the_successor_runs_a_turn_within_a_second():
     ]
 
     def turn(t: float) -> list[Line]:
-        letter = {"msg": "m1", "seq": 1, "dc": 1, "sent": 1.0, "code": "dev"}
+        message = {"msg": "m1", "seq": 1, "dc": 1, "sent": 1.0, "code": "dev"}
         return [
             at(t, "turn_start", **n2(seat="dev", fence=9, key="k", pos=1, sent=t)),
-            at(t, "turn_letter", **n2(seat="dev", **letter)),
+            at(t, "turn_letter", **n2(seat="dev", **message)),
         ]
 
     waits, comes_later = published(1, t=10.5), published(1, t=11.5)

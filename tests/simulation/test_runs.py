@@ -175,7 +175,7 @@ def test_the_guide_s_examples_run():
 
 
 def test_a_user_invariant_is_reported_with_the_fewest_decisions():
-    def nobody_is_held(record: Any) -> str | None:
+    def no_seat_is_held(record: Any) -> str | None:
         return f"{record.seat} is held" if record.kind == "hold" else None
 
     async def handler(turn: Turn) -> None:
@@ -184,7 +184,7 @@ def test_a_user_invariant_is_reported_with_the_fewest_decisions():
     with pytest.raises(Promise, match=r"mine at .* is held") as caught:
         simulate(
             COMPANY, handler, seeds=range(40), minutes=1, profile="mail",
-            invariants={"mine": nobody_is_held},
+            invariants={"mine": no_seat_is_held},
         )  # fmt: skip
     kinds = [one.kind for one in caught.value.plan.decisions]
     assert len(kinds) <= 3 and {"hold", "quiesce"} & set(kinds)

@@ -15,24 +15,24 @@ from crewlet.company import Seat
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, Trace, encode
 from crewlet.events.bodies import ExternalNotification
-from crewlet.queue import decode as letters
+from crewlet.queue import decode as decoding
 from crewlet.turn import Turn
 from crewlet.turns.build import build_turn
 from crewlet.turns.coalesce import coalesce
-from tests.inbound.inbound_bench import START, event, letter
+from tests.inbound.inbound_bench import START, event, received
 
 SEAT = Seat(handle="dev", name="Developer", unit="Engineering", goal="ship", agent_id="a-1")
 BOX = topics.inbox_of("dev")
 
 
 def read(data: bytes) -> ReceivedMessage:
-    return letters.read(Delivery(BOX, data, 1, 1, "1"))
+    return decoding.read(Delivery(BOX, data, 1, 1, "1"))
 
 
 def turn_of(*made: ReceivedMessage, trace: Trace | None = None) -> Turn:
     return build_turn(
         made,
-        coalesce([letters.event_of(one) for one in made]),
+        coalesce([decoding.event_of(one) for one in made]),
         seat=SEAT,
         company="Acme",
         trace=trace or Trace.root(),
@@ -45,7 +45,7 @@ def turn_of(*made: ReceivedMessage, trace: Trace | None = None) -> Turn:
 
 @pytest.mark.certifies(116, 119)
 def test_a_message_has_the_partition_key_of_its_producer() -> None:
-    one = letter(event("e1", key="slack:C1", minute=3))
+    one = received(event("e1", key="slack:C1", minute=3))
     assert (one.id, one.key) == ("e1", "slack:C1")
     assert one.timestamp == START.timestamp() + 180
 
@@ -54,21 +54,21 @@ def test_a_message_has_the_partition_key_of_its_producer() -> None:
 @pytest.mark.parametrize("payload", [{}, {"partition_key": ""}, {"partition_key": 7}])
 def test_a_message_without_a_partition_key_is_its_own_partition(payload: dict[str, Any]) -> None:
     made = Event.new("x", id="e1", at=START, trace=Trace.root(), payload=payload)
-    assert letter(made).key == "event:e1"
+    assert received(made).key == "event:e1"
 
 
 @pytest.mark.certifies(119)
 def test_the_two_keys_are_read_only_from_their_own_fields() -> None:
     only = {"partition_key": "p"}
     made = Event.new("x", at=START, trace=Trace.root(), payload=only, body={"partition_key": "b"})
-    assert letters.partition_key(made) == "p"
-    assert letters.conversation_identity(made) == ""
+    assert decoding.partition_key(made) == "p"
+    assert decoding.conversation_identity(made) == ""
 
 
 @pytest.mark.certifies(46)
 @pytest.mark.parametrize("data", [b"", b"{}", b"\xff", b"[" * 100_000])
 def test_bytes_that_are_not_an_event_raise_corrupt_event(data: bytes) -> None:
-    for reading in (letters.read, letters.read_alone):
+    for reading in (decoding.read, decoding.read_alone):
         with pytest.raises(CorruptEvent):
             reading(Delivery(BOX, data, 1, 1, "1"))
 
@@ -83,7 +83,7 @@ def test_any_wire_timestamp_converts_to_seconds(text: str) -> None:
 
 def test_read_alone_gives_each_event_its_own_partition() -> None:
     delivery = Delivery(BOX, encode(event("e1", key="slack:C1")), 1, 1, "1")
-    assert letters.read_alone(delivery).key == "event:e1"
+    assert decoding.read_alone(delivery).key == "event:e1"
 
 
 # -- turns ----------------------------------------------------------------------------
@@ -92,25 +92,27 @@ def test_read_alone_gives_each_event_its_own_partition() -> None:
 @pytest.mark.certifies(51, 52, 53, 55)
 def test_a_turn_states_both_headrooms_and_its_attempt() -> None:
     turn = turn_of(
-        letter(event("a"), 1, 3), letter(event("b"), 2, MAX_DELIVERIES), letter(event("c"), 3, None)
+        received(event("a"), 1, 3),
+        received(event("b"), 2, MAX_DELIVERIES),
+        received(event("c"), 3, None),
     )
     assert [one.headroom for one in turn.events] == [MAX_DELIVERIES - 3, 0, None]
     assert (turn.headroom, turn.attempt) == (0, MAX_DELIVERIES)
-    assert turn_of(letter(event("c"), 1, None)).headroom is None
+    assert turn_of(received(event("c"), 1, None)).headroom is None
 
 
 def test_a_turn_names_seat_company_and_conversation() -> None:
     trace = Trace.root()
-    turn = turn_of(letter(event("a", key="slack:C1")), trace=trace)
+    turn = turn_of(received(event("a", key="slack:C1")), trace=trace)
     assert (turn.seat.handle, turn.seat.unit, turn.company) == ("dev", "Engineering", "Acme")
     assert turn.conversation.partition_key == "slack:C1"
     assert turn.conversation.conversation_identity == "slack:C1"
     assert (turn.traceparent, turn.deadline) == (trace.traceparent, START)
-    assert turn.turn_id != turn_of(letter(event("a"))).turn_id
+    assert turn.turn_id != turn_of(received(event("a"))).turn_id
 
 
 def test_turn_events_keep_the_order_of_the_messages() -> None:
-    turn = turn_of(letter(event("a", text="one")), letter(event("b", text="two")))
+    turn = turn_of(received(event("a", text="one")), received(event("b", text="two")))
     assert [one.id for one in turn.events] == ["a", "b"]
     assert turn.text == turn.digest
     assert turn.events[0].sender == "boss"
@@ -129,7 +131,7 @@ def test_a_notification_event_shows_the_external_fields() -> None:
         why="addressed",
     )
     made = Event.new("external_notification", at=START, trace=Trace.root(), body=body)
-    (shown,) = turn_of(letter(made)).events
+    (shown,) = turn_of(received(made)).events
     assert (shown.sender, shown.subject, shown.body) == ("octo", "Broken", "It stalls.")
     assert shown.metadata == {"source": "github", "event_type": "issues.opened", "number": 7}
 
@@ -161,5 +163,5 @@ def test_a_notification_of_another_shape_still_makes_a_turn(notification: object
         source="github",
         body={"notification": notification},
     )
-    (shown,) = turn_of(letter(made)).events
+    (shown,) = turn_of(received(made)).events
     assert (shown.sender, shown.body) == ("github", "")

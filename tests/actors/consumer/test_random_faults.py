@@ -34,7 +34,7 @@ class Company:
     async def run(self, partition: Partition) -> Outcome:
         ids = {letter.id for letter in partition.letters}
         if ids & self.at_it:
-            self.wrong.append(f"in two hands: {ids & self.at_it}")
+            self.wrong.append(f"in two turns at once: {ids & self.at_it}")
         if ids & set(self.done):
             self.wrong.append(f"worked again after it was done: {ids & set(self.done)}")
         self.at_it |= ids

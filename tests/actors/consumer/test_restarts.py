@@ -225,7 +225,7 @@ def test_only_the_incarnation_that_attaches_reclaims_the_routers_messages(
         bench.gate.set()
         await asyncio.sleep(5)
         got = [("a", 2), ("b", 2), ("c", 1)]
-        assert bench.seen == got, "reclaimed, and not out of a handler's hands"
+        assert bench.seen == got, "only orphaned deliveries are reclaimed"
         assert await bench.settled()
 
     play(test, started=False)

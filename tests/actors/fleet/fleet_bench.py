@@ -220,9 +220,9 @@ class Fleet:
                 row = self.table.rows["seat:" + handle]
                 if row.revision != partition.fence.revision:
                     raise Fenced(f"{handle} is at another revision")
-                for letter in partition.letters:
-                    assert letter.id not in self.completed
-                    self.completed[letter.id] = node
+                for message in partition.letters:
+                    assert message.id not in self.completed
+                    self.completed[message.id] = node
             return outcome
 
         inbox, control, reflect = _boxes(handle)

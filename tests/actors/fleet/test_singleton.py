@@ -30,7 +30,7 @@ class Duties(Fleet):
                 if lease.may_start(loop.time()):
                     self.done.append((loop.time(), node))
                 if len(self.done) == 3:
-                    raise RuntimeError("a duty that breaks is begun again")
+                    raise RuntimeError("a singleton that fails is restarted")
                 await asyncio.sleep(1)
 
         return SingletonSpec(handle, run)

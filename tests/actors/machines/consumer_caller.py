@@ -104,29 +104,29 @@ class Caller:
         self.attaches += 1
         return self.step(signals.Attached(self.options))
 
-    def probed(self, *letters: ReceivedMessage, options: BatchOptions | None = None) -> None:
+    def probed(self, *messages: ReceivedMessage, options: BatchOptions | None = None) -> None:
         """Attach and deliver these messages. The first one answers the probe."""
         self.attach(options)
-        self.pulled(letters[0])
+        self.pulled(messages[0])
         if self.pull is not None:
-            self.pulled(*letters[1:])
+            self.pulled(*messages[1:])
 
     def pulled(
-        self, *letters: ReceivedMessage, spoiled: Sequence[Delivery] = ()
+        self, *messages: ReceivedMessage, spoiled: Sequence[Delivery] = ()
     ) -> list[signals.Effect]:
         assert self.pull is not None
         self.pull, self.recalled = None, False
         if not self._collected:
             self._cap = self.options.cap
-        sound = [one for one in letters if (one.delivery.count or 1) <= MAX_DELIVERIES]
+        sound = [one for one in messages if (one.delivery.count or 1) <= MAX_DELIVERIES]
         self._collected += sound
         if sound and not self.braked:
             self._probing = self._probing and any(
                 (one.delivery.count or 1) > SUSPECT for one in self._collected
             )
-        self.delivered += [one.delivery for one in letters]
+        self.delivered += [one.delivery for one in messages]
         self._spoiled += spoiled
-        return self.step(signals.Pulled(letters, self.now, self.options, tuple(spoiled)))
+        return self.step(signals.Pulled(messages, self.now, self.options, tuple(spoiled)))
 
     def pull_failed(self) -> list[signals.Effect]:
         assert self.pull is not None

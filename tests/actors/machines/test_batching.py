@@ -29,8 +29,8 @@ def age(one: ReceivedMessage) -> float:
 def test_any_batch_is_partitioned_and_ordered(specs: list[tuple[str, int | None]]) -> None:
     batch = batch_of(specs)
     made = partitions(batch)
-    letters = [one for partition in made for one in partition.letters]
-    assert sorted(one.delivery.position for one in letters) == list(range(len(batch)))
+    messages = [one for partition in made for one in partition.letters]
+    assert sorted(one.delivery.position for one in messages) == list(range(len(batch)))
     assert len({partition.key for partition in made}) == len(made)
     for partition in made:
         assert {one.key for one in partition.letters} == {partition.key}

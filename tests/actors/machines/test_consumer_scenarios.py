@@ -64,8 +64,8 @@ class Play:
 
     def pulled(self, words: list[str]) -> signals.Input:
         *specs, _, now = words  # ... at SECONDS
-        letters = tuple(message_of(word) for word in specs if word != "nothing")
-        return signals.Pulled(letters, float(now), self.options)
+        messages = tuple(message_of(word) for word in specs if word != "nothing")
+        return signals.Pulled(messages, float(now), self.options)
 
     def ended(self, words: list[str]) -> signals.Input:
         outcome = OUTCOMES[words[-1]]

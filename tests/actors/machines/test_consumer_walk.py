@@ -47,7 +47,7 @@ class Walk(RuleBasedStateMachine):
         self.caller = Caller()
         self.position = 0
 
-    def letters(self, specs: list[tuple[str, int | None, int | None]]) -> list[ReceivedMessage]:
+    def messages(self, specs: list[tuple[str, int | None, int | None]]) -> list[ReceivedMessage]:
         made = []
         for key, at, count in specs[: self.caller.pull.most if self.caller.pull else 0]:
             self.position += 1
@@ -65,12 +65,12 @@ class Walk(RuleBasedStateMachine):
     @rule(specs=st.lists(SPECS, max_size=6), after_s=st.integers(0, 3), spoiled=st.booleans())
     def answer_the_pull(self, specs: list, after_s: int, spoiled: bool) -> None:
         self.caller.now += after_s
-        letters = self.letters(specs)
+        messages = self.messages(specs)
         bad = []
         if spoiled:
             self.position += 1
             bad.append(Delivery(BOX, b"\xff", 1, self.position, "spoiled"))
-        self.caller.pulled(*letters, spoiled=bad)
+        self.caller.pulled(*messages, spoiled=bad)
 
     @precondition(lambda self: self.caller.pull)
     @rule(options=OPTIONS)
@@ -92,8 +92,8 @@ class Walk(RuleBasedStateMachine):
     @rule(outcome=OUTCOMES, most=st.integers(0, 3))
     def end_a_part_of_the_run(self, outcome: Outcome, most: int) -> None:
         assert self.caller.run is not None
-        letters = self.caller.run.partition.letters
-        self.caller.ended(PartialOutcome(tuple(one.id for one in letters[::-1][:most]), outcome))
+        messages = self.caller.run.partition.letters
+        self.caller.ended(PartialOutcome(tuple(one.id for one in messages[::-1][:most]), outcome))
 
     @precondition(lambda self: self.caller.abandoned)
     @rule(outcome=OUTCOMES)

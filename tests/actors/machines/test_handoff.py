@@ -36,7 +36,7 @@ class Shell(RuleBasedStateMachine):
         self.pending: dict[type, int] = dict.fromkeys(
             (h.WriteClaim, h.Establish, h.Drain, h.WriteRelease, h.Forsake), 0
         )
-        self.given_up = self.fenced = self.empty = self.undead = False
+        self.given_up = self.fenced = self.empty = self.stuck = False
 
     def step(self, given: h.Input) -> list[h.Effect]:
         effects = self.machine.step(given)
@@ -277,13 +277,13 @@ def test_an_unrequested_reply_is_refused_and_changes_nothing() -> None:
 
 
 @pytest.mark.certifies(272)
-@pytest.mark.parametrize("undead", [False, True])
-def test_an_operator_may_name_another_node_until_the_row_is_written(*, undead: bool) -> None:
+@pytest.mark.parametrize("stuck", [False, True])
+def test_an_operator_may_name_another_node_until_the_row_is_written(*, stuck: bool) -> None:
     machine = Handoff()
     for given in (h.Take(None, died=False), h.Claimed(ROW), h.Established()):
         machine.step(given)
     machine.step(h.GiveUp("balance", "b"))
-    if undead:
+    if stuck:
         machine.step(h.NotEmpty())
     assert machine.step(h.GiveUp("moved", "c", ordered=True)) == []
     assert machine.step(h.GiveUp("drain", "d")) == []

@@ -25,9 +25,9 @@ def answer_goes_out_before_its_turn_completes(patch: Patches) -> None:
     """The reply is sent before its turn completes, so a turn that lost its seat also answers."""
     keep = ReplyOutbox.keep
 
-    async def at_once(answering: ReplyOutbox, finished: Any) -> str:
-        found = await keep(answering, finished)
-        await answering.send(finished.handle, finished.messages)
+    async def at_once(outbox: ReplyOutbox, finished: Any) -> str:
+        found = await keep(outbox, finished)
+        await outbox.send(finished.handle, finished.messages)
         return found
 
     patch.set(ReplyOutbox, "keep", at_once)
@@ -67,7 +67,7 @@ def each_run_of_a_turn_asks_anew(patch: Patches) -> None:
     ),
     lines=(219,),
 )
-def dead_letters_of_questions_are_nobodys(patch: Patches) -> None:
+def dead_question_is_not_reported(patch: Patches) -> None:
     """A question becomes a dead letter, and the asking seat is told only after the 1 h timeout."""
 
     async def none(sweep: ChannelMaintenance) -> dict[str, str]:

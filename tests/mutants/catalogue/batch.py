@@ -19,9 +19,9 @@ def linger_slides(patch: Patches) -> None:
     """Each new message restarts the linger, so a busy conversation is never answered."""
     add = BatchCollector.add
 
-    def slide(gathered: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
-        add(gathered, messages, now, options)
-        gathered._deadline = now + options.window_s
+    def slide(collector: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
+        add(collector, messages, now, options)
+        collector._deadline = now + options.window_s
 
     patch.set(BatchCollector, "add", slide)
 
@@ -30,13 +30,13 @@ def linger_slides(patch: Patches) -> None:
 def cap_is_ignored(patch: Patches) -> None:
     """A batch has no size limit, so one turn can get a week of messages."""
 
-    def greedy(gathered: BatchCollector) -> Any:
-        gathered._cap = 10**6
-        return first_pull(gathered)
+    def greedy(collector: BatchCollector) -> Any:
+        collector._cap = 10**6
+        return first_pull(collector)
 
-    def whole(gathered: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
-        add(gathered, messages, now, options)
-        gathered._cap = 10**6
+    def whole(collector: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
+        add(collector, messages, now, options)
+        collector._cap = 10**6
 
     first_pull, add = BatchCollector.first_pull, BatchCollector.add
     patch.set(BatchCollector, "first_pull", greedy)
@@ -48,14 +48,14 @@ def options_are_read_once(patch: Patches) -> None:
     """A change of the linger or the cap takes effect only after a restart."""
     add, first = BatchCollector.add, {}
 
-    def stale(gathered: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
-        add(gathered, messages, now, first.setdefault(id(gathered), options))
+    def stale(collector: BatchCollector, messages: Any, now: float, options: BatchOptions) -> None:
+        add(collector, messages, now, first.setdefault(id(collector), options))
 
     patch.set(BatchCollector, "add", stale)
 
 
 @TIER.fault(queue("a_partition_stands_by_timestamp"), lines=(82,))
-def partition_stands_by_arrival(patch: Patches) -> None:
+def partition_is_sorted_by_arrival(patch: Patches) -> None:
     """A partition is sorted by arrival at the broker instead of by event time."""
     partitions = collection.partitions
 
@@ -89,7 +89,7 @@ def no_timestamp_is_the_oldest(patch: Patches) -> None:
 
 
 @TIER.fault(queue("a_key_that_fails_merges_nothing"), lines=(78,))
-def no_key_is_one_key(patch: Patches) -> None:
+def keyless_events_share_a_key(patch: Patches) -> None:
     """Events without a conversation key share one key, so unrelated events share a turn."""
     key_of = batch._key_of
 
@@ -104,6 +104,6 @@ def no_key_is_one_key(patch: Patches) -> None:
     machines("batch_collector.py::test_a_message_that_may_have_crashed_its_process_runs_alone"),
     lines=(55,),
 )
-def suspects_are_drained_together(patch: Patches) -> None:
+def crashing_message_is_batched(patch: Patches) -> None:
     """A message that crashes the process is batched with others and uses up their deliveries."""
     patch.set(collection, "SUSPECT", 10**6)

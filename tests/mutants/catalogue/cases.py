@@ -7,12 +7,12 @@ from typing import Final, NamedTuple
 
 def queue(case: str) -> str:
     """Return the id of a queue conformance case on the in-memory broker."""
-    return f"tests/conformance/test_queue_twin.py::test_case[{case}]"
+    return f"tests/conformance/test_queue_memory.py::test_case[{case}]"
 
 
-def twin(case: str) -> str:
+def memory(case: str) -> str:
     """Return the id of a broker conformance case on the in-memory broker."""
-    return f"tests/conformance/test_twin.py::test_case[{case}]"
+    return f"tests/conformance/test_memory.py::test_case[{case}]"
 
 
 def real(case: str) -> str:

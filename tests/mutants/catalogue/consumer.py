@@ -41,7 +41,7 @@ def defer_omitted(patch: Patches) -> None:
 
 
 @TIER.fault(queue("a_deferral_stops_the_rest"), lines=(84,))
-def rest_handed_back_in_reverse(patch: Patches) -> None:
+def rest_is_requeued_in_reverse(patch: Patches) -> None:
     """The unhandled rest of a batch is requeued in reverse, so the newest conversation is first."""
     undispatched = Consumer._undispatched
 
@@ -90,7 +90,7 @@ def ack_before_completion(patch: Patches) -> None:
 
 
 @TIER.fault(queue("a_failing_partition_redelivers_only_itself"), lines=(80,))
-def one_failure_naks_the_drain(patch: Patches) -> None:
+def one_failure_naks_the_batch(patch: Patches) -> None:
     """One failed partition also fails the other partitions of its batch."""
 
     def all_of_it(machine: Consumer, given: signals.Ended) -> None:
@@ -158,14 +158,14 @@ def quiesce_outlives_a_detach(patch: Patches) -> None:
 def late_outcome_hits_the_next_run(patch: Patches) -> None:
     """The late outcome of a cancelled handler acks the partition that is running now."""
 
-    def whoever(machine: Consumer, given: signals.Ended) -> None:
+    def any_run(machine: Consumer, given: signals.Ended) -> None:
         Consumer._on_ended(machine, signals.Ended(machine._number, given.outcome))
 
-    patch.item(consumer._ALWAYS, signals.Ended, whoever)
+    patch.item(consumer._ALWAYS, signals.Ended, any_run)
 
 
 @TIER.fault(queue("what_cannot_be_read_is_dropped"), lines=(46,))
-def unreadable_mail_stays_out(patch: Patches) -> None:
+def unreadable_message_stays_in_flight(patch: Patches) -> None:
     """An unreadable message is not settled, so it stays in flight for 30 minutes and returns."""
     without = Consumer._runnable_messages
 

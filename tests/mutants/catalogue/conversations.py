@@ -42,7 +42,7 @@ def stale_texts_are_kept(patch: Patches) -> None:
 @TIER.fault(
     turns("coalesce.py::test_the_same_text_from_two_senders_is_kept_twice[ben]"), lines=(100,)
 )
-def two_votes_are_one(patch: Patches) -> None:
+def equal_texts_of_two_senders_are_merged(patch: Patches) -> None:
     """The first `+1` is dropped as a repeat when a different sender also writes `+1`."""
 
     def by_text(one: Any, later: Any) -> bool:
@@ -66,7 +66,7 @@ def long_texts_are_cut(patch: Patches) -> None:
     turns("coalesce.py::test_the_depth_is_that_of_the_deepest_and_the_trace_that_of_the_first"),
     lines=(104,),
 )
-def merging_launders_the_depth(patch: Patches) -> None:
+def merge_loses_the_delegation_depth(patch: Patches) -> None:
     """A merged trigger takes the first event's depth, so a deep event can wake seats forever."""
     trigger = coalesce._trigger
 
@@ -80,7 +80,7 @@ def merging_launders_the_depth(patch: Patches) -> None:
     turns("coalesce_step.py::test_the_rest_is_republished_before_the_first_message_runs"),
     lines=(106,),
 )
-def taken_apart_too_late(patch: Patches) -> None:
+def unmergeable_rest_is_requeued_late(patch: Patches) -> None:
     """The rest of an unmergeable partition is requeued late, after the first message's turn."""
     requeue = CoalesceMessages._requeue
 
@@ -124,7 +124,7 @@ def shown_messages_are_forgotten(patch: Patches) -> None:
     turns("guard_events.py::test_an_abandoned_turn_is_completed_and_records_guard_events"),
     lines=(94,),
 )
-def given_up_in_silence(patch: Patches) -> None:
+def abandon_publishes_no_event(patch: Patches) -> None:
     """When a model declines, the message is dropped and no event reports it."""
 
     async def silent(
@@ -138,7 +138,7 @@ def given_up_in_silence(patch: Patches) -> None:
 @TIER.fault(
     turns("guard_events.py::test_a_peer_outage_is_not_a_panic[StoreUnavailable]"), lines=(91, 94)
 )
-def outages_are_panics(patch: Patches) -> None:
+def store_outage_abandons_the_turn(patch: Patches) -> None:
     """A store outage is treated as a panic, so the messages of running turns count as handled."""
     run = TurnRunner.run
 
@@ -155,7 +155,7 @@ def outages_are_panics(patch: Patches) -> None:
     inbound("rate_limit.py::test_a_failing_store_allows_the_notification[error0]"),
     lines=(109,),
 )
-def unknown_rates_shut_the_valve(patch: Patches) -> None:
+def unreadable_rate_drops_everything(patch: Patches) -> None:
     """While the store is unavailable, the rate limiter drops every notification of the company."""
     counts = RateLimiter._count
 
@@ -172,7 +172,7 @@ def unknown_rates_shut_the_valve(patch: Patches) -> None:
     inbound("rate_limit.py::test_notifications_over_the_limit_are_recorded_as_skipped"),
     lines=(109, 127),
 )
-def the_limit_drops_in_silence(patch: Patches) -> None:
+def rate_limit_records_no_skip(patch: Patches) -> None:
     """A notification over the rate limit is dropped without a record."""
     too_many = Router._rate_limited
 
@@ -204,7 +204,7 @@ def a_wake_counts_in_every_pass(patch: Patches) -> None:
     "tests/handlers/test_stated_outcomes.py::test_printed_text_is_always_an_answer",
     lines=(275,),
 )
-def a_printed_outcome_is_taken_for_one(patch: Patches) -> None:
+def stdout_is_parsed_as_an_outcome(patch: Patches) -> None:
     """A command's printed text is parsed as an outcome, so a comment can make the model suspend the
     turn and hold its seat.
     """
@@ -224,6 +224,6 @@ async def _nothing(*_: Any) -> None:
     inbound("lookup.py::test_a_failed_lookup_is_recorded_and_only_routes_apply[never]"),
     lines=(129,),
 )
-def lookups_have_all_the_time(patch: Patches) -> None:
+def lookup_has_no_timeout(patch: Patches) -> None:
     """A lookup has no timeout, so a hanging vendor API blocks the router and later deliveries."""
     patch.set(lookup, "LOOKUP_S", 10.0**5)

@@ -26,13 +26,13 @@ TIER = Tier("dispatch")
     turns("dispatch.py::test_each_completed_trigger_is_skipped_with_an_event"),
     lines=(86, 89),
 )
-def ledger_is_not_asked(patch: Patches) -> None:
+def ledger_is_not_checked(patch: Patches) -> None:
     """The ledger is not checked, so a batch that outlasts its ack window is handled twice."""
 
-    async def nobody(ledger: Ledger, seat: str, event_ids: Any) -> Any:
+    async def nothing_found(ledger: Ledger, seat: str, event_ids: Any) -> Any:
         return {}
 
-    patch.set(Ledger, "worked", nobody)
+    patch.set(Ledger, "worked", nothing_found)
 
 
 @TIER.fault(turns("ledger.py::test_an_unavailable_ledger_reports_nothing_as_handled"), lines=(91,))
@@ -110,7 +110,7 @@ def duplicates_stay_in_the_turn(patch: Patches) -> None:
     node("node.py::test_max_concurrent_limits_the_running_turns"),
     lines=(95,),
 )
-def gate_lets_everybody_in(patch: Patches) -> None:
+def concurrency_limit_is_ignored(patch: Patches) -> None:
     """There is no concurrency limit, so 100 seats that wake together make 100 model calls."""
 
     @asynccontextmanager
@@ -121,7 +121,7 @@ def gate_lets_everybody_in(patch: Patches) -> None:
 
 
 @TIER.fault(turns("dispatch.py::test_a_cancelled_turn_gets_a_completion_event"), lines=(162,))
-def cut_turn_never_ends(patch: Patches) -> None:
+def cancelled_turn_records_no_end(patch: Patches) -> None:
     """The end of a turn cancelled by a stop is never recorded, because the task that should write
     it is the one being cancelled.
     """

@@ -14,7 +14,7 @@ TIER = Tier("effects")
 @TIER.fault(
     system("lent_tasks.py::test_context_variables_do_not_leak_to_the_next_effect"), lines=(202,)
 )
-def variables_reach_the_next(patch: Patches) -> None:
+def reused_task_keeps_its_context(patch: Patches) -> None:
     """A reused task keeps its context variables, so a turn runs under another turn's trace."""
     begin = Worker._begin
 
@@ -30,7 +30,7 @@ def variables_reach_the_next(patch: Patches) -> None:
 @TIER.fault(
     system("lent_tasks.py::test_a_task_is_not_reused_after_its_effect_suspended"), lines=(80,)
 )
-def waited_and_lent(patch: Patches) -> None:
+def suspended_task_is_reused(patch: Patches) -> None:
     """A task is reused after its effect has waited, so an old reference cancels another effect."""
     end = Worker._end
 
@@ -44,7 +44,7 @@ def waited_and_lent(patch: Patches) -> None:
 @TIER.fault(
     system("lent_tasks.py::test_a_task_yields_to_the_loop_after_its_limit_of_effects"), lines=(80,)
 )
-def the_loop_is_kept(patch: Patches) -> None:
+def effects_starve_the_loop(patch: Patches) -> None:
     """An actor that runs quick effects back to back starves the event loop's I/O and timers."""
     end = Worker._end
 

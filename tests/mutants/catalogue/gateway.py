@@ -81,7 +81,7 @@ def settlement_is_tried_once(patch: Patches) -> None:
     runtime("restarts.py::test_a_crash_cancels_the_running_handler_and_its_messages_run_again"),
     lines=(42,),
 )
-def former_life_is_not_cleared(patch: Patches) -> None:
+def old_incarnation_is_not_cleared(patch: Patches) -> None:
     """A failed consumer restarts, and its earlier deliveries stay in flight for 30 minutes."""
 
     def at_once(actor: Gateway, wanted: ClearIncarnation, sender: Address) -> None:
@@ -94,7 +94,7 @@ def former_life_is_not_cleared(patch: Patches) -> None:
     runtime("restarts.py::test_only_the_incarnation_that_attaches_reclaims_the_routers_messages"),
     lines=(54, 133),
 )
-def dead_holder_is_not_reclaimed(patch: Patches) -> None:
+def dead_owner_is_not_reclaimed(patch: Patches) -> None:
     """The in-flight messages of a killed node return only when their ack window ends."""
 
     async def attach(actor: Gateway, wanted: Any) -> Attachment:

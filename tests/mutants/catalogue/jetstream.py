@@ -28,8 +28,8 @@ TIER = Tier("jetstream")
 def unconfirmed_nak(patch: Patches) -> None:
     """A requeue is not confirmed, so the next pull overtakes it."""
 
-    async def said(settler: Settler, delivery: Delivery, word: bytes) -> None:
-        settler._connection.send(delivery.receipt, word)
+    async def said(settler: Settler, delivery: Delivery, payload: bytes) -> None:
+        settler._connection.send(delivery.receipt, payload)
 
     patch.set(Settler, "_confirmed", said)
 
@@ -38,7 +38,7 @@ def unconfirmed_nak(patch: Patches) -> None:
     client("client.py::test_a_dead_letter_is_out_of_the_mailbox_only_when_it_is_stored[shared]"),
     lines=(43,),
 )
-def jetstream_letter_without_term(patch: Patches) -> None:
+def jetstream_dead_letter_without_term(patch: Patches) -> None:
     """A dead letter is stored, but its message stays in flight and is given up again."""
     settled = Settler.settle
 
@@ -68,7 +68,7 @@ def dead_letter_after_term(patch: Patches) -> None:
 
 
 @TIER.fault(real("given_up_twice_it_is_stored_once"), lines=(43,))
-def each_try_is_a_letter(patch: Patches) -> None:
+def dead_letter_is_stored_on_each_try(patch: Patches) -> None:
     """A dead letter whose settlement is tried again is stored twice."""
     headers = dead_letters._headers
     tries: list[str] = []
@@ -114,7 +114,7 @@ def release_keeps_the_pull(patch: Patches) -> None:
 
 
 @TIER.fault(client("pull.py::test_a_release_requeues_the_message_on_its_way"), lines=(35, 83))
-def released_mail_is_dropped(patch: Patches) -> None:
+def release_orphans_arriving_messages(patch: Patches) -> None:
     """Messages on their way to a released attachment stay in flight for 30 minutes."""
 
     async def end(broker: JetStreamBroker, pull: Pull) -> None:
@@ -137,7 +137,7 @@ def pull_ends_without_a_barrier(patch: Patches) -> None:
 
 
 @TIER.fault(real("the_broker_bounds_deliveries_above_the_budget"), lines=(43,))
-def max_deliver_is_the_budget(patch: Patches) -> None:
+def max_deliver_equals_delivery_limit(patch: Patches) -> None:
     """The server gives up at the 25th delivery, before the client can store a dead letter."""
     patch.set(topology, "MAX_DELIVER", MAX_DELIVERIES)
 
@@ -148,19 +148,19 @@ def jetstream_reclaims_backwards(patch: Patches) -> None:
     reclaim = Mailboxes.reclaim
 
     async def backwards(
-        boxes: Mailboxes, mailbox: Mailbox, word: Callable[[int], bytes | None]
+        boxes: Mailboxes, mailbox: Mailbox, payload: Callable[[int], bytes | None]
     ) -> int:
         out: list[int] = []
         await reclaim(boxes, mailbox, out.append)  # type: ignore[arg-type]
         for last in reversed(out):
-            await reclaim(boxes, mailbox, lambda at, last=last: word(at) if at == last else None)
+            await reclaim(boxes, mailbox, lambda at, last=last: payload(at) if at == last else None)
         return len(out)
 
     patch.set(Mailboxes, "reclaim", backwards)
 
 
 @TIER.fault(real("a_hand_back_is_confirmed_at_the_head"), lines=(54, 57))
-def count_is_the_consumers_turn(patch: Patches) -> None:
+def count_is_read_from_the_wrong_field(patch: Patches) -> None:
     """The count is read from the wrong field of the ack subject, so it is too high."""
     read = receipts.read
 
@@ -207,7 +207,7 @@ def publish_has_no_id(patch: Patches) -> None:
 
 
 @TIER.fault(real("a_hand_back_is_confirmed_at_the_head"), lines=(39, 41))
-def hand_back_goes_behind(patch: Patches) -> None:
+def requeue_goes_behind(patch: Patches) -> None:
     """A requeue is sent with a delay, so newer messages overtake it."""
     settled = Settler.settle
 
@@ -223,13 +223,13 @@ def hand_back_goes_behind(patch: Patches) -> None:
 @TIER.fault(
     client("client.py::test_two_groups_make_two_dead_letters_of_one_message"), lines=(23, 43)
 )
-def letters_are_named_by_position(patch: Patches) -> None:
+def dead_letter_id_ignores_the_group(patch: Patches) -> None:
     """A message that two groups give up on becomes only one dead letter."""
     patch.set(DeadLetters, "store", _by_position)
 
 
-async def _by_position(letters: DeadLetters, delivery: Delivery, reason: str) -> None:
-    headers = {**dead_letters._headers(delivery, reason)}
+async def _by_position(store: DeadLetters, delivery: Delivery, reason: str) -> None:
+    headers = {**store._headers(delivery, reason)}
     headers[dead_letters.ID_HEADER] = f"dead-{delivery.position}"
     topic = dead_letters.topics.dead_letter(delivery.mailbox)
-    await letters._api.ask(topic, delivery.body, headers=headers, wait_s=dead_letters.STORE_S)
+    await store._api.ask(topic, delivery.body, headers=headers, wait_s=dead_letters.STORE_S)

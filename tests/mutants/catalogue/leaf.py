@@ -14,7 +14,7 @@ TIER = Tier("leaf")
     "tests/conformance/test_leaf_real.py::test_case[a_recalled_fetch_ends_at_once_and_strands_nothing]",
     lines=(10, 35),
 )
-def young_pull_is_believed_over(patch: Patches) -> None:
+def young_pull_is_ended_early(patch: Patches) -> None:
     """A pull is ended while its server still delivers to it, so those messages are stranded."""
 
     async def at_once(pull: Pull) -> None:

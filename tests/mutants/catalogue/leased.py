@@ -9,7 +9,7 @@ from actors.consumer.leased_mailbox import LeasedMailbox, LeasedMailboxes
 from actors.machines import mailbox_order
 from actors.machines.mailbox_order import Attempts, MailboxOrder, Removal
 from crewlet.broker.memory.seat_log import MemorySeatLog
-from tests.mutants.catalogue.cases import twin
+from tests.mutants.catalogue.cases import memory
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("leased")
@@ -19,7 +19,7 @@ def model(test: str) -> str:
     return f"tests/conformance/test_leased_model.py::test_{test}"
 
 
-@TIER.fault(twin("leased_messages_settled_out_of_order_do_not_reach_the_successor"), lines=(284,))
+@TIER.fault(memory("leased_messages_settled_out_of_order_do_not_reach_the_successor"), lines=(284,))
 def purge_through_the_last_settled(patch: Patches) -> None:
     """The purge reaches the newest settled message and deletes the open ones below it."""
 
@@ -29,7 +29,7 @@ def purge_through_the_last_settled(patch: Patches) -> None:
     patch.set(MailboxOrder, "removal", removal)
 
 
-@TIER.fault(twin("leased_messages_settled_out_of_order_do_not_reach_the_successor"), lines=(284,))
+@TIER.fault(memory("leased_messages_settled_out_of_order_do_not_reach_the_successor"), lines=(284,))
 def settled_above_an_open_one_stays(patch: Patches) -> None:
     """Only purges are sent, so the next owner repeats what was settled behind a retry."""
     remove = MemorySeatLog.remove
@@ -40,7 +40,7 @@ def settled_above_an_open_one_stays(patch: Patches) -> None:
     patch.set(MemorySeatLog, "remove", purge_only)
 
 
-@TIER.fault(twin("leased_a_verdict_after_the_release_reaches_the_successor"), lines=(284,))
+@TIER.fault(memory("leased_a_verdict_after_the_release_reaches_the_successor"), lines=(284,))
 def hand_off_before_the_removal(patch: Patches) -> None:
     """A hand-off does not wait for the purge, and the successor repeats the last turn."""
 
@@ -50,25 +50,25 @@ def hand_off_before_the_removal(patch: Patches) -> None:
     patch.set(LeasedMailbox, "flush", at_once)
 
 
-@TIER.fault(twin("leased_an_owner_writes_nothing_after_an_abandon"), lines=(280, 284))
+@TIER.fault(memory("leased_an_owner_writes_nothing_after_an_abandon"), lines=(280, 284))
 def abandon_keeps_the_mailbox(patch: Patches) -> None:
     """A fenced owner goes on deleting messages and recording attempts."""
     patch.set(LeasedMailboxes, "abandon", lambda boxes, attachment: attachment.recall())
 
 
-@TIER.fault(twin("leased_a_due_retry_waits_behind_a_hundred_new_messages"), lines=(285,))
+@TIER.fault(memory("leased_a_due_retry_waits_behind_a_hundred_new_messages"), lines=(285,))
 def due_retries_go_first(patch: Patches) -> None:
     """Messages that always fail delay the new messages of other conversations."""
     patch.set(mailbox_order, "OVERDUE_S", 0.0)
 
 
-@TIER.fault(twin("leased_one_overdue_retry_a_minute_goes_before_new_messages"), lines=(285,))
+@TIER.fault(memory("leased_one_overdue_retry_a_minute_goes_before_new_messages"), lines=(285,))
 def retries_starve(patch: Patches) -> None:
     """A mailbox that never runs empty never retries."""
     patch.set(mailbox_order, "OVERDUE_S", float("inf"))
 
 
-@TIER.fault(twin("leased_a_backoff_survives_a_hand_off"), lines=(285,))
+@TIER.fault(memory("leased_a_backoff_survives_a_hand_off"), lines=(285,))
 def hand_off_forgets_the_backoff(patch: Patches) -> None:
     """The next owner retries every failed message at once, before new ones."""
     inherit = MailboxOrder.inherit
@@ -79,7 +79,7 @@ def hand_off_forgets_the_backoff(patch: Patches) -> None:
     patch.set(MailboxOrder, "inherit", at_the_head)
 
 
-@TIER.fault(twin("leased_a_crash_counts_only_the_turns_that_began"), lines=(286,))
+@TIER.fault(memory("leased_a_crash_counts_only_the_turns_that_began"), lines=(286,))
 def crash_counts_the_whole_batch(patch: Patches) -> None:
     """A message that crashes the process uses up the deliveries of all that was fetched with it."""
     begin = LeasedMailbox.begin
@@ -90,7 +90,7 @@ def crash_counts_the_whole_batch(patch: Patches) -> None:
     patch.set(LeasedMailbox, "begin", whole_batch)
 
 
-@TIER.fault(twin("leased_turns_that_crashed_repeatedly_run_one_at_a_time"), lines=(286,))
+@TIER.fault(memory("leased_turns_that_crashed_repeatedly_run_one_at_a_time"), lines=(286,))
 def crashers_are_not_isolated(patch: Patches) -> None:
     """A turn that runs beside a crashing one becomes a dead letter with it."""
     patch.set(leased_mailbox, "ISOLATE_AFTER", 1000)
@@ -132,7 +132,7 @@ def replicas_answer_every_read(patch: Patches) -> None:
     patch.set(LeasedMailbox, "_page", from_any)
 
 
-@TIER.fault(twin("leased_another_group_gets_every_message_that_the_owner_settles"), lines=(289,))
+@TIER.fault(memory("leased_another_group_gets_every_message_that_the_owner_settles"), lines=(289,))
 def owner_deletes_for_every_group(patch: Patches) -> None:
     """The owner's purge also takes the messages from the other groups of the topic."""
 

@@ -20,7 +20,7 @@ def limits_restart_with_each_attempt(patch: Patches) -> None:
 
 
 @TIER.fault(case("mail_cannot_close_its_fence"), lines=(332,))
-def mail_has_a_fixed_fence(patch: Patches) -> None:
+def messages_have_a_fixed_delimiter(patch: Patches) -> None:
     """A comment closes the tag around it and goes on as an operator's note."""
     patch.set(history, "fenced", lambda text: f"Data:\n<data-0>\n{text}\n</data-0>")
 

@@ -43,7 +43,7 @@ def lapsed_session_is_renewed(patch: Patches) -> None:
 
 
 @TIER.fault(machines("fleet_steps.py::TestFleet::runTest"), lines=(272,))
-def one_more_goes_to_whoever_has_it_not(patch: Patches) -> None:
+def extra_seats_keep_moving(patch: Patches) -> None:
     """Each placement gives the extra seats to the nodes with the fewest, so seats never settle."""
 
     def restless(shares: placement._Shares, totals: dict[str, int]) -> None:

@@ -17,11 +17,11 @@ from tests.mutants.mutant import Patches, Tier
 TIER = Tier("outage")
 
 HELD = turns("provider_health.py::test_the_seat_is_held_before_its_messages_are_requeued")
-TWIN = "provider_outage.py::test_a_forty_minute_outage_loses_no_messages"
+LONG_OUTAGE = "provider_outage.py::test_a_forty_minute_outage_loses_no_messages"
 
 
-@TIER.fault(HELD, node(f"{TWIN}[probe]"), node(f"{TWIN}[deliveries]"), lines=(145,))
-def outage_fails_the_mail(patch: Patches) -> None:
+@TIER.fault(HELD, node(f"{LONG_OUTAGE}[probe]"), node(f"{LONG_OUTAGE}[deliveries]"), lines=(145,))
+def outage_counts_as_a_failure(patch: Patches) -> None:
     """A 503 counts as an ordinary failure, so a 15-minute outage uses up all 25 deliveries."""
 
     async def failed(run: TurnSettler, attempt: Any, outcome: Any) -> Settlement:
@@ -74,7 +74,7 @@ def held_seat_uses_attempts(patch: Patches) -> None:
 
 @TIER.fault(
     turns("outage.py::test_retry_after_is_honoured_with_and_without_a_probe"),
-    node(f"{TWIN}[limited]"),
+    node(f"{LONG_OUTAGE}[limited]"),
     lines=(145,),
 )
 def retry_after_is_ignored(patch: Patches) -> None:
@@ -86,7 +86,7 @@ def retry_after_is_ignored(patch: Patches) -> None:
     turns("provider_health.py::test_without_a_probe_the_next_delivery_is_the_probe"),
     lines=(145, 170),
 )
-def outage_is_told_with_each_try(patch: Patches) -> None:
+def outage_is_published_on_each_probe(patch: Patches) -> None:
     """Each probe publishes llm_unavailable again, so thousands of seats repeat it all day."""
     found = ProviderHealth.provider_failed
 

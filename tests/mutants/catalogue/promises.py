@@ -30,7 +30,7 @@ def ensured_again_is_made_anew(patch: Patches) -> None:
 
 
 @TIER.fault(seeds("S25", "moves", 2), lines=(67,))
-def a_detach_takes_waiting_mail_along(patch: Patches) -> None:
+def a_detach_drops_waiting_messages(patch: Patches) -> None:
     """A release purges the whole mailbox."""
     release = LeasedMailboxes.release
 
@@ -43,7 +43,7 @@ def a_detach_takes_waiting_mail_along(patch: Patches) -> None:
 
 
 @TIER.fault(seeds("S20", "busy", 3), lines=(40, 66))
-def a_hand_back_costs_two(patch: Patches) -> None:
+def a_requeue_counts_twice(patch: Patches) -> None:
     """A requeue counts as one more delivery."""
     requeue = MailboxOrder.requeue
 

@@ -67,10 +67,8 @@ def listener_fails_the_publish(patch: Patches) -> None:
     patch.set(Publisher, "_tell", tell)
 
 
-@TIER.fault(
-    publisher("test_listeners_hear_after_the_broker_has_the_event_and_not_before"), lines=(207,)
-)
-def listeners_hear_too_early(patch: Patches) -> None:
+@TIER.fault(publisher("test_listeners_are_called_after_the_event_is_stored"), lines=(207,))
+def listeners_are_called_too_early(patch: Patches) -> None:
     """Listeners are told of an event that the broker may still refuse."""
     until_known = Publisher._until_known
 
@@ -83,7 +81,7 @@ def listeners_hear_too_early(patch: Patches) -> None:
     patch.set(Publisher, "_until_known", told_first)
 
 
-@TIER.fault(publisher("test_a_lost_answer_is_asked_for_again_under_the_same_id"), lines=(48, 130))
+@TIER.fault(publisher("test_a_publish_with_a_lost_reply_is_retried_under_its_id"), lines=(48, 130))
 def retry_under_a_new_id(patch: Patches) -> None:
     """A publish whose reply was lost is retried under a new id and stored twice."""
     until_known = Publisher._until_known

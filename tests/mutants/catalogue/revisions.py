@@ -62,7 +62,7 @@ def last_writer_wins(patch: Patches) -> None:
     node(BACK),
     lines=(149, 151),
 )
-def retired_on_sight(patch: Patches) -> None:
+def retired_without_a_grace_period(patch: Patches) -> None:
     """A seat that is briefly missing from the company file loses its messages in the next sweep."""
     decide = retire.next_step
 
@@ -80,11 +80,11 @@ def retired_on_sight(patch: Patches) -> None:
     node(f"{RETIREMENT}test_a_node_behind_the_active_revision_retires_nothing"),
     lines=(150,),
 )
-def unknown_is_absent(patch: Patches) -> None:
+def retirement_uses_a_stale_company(patch: Patches) -> None:
     """Retirement uses the node's own copy of the company instead of the active revision."""
 
-    async def own(duty: Retirement) -> frozenset[str]:
-        return frozenset(seat.handle for seat in duty._core.company.agents())
+    async def own(retirement: Retirement) -> frozenset[str]:
+        return frozenset(seat.handle for seat in retirement._core.company.agents())
 
     patch.set(Retirement, "_wanted", own)
 
@@ -96,13 +96,13 @@ def unknown_is_absent(patch: Patches) -> None:
 def retired_while_it_is_worked(patch: Patches) -> None:
     """The retirement singleton takes the seat lease from a node that still works the seat."""
 
-    async def taken(duty: Retirement, handle: str, lease: SeatLease) -> Any:
-        name, row = duty._core.node_id, duty._cache.row(SEAT + handle)
+    async def taken(retirement: Retirement, handle: str, lease: SeatLease) -> Any:
+        name, row = retirement._core.node_id, retirement._cache.row(SEAT + handle)
         claimed = claimed_lease(
             handle, row, owner=name + OWNER, node=name, session=lease.session_epoch
         )
         try:
-            return await duty._leases.write(claimed)
+            return await retirement._leases.write(claimed)
         except BrokerError:
             return None
 
@@ -123,10 +123,10 @@ def absence_is_never_forgotten(patch: Patches) -> None:
 
 
 @TIER.fault(node(LATE), lines=(132, 153))
-def a_late_deletion_is_for_good(patch: Patches) -> None:
+def deleted_inbox_is_not_recreated(patch: Patches) -> None:
     """An inbox deleted after its seat has returned stays missing until the next revision."""
 
-    async def never(duty: Retirement, handle: str) -> None:
+    async def never(retirement: Retirement, handle: str) -> None:
         return None
 
     patch.set(Retirement, "_recreate_inbox", never)

@@ -52,7 +52,7 @@ def wakes_have_fresh_ids(patch: Patches) -> None:
     inbound("router.py::test_a_vendors_retry_wakes_no_seat_again"),
     lines=(130,),
 )
-def claims_are_not_asked_for(patch: Patches) -> None:
+def claims_are_not_checked(patch: Patches) -> None:
     """Claims are not checked, so a delivery that the vendor repeats minutes later wakes again."""
 
     async def never(service: Router, event: Any, raw: Any) -> bool:
@@ -85,11 +85,11 @@ def one_failed_wake_stops_the_rest(patch: Patches) -> None:
 
 
 @TIER.fault(inbound("router.py::test_unreadable_followers_cause_a_retry"), lines=(129,))
-def unknown_followers_are_nobody(patch: Patches) -> None:
+def unreadable_followers_count_as_none(patch: Patches) -> None:
     """While the store is unavailable, a conversation is treated as having no followers."""
     look, joined = Followers.look, Followers.joined
 
-    async def nobody(followers: Followers, identity: str, *, at: Any) -> Any:
+    async def nothing_found(followers: Followers, identity: str, *, at: Any) -> Any:
         try:
             return await look(followers, identity, at=at)
         except router.StoreUnavailable:
@@ -103,7 +103,7 @@ def unknown_followers_are_nobody(patch: Patches) -> None:
         except router.StoreUnavailable:
             return
 
-    patch.set(Followers, "look", nobody)
+    patch.set(Followers, "look", nothing_found)
     patch.set(Followers, "joined", in_vain)
 
 
@@ -135,7 +135,7 @@ def company_is_read_once(patch: Patches) -> None:
     inbound("batch_routing.py::test_an_addressed_seat_follows_later_deliveries_of_the_same_batch"),
     lines=(115,),
 )
-def nobody_waits_for_what_came_first(patch: Patches) -> None:
+def batch_is_routed_out_of_order(patch: Patches) -> None:
     """The deliveries of one batch are routed in any order, even within a conversation."""
 
     def at_once(keys: Any) -> Any:

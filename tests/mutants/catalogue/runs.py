@@ -30,7 +30,7 @@ def a_seat_is_taken_without_its_holds(patch: Patches) -> None:
     node("runs_crash.py::test_a_stored_run_is_not_started_again_after_a_crash"),
     lines=(137,),
 )
-def a_row_proves_nothing(patch: Patches) -> None:
+def open_run_is_no_completion(patch: Patches) -> None:
     """An open run does not count as a completion, so a crash before the ledger write repeats it."""
 
     async def nothing(ending: RunFinisher, run: Run) -> None:
@@ -85,7 +85,7 @@ def an_answer_leaves_unrecorded(patch: Patches) -> None:
 @TIER.fault(
     runs("answers.py::test_an_answer_with_five_deliveries_left_becomes_a_turn"), lines=(142,)
 )
-def an_answer_is_offered_to_the_last(patch: Patches) -> None:
+def answer_check_uses_all_deliveries(patch: Patches) -> None:
     """A message becomes a dead letter if its seat's runs cannot be checked on any delivery."""
     patch.set(answers, "RESERVE", -1)
 
@@ -94,7 +94,7 @@ def an_answer_is_offered_to_the_last(patch: Patches) -> None:
     node("runs.py::test_the_hold_is_lifted_when_the_last_holding_run_ends"),
     lines=(137,),
 )
-def a_parked_run_stands_for_all(patch: Patches) -> None:
+def parked_run_lifts_another_runs_hold(patch: Patches) -> None:
     """One run that waits for an answer lifts the hold of another run that is still working."""
 
     def careless(live: ActiveRuns, handle: str) -> bool:

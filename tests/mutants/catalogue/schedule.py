@@ -43,7 +43,7 @@ def a_label_has_no_offset(patch: Patches) -> None:
     schedule("field_reports.py::test_a_changed_entry_does_not_catch_up_on_times_before_the_change"),
     lines=(122,),
 )
-def an_entry_has_always_been_there(patch: Patches) -> None:
+def an_entry_has_no_start_time(patch: Patches) -> None:
     """An entry has no start time, so one edited at 12:00 catches up on 11:30."""
     look = pure._check
 
@@ -57,7 +57,7 @@ def an_entry_has_always_been_there(patch: Patches) -> None:
     schedule("scheduler.py::test_a_node_killed_at_any_step_loses_and_duplicates_nothing[2-False]"),
     lines=(122,),
 )
-def a_claim_is_as_good_as_a_fire(patch: Patches) -> None:
+def a_claim_counts_as_a_fire(patch: Patches) -> None:
     """A claim counts as a fire, so the task is lost if the node dies before it publishes it."""
     take = Claims.take
 
@@ -87,7 +87,7 @@ def claims_are_not_shared(patch: Patches) -> None:
     schedule("scheduler.py::test_a_store_outage_delays_a_fire_and_loses_none"),
     lines=(122,),
 )
-def every_start_begins_now(patch: Patches) -> None:
+def missed_fires_are_ignored(patch: Patches) -> None:
     """Fires that came due while no scheduler ran are neither caught up nor reported."""
     read = ScheduleStateStore.read
 

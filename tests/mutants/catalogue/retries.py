@@ -12,11 +12,11 @@ from actors.machines.retry_policy import FailureCounts
 from tests.mutants.catalogue.cases import machines, node, queue
 from tests.mutants.mutant import Patches, Tier
 
-TIER = Tier("budget")
+TIER = Tier("retries")
 
 
 @TIER.fault(queue("exhausted_redeliveries_dead_letter_the_event"), lines=(43,))
-def budget_off_by_one(patch: Patches) -> None:
+def delivery_limit_off_by_one(patch: Patches) -> None:
     """A message becomes a dead letter after 26 deliveries: `>` is used instead of `>=`."""
     patch.set(
         budget, "is_last_delivery", lambda one: one.count is not None and one.count > MAX_DELIVERIES
@@ -24,7 +24,7 @@ def budget_off_by_one(patch: Patches) -> None:
 
 
 @TIER.fault(queue("a_deferral_on_the_last_delivery_is_a_dead_letter"), lines=(43,))
-def deferral_is_outside_the_budget(patch: Patches) -> None:
+def deferral_ignores_the_delivery_limit(patch: Patches) -> None:
     """The delivery limit applies only to failures, so a message that is always deferred reaches the
     broker's own limit and is stuck.
     """
@@ -50,7 +50,7 @@ def unknown_count_is_the_last(patch: Patches) -> None:
 @TIER.fault(
     machines("consumer_retries.py::test_a_message_beyond_the_limit_is_discarded"), lines=(43,)
 )
-def worn_out_mail_is_run_again(patch: Patches) -> None:
+def message_over_the_limit_runs_again(patch: Patches) -> None:
     """A message that crashes the process still reaches a handler after its delivery limit."""
     patch.set(consumer, "exceeds_max_deliveries", lambda one: False)
 
@@ -110,7 +110,7 @@ def headroom_off_by_one(patch: Patches) -> None:
     node("node.py::test_a_handler_that_always_fails_ends_in_the_dead_letters"),
     lines=(43, 51),
 )
-def budget_of_thirty(patch: Patches) -> None:
+def delivery_limit_of_thirty(patch: Patches) -> None:
     """The delivery limit equals the broker's own, so the last delivery makes no dead letter."""
     patch.set(budget, "is_last_delivery", lambda one: (one.count or 0) >= 30)
     patch.set(consumer, "exceeds_max_deliveries", lambda one: (one.count or 0) > 30)

@@ -11,10 +11,10 @@ from crewlet.broker.memory import mailbox as memory_mailbox
 from crewlet.broker.memory.attachment import MemoryAttachment
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.memory.mailbox import MemoryMailbox
-from tests.mutants.catalogue.cases import queue, twin
+from tests.mutants.catalogue.cases import memory, queue
 from tests.mutants.mutant import Patches, Tier
 
-TIER = Tier("twin")
+TIER = Tier("memory-broker")
 
 
 @TIER.fault(queue("a_deferral_spends_one_delivery"), lines=(12, 40))
@@ -33,7 +33,7 @@ def free_defer(patch: Patches) -> None:
 
 
 @TIER.fault(
-    twin("a_retry_goes_behind_waiting_mail_and_comes_back_on_time"),
+    memory("a_retry_goes_behind_waiting_mail_and_comes_back_on_time"),
     queue("a_newer_message_of_the_conversation_overtakes_a_failed_one"),
     lines=(12, 38),
 )
@@ -46,7 +46,7 @@ def head_replay_after_nak(patch: Patches) -> None:
     patch.set(MemoryMailbox, "retry", at_the_head)
 
 
-@TIER.fault(twin("a_hand_back_is_confirmed_at_the_head"), lines=(41,))
+@TIER.fault(memory("a_hand_back_is_confirmed_at_the_head"), lines=(41,))
 def defer_by_republish(patch: Patches) -> None:
     """A deferred message returns as a new one: at the end of the mailbox, with a count of 1."""
     settle = MemoryClient._settle
@@ -61,13 +61,13 @@ def defer_by_republish(patch: Patches) -> None:
     patch.set(MemoryClient, "_settle", again)
 
 
-@TIER.fault(twin("the_broker_bounds_deliveries_above_the_budget"), lines=(43,))
-def limit_is_the_budget(patch: Patches) -> None:
+@TIER.fault(memory("the_broker_bounds_deliveries_above_the_budget"), lines=(43,))
+def broker_limit_equals_delivery_limit(patch: Patches) -> None:
     """The broker gives up at the 25th delivery, before the client can store a dead letter."""
     patch.set(memory_mailbox, "MAX_DELIVER", MAX_DELIVERIES)
 
 
-@TIER.fault(twin("given_up_twice_it_is_stored_once"), lines=(43,))
+@TIER.fault(memory("given_up_twice_it_is_stored_once"), lines=(43,))
 def dead_letter_without_term(patch: Patches) -> None:
     """A dead letter is stored but its message stays, and is given up again every 30 minutes."""
     settle = MemoryClient._settle
@@ -81,14 +81,14 @@ def dead_letter_without_term(patch: Patches) -> None:
     patch.set(MemoryClient, "_settle", stored_only)
 
 
-@TIER.fault(twin("a_cancelled_fetch_strands_nothing"), lines=(34,))
+@TIER.fault(memory("a_cancelled_fetch_strands_nothing"), lines=(34,))
 def cancelled_fetch_strands(patch: Patches) -> None:
     """A fetch that is cancelled as a message arrives leaves it in flight for 30 minutes."""
     patch.set(MemoryAttachment, "_give_back", lambda attachment, waiter: None)
 
 
-@TIER.fault(twin("reclaim_hands_back_in_order_and_with_counts"), lines=(54,))
-def reclaim_turns_the_order_around(patch: Patches) -> None:
+@TIER.fault(memory("reclaim_hands_back_in_order_and_with_counts"), lines=(54,))
+def reclaim_reverses_the_order(patch: Patches) -> None:
     """A dead consumer's messages are redelivered newest first."""
     reclaim = MemoryMailbox.reclaim
 
@@ -100,24 +100,24 @@ def reclaim_turns_the_order_around(patch: Patches) -> None:
     patch.set(MemoryMailbox, "reclaim", backwards)
 
 
-@TIER.fault(twin("the_ack_window_is_thirty_minutes"), lines=(42,))
+@TIER.fault(memory("the_ack_window_is_thirty_minutes"), lines=(42,))
 def ack_window_is_a_minute(patch: Patches) -> None:
     """The ack window is 60 s, so a longer turn is started again while it still runs."""
     patch.set(memory_mailbox, "ACK_WINDOW_S", 60.0)
 
 
 @TIER.fault(
-    twin("a_repeated_message_id_is_stored_once"),
+    memory("a_repeated_message_id_is_stored_once"),
     queue("the_same_event_published_twice_is_stored_once"),
     lines=(48,),
 )
-def message_ids_mean_nothing(patch: Patches) -> None:
+def message_ids_are_ignored(patch: Patches) -> None:
     """Message ids are ignored, so a retried publish is stored as a second message."""
     patch.set(memory_log.Namespace, "known", lambda namespace, message_id, now: None)
 
 
-@TIER.fault(twin("nothing_is_swept_while_anything_is_in_flight"), lines=(42, 43))
-def sweep_takes_what_is_out(patch: Patches) -> None:
+@TIER.fault(memory("nothing_is_swept_while_anything_is_in_flight"), lines=(42, 43))
+def sweep_takes_messages_in_flight(patch: Patches) -> None:
     """The sweep turns in-flight messages into dead letters."""
 
     def all_held(box: MemoryMailbox) -> Any:
@@ -126,7 +126,7 @@ def sweep_takes_what_is_out(patch: Patches) -> None:
     patch.set(MemoryMailbox, "stuck", all_held)
 
 
-@TIER.fault(twin("a_message_that_the_broker_gave_up_on_becomes_one_dead_letter"), lines=(43,))
+@TIER.fault(memory("a_message_that_the_broker_gave_up_on_becomes_one_dead_letter"), lines=(43,))
 def sweep_finds_nothing(patch: Patches) -> None:
     """A message that the broker gave up on stays in the mailbox and is never reported."""
     patch.set(MemoryMailbox, "stuck", lambda box: [])

@@ -21,7 +21,7 @@ from crewlet.coordination.store import LEASES, lease_key
 from tests.mutants.catalogue.cases import seeds
 from tests.mutants.mutant import Patches, Tier
 
-TIER = Tier("teeth")
+TIER = Tier("invariants")
 
 
 def _input(patch: Patches, kind: type, name: str, method: Any) -> None:
@@ -51,7 +51,7 @@ def a_completion_is_written_over(patch: Patches) -> None:
 
 
 @TIER.fault(seeds("S11", "busy", 2), lines=(40,))
-def a_hand_back_takes_a_delivery_off(patch: Patches) -> None:
+def a_requeue_lowers_the_count(patch: Patches) -> None:
     """A requeue takes one delivery off the count, so the message is retried forever."""
     requeue = MailboxOrder.requeue
 
@@ -63,7 +63,7 @@ def a_hand_back_takes_a_delivery_off(patch: Patches) -> None:
 
 
 @TIER.fault(seeds("S18", "stops", 2), lines=(76,))
-def a_drain_above_its_cap(patch: Patches) -> None:
+def a_batch_exceeds_its_cap(patch: Patches) -> None:
     """A batch takes five messages more than its cap."""
     add = BatchCollector.add
 
@@ -90,7 +90,7 @@ def a_hold_leaves_its_fetch_at_the_broker(patch: Patches) -> None:
 
 
 @TIER.fault(seeds("L1", "stops", 2), lines=(272,))
-def the_dead_are_waited_for_too_long(patch: Patches) -> None:
+def a_dead_session_is_ended_late(patch: Patches) -> None:
     """A session that is not renewed is ended 4 s after its TTL."""
     silent = LeaseCache._silent
 
@@ -101,7 +101,7 @@ def the_dead_are_waited_for_too_long(patch: Patches) -> None:
 
 
 @TIER.fault(seeds("L2", "busy", 2), lines=(272,))
-def a_new_holder_takes_its_time(patch: Patches) -> None:
+def a_new_owner_fetches_late(patch: Patches) -> None:
     """A newly attached seat fetches nothing for 2 s."""
 
     def on_attached(machine: Consumer, given: Attached) -> None:
@@ -117,13 +117,13 @@ def a_new_holder_takes_its_time(patch: Patches) -> None:
 
 
 @TIER.fault(seeds("L7", "swarm", 6), lines=(272,))
-def a_session_that_a_short_outage_outlasts(patch: Patches) -> None:
+def a_short_outage_ends_the_session(patch: Patches) -> None:
     """A renewal is valid for only 10 s, so losing the leader for 8 s moves the node's seats."""
     patch.set(Timing, "valid_s", property(lambda timing: timing.ttl_s - 9.9))
 
 
 @TIER.fault(seeds("L8", "busy", 2), lines=(138,))
-def a_lift_is_heard_late(patch: Patches) -> None:
+def a_lift_applies_late(patch: Patches) -> None:
     """A seat resumes 3 s after its hold is lifted."""
 
     def on_lift(machine: Consumer, given: Lift) -> None:
@@ -137,7 +137,7 @@ def a_lift_is_heard_late(patch: Patches) -> None:
 
 
 @TIER.fault(seeds("L8", "busy", 3), lines=(35,))
-def an_unquiesce_is_heard_late(patch: Patches) -> None:
+def an_unquiesce_applies_late(patch: Patches) -> None:
     """A seat resumes 3 s after it is unquiesced."""
 
     def on_unquiesce(machine: Consumer, _: Unquiesce) -> None:

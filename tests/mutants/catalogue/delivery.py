@@ -45,10 +45,10 @@ def m2_ack_before_completion(patch: Patches) -> None:
 def m10_no_ledger_check(patch: Patches) -> None:
     """A turn does not check the ledger for messages that were already handled."""
 
-    async def nobody(ledger: Ledger, seat: str, event_ids: Any) -> Any:
+    async def nothing_found(ledger: Ledger, seat: str, event_ids: Any) -> Any:
         return {}
 
-    patch.set(Ledger, "worked", nobody)
+    patch.set(Ledger, "worked", nothing_found)
 
 
 @TIER.fault(seeds("L4", "busy", 4), lines=(39, 40))
@@ -177,12 +177,12 @@ def m19_dead_letter_is_not_stored(patch: Patches) -> None:
 
 @TIER.fault(seeds("S8", "swarm", 10), lines=(279,))
 def m20_publish_before_ensure(patch: Patches) -> None:
-    """A publish to a seat whose mailbox nobody made is acknowledged, and dropped."""
+    """A publish to a seat without a mailbox is acknowledged and dropped."""
     patch.set(memory_server, "mailbox_of", functools.cache(lambda topic: None))
 
 
 @TIER.fault(seeds("S16", "busy", 4), lines=(80,))
-def m21_one_failure_naks_the_drain(patch: Patches) -> None:
+def m21_one_failure_naks_the_batch(patch: Patches) -> None:
     """One failed partition also fails the other partitions of its batch."""
 
     def all_of_it(machine: Consumer, given: signals.Ended) -> None:

@@ -9,7 +9,7 @@ from crewlet.node.pauses import PauseWatch
 from tests.mutants.catalogue.cases import node
 from tests.mutants.mutant import Patches, Tier
 
-TIER = Tier("leaving")
+TIER = Tier("handoff")
 
 
 def leaving(test: str) -> str:
@@ -17,7 +17,7 @@ def leaving(test: str) -> str:
 
 
 @TIER.fault(leaving("each_of_many_seats_is_without_a_node_for_a_moment_only"), lines=(272,))
-def all_seats_are_let_go_of_at_once(patch: Patches) -> None:
+def all_seats_are_released_at_once(patch: Patches) -> None:
     """All seats are released at once, so the last of 1,000 waits for all the others."""
     due = DrainPacer.due
 
@@ -29,7 +29,7 @@ def all_seats_are_let_go_of_at_once(patch: Patches) -> None:
 
 
 @TIER.fault(leaving("a_message_for_a_draining_node_runs_on_the_next_owner_at_once"), lines=(272,))
-def a_node_that_leaves_starts_turns(patch: Patches) -> None:
+def a_draining_node_starts_turns(patch: Patches) -> None:
     """A draining node with seconds left starts a turn that may take minutes."""
 
     def confirmed(lease: SeatLease, now: float) -> bool:
@@ -39,7 +39,7 @@ def a_node_that_leaves_starts_turns(patch: Patches) -> None:
 
 
 @TIER.fault(leaving("a_message_for_a_draining_node_runs_on_the_next_owner_at_once"), lines=(272,))
-def mail_waits_until_its_seat_has_its_turn_to_go(patch: Patches) -> None:
+def seat_with_messages_is_released_late(patch: Patches) -> None:
     """A seat with waiting messages is not released early, so no node handles them meanwhile."""
     patch.handler(Rebalancer, "on_wanted", lambda actor, wanted, sender: None)
 
@@ -49,6 +49,6 @@ def mail_waits_until_its_seat_has_its_turn_to_go(patch: Patches) -> None:
     node("pauses.py::test_a_change_during_a_handoff_applies_on_the_new_node[resume]"),
     lines=(147,),
 )
-def a_pause_that_comes_on_the_way_is_forgotten(patch: Patches) -> None:
+def pause_during_a_hand_off_is_lost(patch: Patches) -> None:
     """A pause is lost if the new node receives it before it owns the seat."""
     patch.set(PauseWatch, "established", lambda watch, handle: None)

@@ -19,14 +19,14 @@ from crewlet.turns.context import AskOrigin
 from tests.mutants.catalogue.cases import node, turns
 from tests.mutants.mutant import Patches, Tier
 
-TIER = Tier("reading")
+TIER = Tier("turn-input")
 
 
 @TIER.fault(
     turns("coalesce.py::test_a_digest_lists_earlier_messages_and_shows_the_last_in_full"),
     lines=(97,),
 )
-def digests_do_not_say_who_is_meant(patch: Patches) -> None:
+def digest_does_not_mark_addressed(patch: Patches) -> None:
     """The digest does not mark messages addressed to the seat, so a question to it is missed."""
     head = coalesce._head
 
@@ -40,7 +40,7 @@ def digests_do_not_say_who_is_meant(patch: Patches) -> None:
     node("work_items.py::test_a_work_item_follows_a_question_its_answer_and_a_run"),
     lines=(167,),
 )
-def questions_are_charged_to_nobody(patch: Patches) -> None:
+def question_has_no_work_item(patch: Patches) -> None:
     """The cost of a question to another seat is not charged to the asker's work item."""
     asker_of = turn_run.asker_of
 

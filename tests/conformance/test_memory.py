@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_cases
-from tests.conformance import twin_run
+from tests.conformance import memory_run
 
 SEEDS = (0, 1, 2)
 
@@ -20,4 +20,4 @@ CASES = [
 @pytest.mark.parametrize("case", CASES)
 def test_case(case: Case) -> None:
     for seed in SEEDS:
-        twin_run.run(case, seed=seed)
+        memory_run.run(case, seed=seed)

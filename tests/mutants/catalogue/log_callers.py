@@ -11,7 +11,7 @@ from crewlet.agents.write_rules import Make, decide_write
 from crewlet.statelog.surfaces import SURFACES
 from tests.mutants.mutant import Patches, Tier
 
-TIER = Tier("surfaces")
+TIER = Tier("log-callers")
 
 _TESTS = "tests/statelog/test_service.py::"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from crewlet.testing.conformance import QueueCase, queue_cases
-from tests.conformance import queue_twin
+from tests.conformance import queue_memory
 
 SEEDS = (0, 1, 2)
 
@@ -25,4 +25,4 @@ CASES = [pytest.param(case, id=case.name, marks=_mark(case)) for case in queue_c
 @pytest.mark.parametrize("case", CASES)
 def test_case(case: QueueCase) -> None:
     for seed in SEEDS:
-        queue_twin.run(case, seed=seed)
+        queue_memory.run(case, seed=seed)

@@ -90,7 +90,7 @@ def test_a_client_stopped_during_an_outage_is_not_live() -> None:
     virtually(main)
 
 
-def test_a_fetch_that_waits_through_an_outage_gets_its_mail_after_it() -> None:
+def test_a_fetch_that_waits_through_an_outage_gets_its_messages() -> None:
     async def main() -> None:
         broker = MemoryBroker()
         client = await started(broker)
@@ -133,7 +133,7 @@ def test_a_leased_fetch_and_its_removals_continue_after_an_outage() -> None:
     virtually(main)
 
 
-def test_a_fetch_whose_wait_ends_in_an_outage_says_so() -> None:
+def test_a_fetch_that_times_out_in_an_outage_reports_it() -> None:
     async def main() -> None:
         broker = MemoryBroker()
         client = await started(broker)
@@ -189,7 +189,7 @@ def test_the_store_has_a_switch_of_its_own() -> None:
 
 
 @pytest.mark.certifies(43)
-def test_at_its_limit_a_message_is_in_nobody_s_figures_until_it_is_settled() -> None:
+def test_a_message_at_the_limit_is_not_counted_until_it_is_settled() -> None:
     async def main() -> None:
         client = await started(MemoryBroker())
         attachment = await client.attach(DEV, 0)
@@ -225,7 +225,7 @@ def test_windows_of_one_instant_end_in_the_order_of_positions() -> None:
 
 
 def test_equal_runs_are_dated_alike() -> None:
-    async def letters() -> list[object]:
+    async def dead_letters() -> list[object]:
         broker = MemoryBroker()
         client = await started(broker)
         attachment = await client.attach(DEV, 0)
@@ -235,7 +235,7 @@ def test_equal_runs_are_dated_alike() -> None:
         await client.settle([(one, Dead("dated"))])
         return list(await client.dead_letters(1))
 
-    assert run_virtual(letters, seed=1) == run_virtual(letters, seed=1)
+    assert run_virtual(dead_letters, seed=1) == run_virtual(dead_letters, seed=1)
 
 
 def test_a_wall_clock_can_be_given() -> None:
