@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from crewlet.events import Event, types
+from crewlet.record.rows import row_of
 
 ANSWER_SHOWN: Final = 300
 """Characters of an answer in the table. `-o json` has all of it."""
@@ -27,7 +28,8 @@ def describe(event: Event) -> str:
             return text + (f", attempt {attempt}" if attempt > 1 else "")
         case types.LLM_UNAVAILABLE | types.TURN_GUARD_BREACH | types.TURN_TRIGGER_SKIPPED:
             return _joined(event.summary, event.value("reason", str, ""))
-    return event.summary
+    row = row_of(event)  # its summary names the seat, which `Event.summary` may not know
+    return event.summary if row is None else row.summary
 
 
 def _delivery(event: Event) -> str:

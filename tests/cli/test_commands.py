@@ -98,7 +98,7 @@ def test_events_passes_its_options_to_the_node(node: FakeNode, shell: Shell):
     assert node.asked == [Events(False, 20, "agent_*"), Events(False, 5, "*")]
     assert table[0].split() == ["TIME", "TYPE", "SOURCE", "ID", "SUMMARY"]
     assert table[1].split()[1] == "agent_turn_started"
-    assert table[1].endswith("dev: agent turn started")
+    assert table[1].endswith("dev started a turn")
 
 
 def test_dlq_show_prints_the_fields_and_the_event(node: FakeNode, shell: Shell):

@@ -65,6 +65,28 @@ def test_a_delivery_is_shown_with_its_name_and_whom_it_woke():
     assert skipped == "github: skipped boss: recipient is human"
 
 
+@pytest.mark.parametrize(
+    ("kind", "body", "expected"),
+    [
+        (
+            types.TURN_COMPLETED,
+            {"turn": {"turn_id": "t1", "seat": {"handle": "dev"}}},
+            "dev got a finished turn to reflect on",
+        ),
+        (
+            types.TASK_ASSIGNED,
+            {"handle": "dev", "sender": "ada", "text": "fix\nit"},
+            "ada gave dev a task: fix it",
+        ),
+        (types.RUN_STARTED, {"handle": "dev", "run_id": "r1"}, "dev started a long run: r1"),
+        ("order_shipped", {"actor": "shop"}, "shop: order shipped"),
+    ],
+)
+def test_an_event_without_a_summary_says_which_seat_did_what(kind, body, expected):
+    event = Event.new(kind, at=datetime.now(UTC), trace=Trace.root(), body=body)
+    assert describe(event) == expected
+
+
 @pytest.mark.field("A13")
 @pytest.mark.parametrize("room", [80, 120, 160])
 @pytest.mark.parametrize("columns", [seat.COLUMNS, top.BUSIEST])
