@@ -148,12 +148,14 @@ def jetstream_reclaims_backwards(patch: Patches) -> None:
     reclaim = Mailboxes.reclaim
 
     async def backwards(
-        boxes: Mailboxes, mailbox: Mailbox, payload: Callable[[int], bytes | None]
+        boxes: Mailboxes, mailbox: Mailbox, verdict_for: Callable[[int], bytes | None]
     ) -> int:
         out: list[int] = []
         await reclaim(boxes, mailbox, out.append)  # type: ignore[arg-type]
         for last in reversed(out):
-            await reclaim(boxes, mailbox, lambda at, last=last: payload(at) if at == last else None)
+            await reclaim(
+                boxes, mailbox, lambda at, last=last: verdict_for(at) if at == last else None
+            )
         return len(out)
 
     patch.set(Mailboxes, "reclaim", backwards)
