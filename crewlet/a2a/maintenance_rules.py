@@ -10,7 +10,7 @@ from msgspec import Struct
 from crewlet.a2a.channel import Channel
 
 IDLE: Final = timedelta(hours=1)
-"""A channel expires after this long without activity: three times the longest a turn can run."""
+"""A channel expires after this long without activity: twice the longest a turn can run."""
 
 KEPT: Final = timedelta(days=7)
 """How long a closed channel is kept, so that a late reply can be refused with the reason."""
