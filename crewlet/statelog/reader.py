@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NoReturn, TypeVar
 
-from crewlet.statelog import questions, reads
+from crewlet.statelog import questions, reads, schema
 from crewlet.statelog.answers import Answer, Freshness
 from crewlet.statelog.appender import Appender
 from crewlet.statelog.applier import Applier
@@ -48,6 +48,9 @@ class Reader:
         value, position, missing = await self.run(
             lambda tables: questions.ask(tables, self._stream, question, args), light=question.light
         )
+        # The transaction may see a commit that the applier has not reported yet.
+        if position != health.position and await self.run(self._is_evicted, light=True):
+            raise ReadRefused("evicted")
         return Answer(
             value=value,
             level=freshness.level,
@@ -57,6 +60,9 @@ class Reader:
             complete=missing is None,
             incomplete=missing,
         )
+
+    def _is_evicted(self, tables: Reading) -> bool:
+        return self._node_id in schema.checkpoint(tables).evicted
 
     async def run(self, job: Callable[[Reading], T], *, light: bool) -> T:
         """Run a job in one read transaction. An error of the disk is the refusal `stalled`."""

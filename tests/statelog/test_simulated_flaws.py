@@ -6,12 +6,13 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
+from crewlet.statelog import fold
 from crewlet.statelog.decisions import EVICT
 from crewlet.statelog.own_records import Eviction, Generation
 from crewlet.statelog.position import NEVER
 from crewlet.testing.statelog import DomainTester
 from crewlet.testing.statelog.registers import PURGE, REGISTERS, SET, Amount, Key
-from tests.statelog.replicas import settle, with_fleet
+from tests.statelog.replicas import refused, settle, with_fleet
 from tests.statelog.test_fold import evict, generation_record, offer
 
 
@@ -55,3 +56,12 @@ async def test_a_slow_attempt_has_no_effect_after_its_repeat_was_answered_unchan
     gate.set()
     assert (await first).outcome == "unknown"
     assert await other.get("a") == 7
+
+
+@with_fleet
+async def test_a_read_that_sees_its_own_eviction_before_the_applier_reports_it_is_refused(fleet):
+    evicted, other = await fleet.nodes("ab")
+    evicted.link.hold()
+    await other.replica.evict("a")
+    fold.apply_batch(evicted.file.db, REGISTERS, fleet.log.entries[-1:])  # the writer thread
+    await refused("evicted", evicted.get("a", "stale"))
