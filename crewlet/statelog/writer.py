@@ -217,7 +217,7 @@ class Writer:
         subject, expect = proposal.record.subject, proposal.expect
         deadline, pause = self._clock.monotonic() + SEND_S, PAUSE_S
         while (left := deadline - self._clock.monotonic()) > PAUSE_S / 2:
-            reached, step = self._applier.reached[1], None
+            reached, heard, step = self._applier.reached[1], len(call.outcomes), None
             try:
                 ack = await self._logs.append(
                     self._domain.stream,
@@ -229,6 +229,10 @@ class Writer:
                 )
             except WrongSequence as conflict:
                 step = await self._after_conflict(expect or 0, conflict.last)
+                if isinstance(step, Refuse) and not await self._is_settled():
+                    call.unsure.add(message_id)
+                if isinstance(step, Refuse) and len(call.outcomes) > heard:
+                    return call.outcomes[-1].mark[1]
             except LogError as error:
                 if (step := self._appender.refusal_of(error)) is None:
                     call.unsure.add(message_id)
@@ -267,6 +271,17 @@ class Writer:
         if isinstance(step, Refuse):
             self._applier.doubt()
         return step
+
+    async def _is_settled(self) -> bool:
+        """Whether this copy has heard of each record that it has sent, or the log is another one.
+
+        A deposed leader gets an append too. It may refuse it by its old state, while the new leader
+        stores it."""
+        end = await self._appender.barrier()
+        if isinstance(end, Refuse):
+            return end.code == "wrong_stream"
+        reached = await self._applier.wait_for(end, APPLY_S)
+        return reached or bool(self._applier.health().wrong_stream)
 
     async def _find(self, subject: str, message_id: str) -> int | None:
         """The sequence of an unanswered append, if it is the subject's last record."""

@@ -107,6 +107,25 @@ async def test_a_subject_that_lost_its_last_record_is_skew(fleet):
     await refused("skew", a.write(ADD, "k"))
 
 
+@pytest.mark.parametrize(("quorum", "outcome"), [(True, "applied"), (False, "unknown")])
+@with_fleet
+async def test_a_record_that_only_a_deposed_leader_refused_is_not_skew(fleet, quorum, outcome):
+    a = await fleet.node("a")
+    await a.write(ADD, "k")
+    await a.write(ADD, "k")
+
+    async def two_leaders(send):
+        if not quorum:
+            a.link.hold()
+        await send()
+        a.link.on_append = lambda send: send()
+        fleet.broker.logs.quorum = quorum
+        raise WrongSequence(1)
+
+    a.link.on_append = two_leaders
+    assert (await a.write(ADD, "k")).outcome == outcome
+
+
 @pytest.mark.parametrize("op_id", [False, True])
 @with_fleet
 async def test_a_lagging_copy_neither_rejects_nor_skips_a_write(fleet, op_id):
