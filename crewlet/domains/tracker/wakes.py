@@ -28,7 +28,7 @@ def wakes_of(tables: Tables, change: Change) -> tuple[Wake, ...]:
         conversation=f"{NAME}:{item.key}",
         event_type=_event_type(change),
         subject=_subject(item),
-        text="\n".join(_lines(change, body_of(tables, item))),
+        text="\n".join(_lines(tables, change)),
         to=to,
         lead_of=item.project if not to and _is_unclaimed(change) else "",
         progress="state" in change.fields,
@@ -112,7 +112,7 @@ def _subject(item: Item) -> str:
     return f"{item.key}: {item.title}"
 
 
-def _lines(change: Change, body: str) -> Iterator[str]:
+def _lines(tables: Tables, change: Change) -> Iterator[str]:
     """One line a field, then the body if it is news to a reader, then the comment in full."""
     who = name_of(change.by)
     verb = "filed" if change.created else "changed" if change.fields else "commented on"
@@ -128,7 +128,8 @@ def _lines(change: Change, body: str) -> Iterator[str]:
             yield "body: edited" if new else "body: cleared"
         else:
             yield f"{name}: {old or '(none)'} -> {new or '(none)'}"
-    if body and ("body" in change.fields or change.fields.get("assignee", ("", ""))[1]):
+    is_news = "body" in change.fields or change.fields.get("assignee", ("", ""))[1]
+    if is_news and (body := body_of(tables, change.item)):
         yield from ("", body)
     yield from _comment_lines(change, who)
 
