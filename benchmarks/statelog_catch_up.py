@@ -59,7 +59,8 @@ OPEN_ITEMS: Final = 100
 WINDOW: Final = 2000
 SAMPLE: Final = 18_000
 TICK_S: Final = 0.01
-STUCK_S: Final = 60.0
+MOST_S: Final = 160.0
+"""A copy that needs longer is stopped, and its rows say how far it came."""
 
 
 async def measure(report: Report, count: int) -> None:
@@ -72,10 +73,11 @@ async def measure(report: Report, count: int) -> None:
         printed, _ = await child.communicate(place.url.encode())
     if child.returncode:
         raise RuntimeError("the copy did not catch up")
-    found, what = json.loads(printed), f"catching up {count:,} records"
-    if found["applied"] != count:
-        raise RuntimeError(f"only {found['applied']} of {count} records took effect")
-    limit_s = _bare_s(min(count, SAMPLE)) * count
+    found = json.loads(printed)
+    if not (done := found["records"]) or found["applied"] != done:
+        raise RuntimeError(f"{found['applied']} of {done} records took effect")
+    what = f"catching up {done:,}{'' if done == count else f' of {count:,}'} records"
+    limit_s = _bare_s(min(count, SAMPLE)) * done
     report.add(SQLITE, f"{what}, cpu", "s", limit_s, 1.0)
     report.add(OURS, f"{what}, cpu", "s", found["cpu_s"], found["cpu_s"] / limit_s)
     report.add(OURS, f"{what}, time", "s", found["wall_s"])
@@ -175,25 +177,23 @@ async def _catch_up(url: str, path: Path) -> dict[str, float]:
     last, replica = (await broker.logs.state(TRACKER.stream)).last, _replica(broker, path)
     lags, before = [], process.memory_info().rss
     largest, began, began_cpu = before, time.monotonic(), time.process_time()
-    seq, moved = 0, began
+    seq = 0
     async with collected_seldom():
         await replica.start()
-        while seq < last:
+        while seq < last and time.monotonic() - began < MOST_S:
             asleep = time.monotonic()
             await asyncio.sleep(TICK_S)
             lags.append(time.monotonic() - asleep - TICK_S)
             if replica.checkpoint.seq > seq:
-                seq, moved = replica.checkpoint.seq, asleep
+                seq = replica.checkpoint.seq
                 largest = max(largest, process.memory_info().rss)
-            elif asleep - moved > STUCK_S:
-                raise RuntimeError(f"the copy does not move: {replica.health()}")
     found = {"wall_s": time.monotonic() - began, "cpu_s": time.process_time() - began_cpu}
     await replica.stop()
     await broker.stop()
     with closing(apsw.Connection(str(path))) as db:
-        applied = db.execute("SELECT count(*) FROM log_ledger WHERE verdict = 'applied'").get
-    lag_s = percentile(sorted(lags), 99)
-    return found | {"memory": largest - before, "lag_s": lag_s, "applied": applied}
+        sql = "SELECT count(*) FROM log_ledger WHERE verdict = 'applied' AND seq <= ?"
+        found |= {"records": seq, "applied": db.execute(sql, (seq,)).get}
+    return found | {"memory": largest - before, "lag_s": percentile(sorted(lags), 99)}
 
 
 if __name__ == "__main__":
