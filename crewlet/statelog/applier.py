@@ -451,6 +451,9 @@ class Applier:
         for mark, error in batch.failures.items():
             position = str(Position(at.stream, *mark))
             log.error("state_log_apply_failed", domain=name, position=position, exc_info=error)
+        if batch.strays:
+            position, count = str(Position(at.stream, *batch.strays[0])), len(batch.strays)
+            log.warning("state_log_stray_skipped", domain=name, position=position, count=count)
         if at.retained and not before.retained:
             first, reason = str(at.first_retained), at.retained_because
             log.warning("state_log_record_retained", domain=name, position=first, reason=reason)

@@ -108,11 +108,13 @@ class Stored(Struct, frozen=True):
 class Applied(Struct, frozen=True):
     """What a record did. The ledger keeps `result` and returns it to each repeat of the operation.
 
-    `deletes` lists the kinds and ids whose subjects get a permanent deletion mark."""
+    `deletes` lists the kinds and ids whose subjects get a permanent deletion mark, and
+    `forgets` the conversations whose stored wakes are deleted."""
 
     result: Mapping[str, Any]
     wakes: tuple[Wake, ...] = ()
     deletes: tuple[tuple[str, str], ...] = ()
+    forgets: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

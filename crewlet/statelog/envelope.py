@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 from msgspec import Raw, Struct
 
+from crewlet.statelog.operation_id import time_of
 from crewlet.statelog.position import NEVER, Mark
 from crewlet.statelog.scope import is_path
 
@@ -54,6 +55,11 @@ class Envelope(Struct, frozen=True, kw_only=True):
     request: str = ""
 
 
+class _Head(Struct):
+    v: int
+    op: str
+
+
 _DECODER: Final = msgspec.json.Decoder(Envelope)
 
 
@@ -68,3 +74,13 @@ def decode(data: bytes) -> Envelope | None:
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
     return record if record.scope and all(map(is_path, record.scope)) else None
+
+
+def is_stray(data: bytes) -> bool:
+    """Whether a message is no record of any version: those all have `v` and an operation id."""
+    try:
+        return time_of(msgspec.json.decode(data, type=_Head).op) is None
+    except (msgspec.DecodeError, UnicodeError):
+        return True
+    except RecursionError:  # it depends on this node's stack, so it decides nothing
+        return False

@@ -57,12 +57,13 @@ class Batch(Struct, kw_only=True):
     """What a transaction did. It took the first `records` entries.
 
     `halted` or `foreign` says why it stopped before the next one. `failures` lists the records for
-    which the domain's function raised."""
+    which the domain's function raised, and `strays` the messages that are no records."""
 
     checkpoint: schema.Checkpoint
     records: int = 0
     outcomes: list[Outcome] = field(default_factory=list)
     failures: dict[Mark, Exception] = field(default_factory=dict)
+    strays: list[Mark] = field(default_factory=list)
     halted: str = ""
     foreign: str = ""
 
@@ -179,6 +180,9 @@ class Fold:
     def _judge(self, entry: LogEntry, mark: Mark, *, again: bool) -> Mark | None:
         """Do with a record what `apply.judge` says. Return its mark, or None to stop."""
         record = envelope.decode(entry.body)
+        if record is None and envelope.is_stray(entry.body):
+            self._batch.strays.append(mark)
+            return mark
         if record is None:
             return self._retain(entry, mark, None, "its envelope cannot be read")
         own = own_records.body_of(record) if record.kind in own_records.KINDS else None
@@ -322,6 +326,8 @@ class Fold:
             self._tables.execute(
                 "INSERT OR IGNORE INTO log_deleted VALUES (?, ?, ?)", (subject, *mark)
             )
+        for conversation in applied.forgets:
+            schema.forget_wakes(self._tables, conversation)
         if applied.wakes:
             author, wakes = map(msgspec.json.encode, (stored.record.by, applied.wakes))
             self._tables.execute(

@@ -9,7 +9,7 @@ from typing import Final
 
 from actors.ports import Clock
 from crewlet import topics
-from crewlet.broker.logs import LogSpec, LogState, StateLogs
+from crewlet.broker.logs import LogEntry, LogSpec, LogState, StateLogs
 from crewlet.statelog import decisions, identity, operation_id, schema
 from crewlet.statelog.answers import Answer, Freshness, Written
 from crewlet.statelog.appender import Appender
@@ -167,6 +167,10 @@ class Replica:
         return await self._reader.run(
             lambda tables: schema.wakes(tables, after, limit), light=limit <= 100
         )
+
+    async def unreadable(self) -> list[LogEntry]:
+        """The retained records whose envelope cannot be read."""
+        return await self._store.read(schema.unreadable)
 
     def set_floor(self, floor: int | None) -> None:
         """The published trim floor, or None if it could not be read. Wakes below it are deleted."""

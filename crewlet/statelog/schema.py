@@ -10,12 +10,13 @@ import apsw
 import msgspec
 from msgspec import Struct
 
+from crewlet.broker.logs import LogEntry
 from crewlet.errors import CrewletError
 from crewlet.statelog import scope
 from crewlet.statelog.answers import Incomplete
 from crewlet.statelog.apply import LedgerEntry
 from crewlet.statelog.domain import Domain, Row, Tables, Value, Wake
-from crewlet.statelog.envelope import Author
+from crewlet.statelog.envelope import Author, decode
 from crewlet.statelog.position import NEVER, Mark, Position
 
 VERSION: Final = 1
@@ -248,6 +249,12 @@ def retained_at(tables: Tables, path: str) -> Mark | None:
     return tables.one(sql, (path,))
 
 
+def unreadable(tables: Tables) -> list[LogEntry]:
+    """The retained records whose envelope cannot be read."""
+    rows = tables.all("SELECT seq, subject, body, at_us FROM log_retained WHERE version = 0")
+    return [LogEntry(*row) for row in rows if decode(row[2]) is None]
+
+
 def meets_retained(tables: Tables, paths: Iterable[str]) -> bool:
     below = "SELECT 1 FROM log_retained_paths WHERE path >= ? AND path < ? LIMIT 1"
     return any(
@@ -309,6 +316,18 @@ def delete_wakes(db: apsw.Connection, floor: int) -> None:
         " WHERE (generation, seq) < ((SELECT generation FROM log_checkpoint), ?)",
         (floor,),
     )
+
+
+def forget_wakes(tables: Tables, conversation: str) -> None:
+    """Delete the stored wakes of one conversation, whether or not they are published."""
+    sql = "SELECT generation, seq, wakes FROM log_wakes WHERE instr(wakes, ?)"
+    for *mark, stored in tables.all(sql, (msgspec.json.encode(conversation),)):
+        known = msgspec.json.decode(stored, type=tuple[Wake, ...])
+        if kept := [wake for wake in known if wake.conversation != conversation]:
+            update = "UPDATE log_wakes SET wakes = ? WHERE generation = ? AND seq = ?"
+            tables.execute(update, (msgspec.json.encode(kept), *mark))
+        else:
+            tables.execute("DELETE FROM log_wakes WHERE generation = ? AND seq = ?", mark)
 
 
 def digest(db: apsw.Connection) -> str:

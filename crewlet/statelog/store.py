@@ -151,6 +151,7 @@ class Store:
         elif self._db is None and isinstance(self._place, Path):
             self._place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._db = sqlite.open_writer(self._place)
+            self._db.pragma("secure_delete", True)  # else purged text stays in free pages
         schema.prepare(self._connection(), self._domain)
 
     def _refuse_reads(self) -> None:

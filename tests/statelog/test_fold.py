@@ -212,9 +212,9 @@ def test_a_retained_record_costs_only_its_scope(copy):
 
 
 @pytest.mark.certifies(263)
-@pytest.mark.parametrize("data", [b"\xff", b"{}", b"[" * 100_000, b'{"v": "2"}'], ids=range(4))
-def test_an_unreadable_envelope_blocks_the_whole_domain(copy, data):
+def test_an_unreadable_envelope_blocks_the_whole_domain(copy):
     later = copy.propose(SET, Amount("b"))
+    data = msgspec.json.encode({"v": 2, "op": later.op, "scope": {"new": "form"}})
     copy.append_bytes("crewlet.LOG.registers.register.a", data)
     assert copy.append(later).verdict == "retain"
     for question, args in ((GET, Key("c")), (LIST, Under())):

@@ -91,7 +91,7 @@ async def newer_record(node, fleet):
 
 
 async def unreadable_record(node, fleet):
-    await node.node.broker.logs.append(LOG, topics.state_record("tracker", "item", "x"), b"\xff")
+    await append_like_the_first(node, fleet, scope=())
 
 
 async def trimmed_without_a_peer(node, fleet):

@@ -153,4 +153,4 @@ def _purge(tables: Tables, record: PurgeRecord) -> Applied:
     for table in ("revision", "body", "address", "link", "follower"):
         tables.execute(f"DELETE FROM {table} WHERE page = ?", (record.id,))
     deletes = ((records.PAGE, record.id), (records.PURGE, record.id))
-    return Applied({"id": record.id}, deletes=deletes)
+    return Applied({"id": record.id}, deletes=deletes, forgets=(wakes.conversation(record.id),))

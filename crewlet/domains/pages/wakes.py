@@ -16,6 +16,10 @@ MAX_PASSAGE_CHARS: Final = 1500
 _CONTEXT_CHARS: Final = 200
 
 
+def conversation(page_id: str) -> str:
+    return f"pages:{page_id}"
+
+
 def recipients(record: PageRecord, followers: Iterable[str], author: str) -> dict[str, str]:
     """Map each concerned handle to its strongest reason."""
     to = dict.fromkeys(followers, "followed")
@@ -54,7 +58,7 @@ def review_due(page: Page) -> Wake:
 
 def _wake(page: Page, event_type: str, text: str, to: Mapping[str, str]) -> Wake:
     return Wake(
-        conversation=f"pages:{page.id}",
+        conversation=conversation(page.id),
         event_type=event_type,
         subject=page.address,
         text=text,

@@ -23,7 +23,7 @@ from crewlet.domains.tracker.records import (
     PurgeRecord,
     TurnRecord,
 )
-from crewlet.domains.tracker.schema import packed
+from crewlet.domains.tracker.schema import NAME, packed
 from crewlet.domains.tracker.wakes import unblocked_wakes, wakes_of
 from crewlet.statelog.domain import Applied, Stored, Tables
 
@@ -106,4 +106,6 @@ def _purge(tables: Tables, stored: Stored, record: PurgeRecord) -> Applied:
         tables.execute(f"DELETE FROM {table} WHERE item = ?", (item.id,))
     change.write_history(tables)
     marked = tuple((kind, item.id) for kind in (ITEM, COMMENT, TURN))
-    return Applied({"key": item.key}, unblocked_wakes(tables, change, "was purged"), marked)
+    keys = tables.all("SELECT key FROM item_key WHERE item = ?", (item.id,))
+    wakes = unblocked_wakes(tables, change, "was purged")
+    return Applied({"key": item.key}, wakes, marked, tuple(f"{NAME}:{key}" for (key,) in keys))

@@ -107,6 +107,11 @@ class LogKeeper:
                 "; bring the right broker back, or run "
                 f"`crewlet retention re-anchor {self._domain}` on the node with the newest copy"
             )
+        elif at.scope_unknown and not error:
+            error = (
+                "the envelope of a record cannot be read; upgrade this node, or, if no newer "
+                f"version wrote it, give it up with `crewlet retention re-anchor {self._domain}`"
+            )
         return NodePosition(
             node=self.replica.node_id,
             identity=at.identity,

@@ -23,7 +23,7 @@ from crewlet import topics
 from crewlet.broker.logs import LogEntry, LogMissing, LogState, LogUnreachable, WrongSequence
 from crewlet.coordination.store import Conflict
 from crewlet.errors import NodeRefused
-from crewlet.statelog import envelope, operation_id, own_records, trim
+from crewlet.statelog import envelope, operation_id, own_records, schema, trim
 from crewlet.statelog.envelope import Author, Envelope
 from crewlet.statelog.own_records import Generation
 from crewlet.statelog.position import NEVER, Position
@@ -75,6 +75,8 @@ async def plan(keeper: LogKeeper) -> Plan:
     reason = keeper.verdict.detail or health.wrong_stream or health.truncated
     if health.evicted and not reason:
         reason = "this node is evicted; use `crewlet retention readmit` if another node is left"
+    if at.scope_unknown and not reason:
+        reason = "the envelope of a record cannot be read; upgrade if a newer version wrote it"
     if health.closed:
         raise NodeRefused(f"this node's copy of {name} is not open: {health.problem}")
     if not reason:
@@ -88,6 +90,8 @@ async def plan(keeper: LogKeeper) -> Plan:
     floor, _ = await keeper.rows.floor(name)
     generations = [at.generation, floor.generation if floor else 0, *(r.generation for r in rows)]
     records, listed = await _not_applied(keeper)
+    unreadable = [_described(entry) for entry in await replica.unreadable()]
+    records, listed = records + len(unreadable), (*unreadable, *listed)[:LISTED]
     return Plan(
         log=name,
         node=replica.node_id,
@@ -189,6 +193,9 @@ def _rewrite(path: Path, identity: str, entry: LogEntry, body: Generation, node:
         db.execute("INSERT INTO log_evictions VALUES (?, ?, ?, 0)", (*mark, node))
         # The cursor of the wakes was lost or set back with the broker; seats would hear them twice.
         db.execute("DELETE FROM log_wakes")
+        # The records that waited behind these are judged again when the file is installed.
+        for one in schema.unreadable(schema.Reading(db)):
+            db.execute("DELETE FROM log_retained WHERE seq = ? AND body = ?", (one.seq, one.body))
 
 
 async def _publish_floor(keeper: LogKeeper, state: LogState, generation: int, seq: int) -> None:
