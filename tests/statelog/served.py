@@ -51,14 +51,14 @@ class Fleet:
         self.logs = self.broker.logs
         self._stack = stack
 
-    async def start(self, id="n1", company=USING, turn=done, **settings):
+    async def start(self, id="n1", company=USING, turn=done, web=False, **settings):
         node = Node(
             parse_company(company),
             turn=turn,
             settings=NodeSettings(node=NodeIdentity(id=id), **settings),
             broker=self.broker.client(id),
             clock=LoopClock(asyncio.get_running_loop()),
-            web=False,
+            web=web,
             admin=False,
         )
         served = Served(await self._stack.enter_async_context(node))
