@@ -21,9 +21,19 @@ roles:
 """
 
 SEAT = """
+import asyncio
+
 async def run(turn):
     key = turn.events[-1].metadata["key"]
     item = await turn.work.get(key)
+    page = await turn.pages.create(f"Notes on {key}", "first")
+    await turn.pages.edit(page["id"], "first", "second")
+    assert (await turn.pages.get(page["id"]))["body"] == "second"
+    assert (await turn.pages.list(recent=True))["pages"][0]["id"] == page["id"]
+    while not (await turn.pages.search(f'"Notes on {key}"'))["hits"]:
+        await asyncio.sleep(0.1)
+    while not (await turn.work.list(text=item["title"]))["items"]:
+        await asyncio.sleep(0.1)
     await turn.work.update(key, state="done", comment="saw " + item["title"])
 """
 
@@ -48,6 +58,8 @@ def test_a_seat_on_a_leaf_sees_its_trigger_also_after_the_members_server_died(tm
         until(lambda: at(away, "work", "show", key).get("state") == "done", 60, why="it is done")
         item = at(away, "work", "show", key)
         assert (item["node"], item["comments"][0]["text"]) == ("home", f"saw {title}")
+        [hit] = at(away, "page", "search", f'"Notes on {key}"')
+        assert hit["page"] == f"eng/Notes on {key}"
 
     member = home.start(
         *node_file(home, MEMBER.format(port=port, leaves=leaves, name="home")), env=ENV
