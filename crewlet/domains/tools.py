@@ -42,14 +42,19 @@ class SeatTools:
         return sorted(offered, key=lambda tool: tool.name)
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
-        handle = turn.seat.handle
-        tool = next((tool for tool, _ in self._allowed(handle) if tool.name == name), None)
-        if tool is None:
-            return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
-        company = self._company()
-        outsider = not from_insiders(turn.events, company)
+        handle, outsider = turn.seat.handle, not from_insiders(turn.events, self._company())
         by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
-        return await _call(tool, arguments, self._service, company, by, "seat")
+        return await self._call_as(by, name, arguments)
+
+    async def read_as(self, handle: str, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        """Call a reading tool outside a turn, to show an operator what the seat would get."""
+        return await self._call_as(Author(name=handle, role=SEAT, seat=handle), name, arguments)
+
+    async def _call_as(self, by: Author, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        tool = next((tool for tool, _ in self._allowed(by.seat) if tool.name == name), None)
+        if tool is None or (tool.writes and not by.turn):
+            return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
+        return await _call(tool, arguments, self._service, self._company(), by, "seat")
 
     def _allowed(self, handle: str) -> list[tuple[DomainTool, str]]:
         company, allowed = self._company(), []

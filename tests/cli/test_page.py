@@ -56,7 +56,7 @@ def test_a_page_from_its_creation_to_its_purge(page):
 
 def test_unknown_names_are_refused_with_the_known_ones(page):
     assert "the spaces are eng" in page("new hr/a --body x", 2).err
-    assert re.search("the seats are .*dev", page("new a --body x --owner zed", 2).err)
+    assert re.search("there are: .*dev", page("new a --body x --owner zed", 2).err)
 
 
 def editing(monkeypatch, page, meanwhile, old, new):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
@@ -11,17 +11,19 @@ from crewlet.domains.pages.arguments import (
     Arguments,
     ChangePage,
     CreatePage,
+    Followers,
     ListPages,
     SearchPages,
     SetSpace,
 )
 from crewlet.domains.pages.results import KnownNames, PageHits, PageList
 from crewlet.domains.parts import Access
+from crewlet.domains.seats import handle_of, known_handle
 from crewlet.statelog.answers import Answer, Freshness, Written
 from crewlet.statelog.domain import Rejected
 from crewlet.statelog.envelope import SYSTEM, Author
 
-LISTED_SEATS: Final = 30
+Write = TypeVar("Write", CreatePage, ChangePage)
 
 
 async def declare(access: Access) -> None:
@@ -31,13 +33,13 @@ async def declare(access: Access) -> None:
 
 
 async def create(access: Access, args: CreatePage) -> Written:
-    _check_seats(access, args)
+    args = _with_handles(access, args)
     space = await _writable_space(access, args.space or _default_space(access))
     return await access.write(commands.CREATE, replace(args, space=space))
 
 
 async def change(access: Access, args: ChangePage) -> Written:
-    _check_seats(access, args)
+    args = _with_handles(access, args)
     if args.space is not None:
         await _writable_space(access, args.space)
     return await access.write(commands.CHANGE, args)
@@ -103,11 +105,20 @@ def _default_space(access: Access) -> str:
     return access.company.space_of(access.by.seat) or next(iter(outermost), "")
 
 
-def _check_seats(access: Access, args: CreatePage | ChangePage) -> None:
-    handles = [args.owner] if isinstance(args.owner, str) and args.owner else []
-    if args.followers is not None:
-        handles += (*args.followers.add, *(args.followers.set or ()))
-    for handle in handles:
-        if access.company.seat(handle) is None:
-            known = ", ".join(seat.handle for seat in access.company.seats[:LISTED_SEATS])
-            raise Rejected("unknown_seat", f"there is no seat {handle!r}; the seats are {known}")
+def _with_handles(access: Access, args: Write) -> Write:
+    """Replace each name of a seat by its handle. A seat that has left can still be removed."""
+    company, by = access.company, access.by
+
+    def handle(name: str) -> str:
+        return handle_of(company, name.removeprefix("@"), by)
+
+    if args.owner:
+        args = replace(args, owner=handle(args.owner))
+    if (given := args.followers) is None:
+        return args
+    followers = Followers(
+        add=tuple(map(handle, given.add)),
+        remove=tuple(known_handle(company, n.removeprefix("@"), by) or n for n in given.remove),
+        set=given.set and tuple(map(handle, given.set)),
+    )
+    return replace(args, followers=followers)

@@ -6,15 +6,13 @@ from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
 from crewlet.domains.parts import Access
+from crewlet.domains.seats import handle_of, known_handle, own_seat
 from crewlet.domains.tracker.arguments import Comment, Create, ListEdit, Purge, Update
 from crewlet.domains.tracker.colleagues import (
     check_project,
     default_project,
-    handle_of,
-    known_handle,
     mentioned,
     no_project,
-    own_seat,
 )
 from crewlet.domains.tracker.commands import (
     ADD_COMMENT,

@@ -114,16 +114,21 @@ class ToolVerbs:
         }
 
     async def call(self, args: CallTool, caller: Caller) -> Rows:
-        if args.tool in self._of_domains(args.handle):
-            command = args.tool.partition("_")[0]
-            why = f"only a turn calls {args.tool} as a seat; use `crewlet {command}` as yourself"
+        if (own := self._of_domains(args.handle).get(args.tool)) is None:
+            offered = await self._find(args.handle, args.tool)
+            name = offered.tool.name
+            if offered.tool.approve and not args.yes:
+                why = f"{name} needs a person's approval; add --yes to give yours"
+                raise Refused("needs_yes", why)
+            log.warning("tool_called_by_operator", seat=args.handle, tool=name, actor=caller.user)
+            result = await self._toolbox.call_offered(args.handle, offered, args.arguments)
+        elif own.writes:
+            command = own.name.partition("_")[0]
+            why = f"only a turn calls {own.name} as a seat; use `crewlet {command}` as yourself"
             raise Refused("seats_only", why)
-        offered = await self._find(args.handle, args.tool)
-        name = offered.tool.name
-        if offered.tool.approve and not args.yes:
-            raise Refused("needs_yes", f"{name} needs a person's approval; add --yes to give yours")
-        log.warning("tool_called_by_operator", seat=args.handle, tool=name, actor=caller.user)
-        result = await self._toolbox.call_offered(args.handle, offered, args.arguments)
+        else:
+            name = own.name
+            result = await self._domain_tools.read_as(args.handle, name, args.arguments)
         yield {
             "tool": name,
             "node": self._node.node_id,
@@ -150,13 +155,16 @@ class ToolVerbs:
         raise Refused(
             "unknown_tool",
             f"{handle} is offered no tool {name[:SHOWN]!r} (`crewlet tools ls {handle} --all` "
-            f"lists what its servers have){nearest(name, list(offered))}",
+            f"lists what its servers have){nearest(name, [*offered, *self._of_domains(handle)])}",
         )
 
     def _of_domains(self, handle: str) -> Mapping[str, Tool]:
         agent_seat(self._node, handle)
-        source = SeatTools(self._node.state_logs, self._node.current.get)
-        return {tool.name: tool for tool in source.offered(handle)}
+        return {tool.name: tool for tool in self._domain_tools.offered(handle)}
+
+    @property
+    def _domain_tools(self) -> SeatTools:
+        return SeatTools(self._node.state_logs, self._node.current.get)
 
     @property
     def _toolbox(self) -> Toolbox:

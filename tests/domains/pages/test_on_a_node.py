@@ -1,7 +1,11 @@
 """The pages over REST, on a node in virtual time."""
 
+import json
 from urllib.parse import quote
 
+import pytest
+
+from actors.admin import Refused
 from tests.statelog.served import USING, on_fleet
 
 WITH_A_UNIT = USING + "units: [{name: Sales, space: sales, roles: [{name: Seller}]}]\n"
@@ -26,5 +30,29 @@ def test_a_path_names_a_page_by_its_escaped_address():
             page = (await node.read(path)).json()
             assert (page["title"], page["version"]) == (title, 2)
             assert (await node.read(f"{path}/revisions")).status_code == 200
+
+    on_fleet(test)
+
+
+def test_a_seat_is_named_as_in_the_tracker():
+    async def test(fleet):
+        node = await fleet.start(company=WITH_A_UNIT)
+        page = {"title": "Prices", "owner": "Seller", "followers": {"add": ["@dev"]}}
+        assert (await node.http.post("/pages", json=page)).status_code == 200
+        shown = (await node.read("/pages/eng%2FPrices")).json()
+        assert (shown["owner"], shown["followers"]) == ("seller", ["dev", "seller"])
+
+    on_fleet(test)
+
+
+def test_tools_call_reads_as_a_seat_and_does_not_write():
+    async def test(fleet):
+        node = await fleet.start()
+        await node.file_item("For dev", assignee="dev")
+        await node.file_item("For ops", assignee="ops")
+        row = await node.one("tools.call", handle="dev", tool="work_list", arguments={"mine": True})
+        assert [item["title"] for item in json.loads(row["text"])["items"]] == ["For dev"]
+        with pytest.raises(Refused, match="use `crewlet page` as yourself"):
+            await node.one("tools.call", handle="dev", tool="page_write", arguments={"title": "x"})
 
     on_fleet(test)
