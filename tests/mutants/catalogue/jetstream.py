@@ -231,7 +231,7 @@ def dead_letter_id_ignores_the_group(patch: Patches) -> None:
 
 
 async def _by_position(store: DeadLetters, delivery: Delivery, reason: str) -> None:
-    headers = {**store._headers(delivery, reason)}
+    headers = {**dead_letters._headers(delivery, reason)}
     headers[dead_letters.ID_HEADER] = f"dead-{delivery.position}"
     topic = dead_letters.topics.dead_letter(delivery.mailbox)
     await store._api.ask(topic, delivery.body, headers=headers, wait_s=dead_letters.STORE_S)
