@@ -270,8 +270,9 @@ def test_a_seat_that_a_node_still_runs_is_not_retired():
             await asyncio.sleep(10)
         await two.node.reconcile.stop()
         await one.one("apply", text=WITHOUT)
-        await asyncio.sleep(2 * DAY_S)
-        assert one.node.fleet.owner_of("ops") == "n2"
+        for _ in range(int(2 * DAY_S / SWEEP_S)):  # a seat without mailboxes is slow to simulate
+            await asyncio.sleep(SWEEP_S)
+            assert one.node.fleet.owner_of("ops") == "n2"
         assert len(await boxes(one, "ops")) == 3
 
     over_days(test)
