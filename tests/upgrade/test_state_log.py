@@ -1,7 +1,8 @@
 """Records and a file of the first state log format. Never change the files in `state_log_1`.
 
 A .txt file holds sequence, broker time, subject and bytes of each record. file.sql is the copy of
-records.txt in a build that had to retain records 15 and 16.
+records.txt in a build that had to retain records 15 and 16. tracker.sql and pages.sql are the
+copies of the .txt files of those names.
 """
 
 from pathlib import Path
@@ -14,7 +15,7 @@ from crewlet.domains.pages import questions as pages
 from crewlet.domains.pages.domain import PAGES
 from crewlet.domains.tracker import TRACKER
 from crewlet.domains.tracker import questions as work
-from crewlet.statelog import envelope, fold, store
+from crewlet.statelog import envelope, fold, schema, store
 from crewlet.statelog.domain import Rejected
 from crewlet.statelog.refusals import WriteRefused
 from crewlet.testing.statelog import DomainTester
@@ -83,8 +84,25 @@ def applied(domain):
     return copy
 
 
-def test_stored_records_of_the_tracker_give_the_same_items():
-    copy = applied(TRACKER)
+def from_file(domain):
+    copy = DomainTester(domain)
+    copy.db = copy.tables.db = apsw.Connection(":memory:")
+    copy.db.execute((FROZEN / f"{domain.name}.sql").read_text(encoding="utf-8")).fetchall()
+    schema.prepare(copy.db, domain)
+    return copy
+
+
+@pytest.mark.parametrize("domain", [TRACKER, PAGES], ids=["tracker", "pages"])
+def test_a_stored_file_of_a_domain_equals_a_new_copy_of_its_records(domain):
+    old, new = from_file(domain), applied(domain)
+    assert (old.digest(), old.position, old.wakes()) == (new.digest(), new.position, new.wakes())
+    tables = "SELECT name FROM sqlite_schema ORDER BY name"
+    assert old.tables.all(tables) == new.tables.all(tables)
+
+
+@pytest.mark.parametrize("opened", [applied, from_file])
+def test_stored_records_of_the_tracker_give_the_same_items(opened):
+    copy = opened(TRACKER)
     item = copy.read(work.SHOW, work.SHOW.args(key="ENG-1"))
     assert (item.key, item.title, item.body) == ("OPS-1", "Sign-up is blank", "On phones.")
     assert (item.state, item.assignee, item.priority, item.version) == ("done", "dev", "high", 3)
@@ -95,8 +113,9 @@ def test_stored_records_of_the_tracker_give_the_same_items():
         copy.read(work.SHOW, work.SHOW.args(key="ENG-3"))
 
 
-def test_stored_records_of_the_pages_give_the_same_pages():
-    copy = applied(PAGES)
+@pytest.mark.parametrize("opened", [applied, from_file])
+def test_stored_records_of_the_pages_give_the_same_pages(opened):
+    copy = opened(PAGES)
     page = copy.read(pages.GET, pages.GET.args(page="eng/Runbook"))
     assert (page.id, page.title, page.body) == ("bde4fad39792", "Operations", "Drain it.")
     assert (page.version, page.owner, page.by) == (2, "dev", "qa")

@@ -13,7 +13,8 @@ SCHEMA: Final = (
       text_version INTEGER NOT NULL, chars INTEGER NOT NULL, owner TEXT NOT NULL,
       review_by TEXT NOT NULL, review_sent INTEGER NOT NULL, trashed INTEGER NOT NULL,
       creator TEXT NOT NULL, created INTEGER NOT NULL, author TEXT NOT NULL, turn TEXT NOT NULL,
-      edited INTEGER NOT NULL, stamp INTEGER NOT NULL) WITHOUT ROWID""",
+      edited INTEGER NOT NULL, stamp INTEGER NOT NULL, outsiders_seat TEXT NOT NULL)
+      WITHOUT ROWID""",
     "CREATE INDEX page_by_title ON page (space, canonical, id)",
     "CREATE INDEX page_by_parent ON page (parent) WHERE parent != ''",
     "CREATE INDEX page_by_stamp ON page (stamp, id)",
@@ -37,5 +38,4 @@ SCHEMA: Final = (
     # An inactive row keeps an author who has unfollowed from following again by editing.
     """CREATE TABLE follower (page TEXT, handle TEXT, active INTEGER NOT NULL,
       PRIMARY KEY (page, handle)) WITHOUT ROWID""",
-    "ALTER TABLE page ADD COLUMN outsiders_seat TEXT NOT NULL DEFAULT ''",
 )
