@@ -14,7 +14,7 @@ from starlette.routing import Route, Router, WebSocketRoute
 from starlette.types import Receive, Scope, Send
 
 from actors.admin import Refused
-from crewlet.api.domains import path_args, status_and_headers, write_args
+from crewlet.api.domains import has_body, path_args, status_and_headers, write_args
 from crewlet.api.guard import Login, error_response, guarded, json_body
 from crewlet.api.openapi import document
 from crewlet.api.origins import Origins
@@ -134,7 +134,7 @@ async def _serve_verb(
         if endpoint.domain is None:
             args = await json_body(request)
         else:
-            empty = request.method == "DELETE" and "content-type" not in request.headers
+            empty = request.method == "DELETE" and not has_body(request)
             body = {} if empty else await json_body(request, endpoint.domain.body_bytes)
             args = write_args(request, endpoint.domain, body)
         if not await login.authenticator.confirmed(grant):

@@ -14,6 +14,11 @@ from crewlet.domains.parts import DomainVerb
 IF_MATCH: Final = "if_match"
 
 
+def has_body(request: Request) -> bool:
+    headers = request.headers
+    return "transfer-encoding" in headers or headers.get("content-length", "0") != "0"
+
+
 def path_args(request: Request) -> dict[str, Any]:
     """The arguments in a domain's path, whose segments are routed with `/` and `%` escaped."""
     return {name: unquote(value) for name, value in request.path_params.items()}

@@ -56,3 +56,13 @@ def test_tools_call_reads_as_a_seat_and_does_not_write():
             await node.one("tools.call", handle="dev", tool="page_write", arguments={"title": "x"})
 
     on_fleet(test)
+
+
+def test_a_delete_without_a_body_may_carry_a_clients_default_content_type():
+    async def test(fleet):
+        node = await fleet.start()
+        await node.file_item()
+        reply = await node.http.delete("/work/ENG-1", headers={"content-type": "application/json"})
+        assert (reply.status_code, (await node.read("/work/ENG-1")).status_code) == (200, 404)
+
+    on_fleet(test)
