@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -26,6 +26,7 @@ from crewlet.events.bodies import RawWebhook
 from crewlet.events.ids import derived_id
 from crewlet.queue import Publisher
 from crewlet.sources.native import Delivery
+from crewlet.statelog.broker_time import moment
 from crewlet.statelog.position import NEVER, Mark, Position
 from crewlet.wakes.cursor import Cursor, Superseded
 from crewlet.wakes.delivery import concerns_a_seat, delivery_of
@@ -123,7 +124,7 @@ class WakeFeed:
             company = self._company()
             delivery = delivery_of(self.name, row.position, row.by, row.wakes, company)
             if concerns_a_seat(self.name, delivery, company):
-                await self._publish(delivery, _time(row.at_us))
+                await self._publish(delivery, moment(row.at_us))
                 self._published(delivery)
                 sent = True
             self._through = row.position.mark
@@ -132,7 +133,7 @@ class WakeFeed:
         if retained is None:
             self._through = max(self._through, page.position.mark)
             return sent, None
-        appended = _time(page.retained_at_us)
+        appended = moment(page.retained_at_us)
         if (left_s := (appended + RETAINED_FOR - self._clock.now()).total_seconds()) > 0:
             self._report_held(retained, left_s)
             return sent, max(left_s, AGAIN_S)
@@ -178,7 +179,3 @@ class WakeFeed:
             if row.position == position:
                 return delivery_of(self.name, position, row.by, row.wakes, self._company())
         return Delivery(position=str(position))
-
-
-def _time(at_us: int) -> datetime:
-    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=at_us)

@@ -19,10 +19,10 @@ from crewlet.domains.pages.results import (
     PageLink,
     PageName,
     Paragraph,
-    moment,
     summary_fields,
 )
 from crewlet.domains.pages.rows import Page
+from crewlet.statelog.broker_time import moment
 from crewlet.statelog.domain import Rejected, Tables
 
 MAX_NEIGHBOURS: Final = 50

@@ -31,10 +31,10 @@ from crewlet.domains.pages.results import (
     PageSpace,
     PageSpaces,
     PageSummary,
-    moment,
     summary_fields,
 )
 from crewlet.domains.pages.rows import Page
+from crewlet.statelog.broker_time import moment
 from crewlet.statelog.domain import Question, Rejected, Search, Tables, Value
 from crewlet.statelog.search.snippet import snippet
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from crewlet.statelog.broker_time import moment
 from crewlet.statelog.position import Position
 from crewlet.statelog.search.corpus import Corpus
 
@@ -12,7 +12,6 @@ NAME: Final = "tracker"
 STREAM: Final = "CREWLET_TRACKER_LOG"
 
 _SEQ_BITS: Final = 48
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 # No table has a rowid: a node that applies a retained record late would number its rows otherwise.
 # `opened`, `changed` and `position` are packed positions. An empty text means "none".
@@ -92,4 +91,4 @@ def token(number: int) -> str:
 
 def time_text(at_us: int) -> str:
     """Format a broker time as RFC 3339 in UTC, to the second."""
-    return (_EPOCH + timedelta(microseconds=at_us)).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return moment(at_us).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -15,10 +15,11 @@ from actors.admin import Caller, Refused
 from crewlet.node.retention import NodeRetention
 from crewlet.node.verbs.operation import SHOWN, AnyOperation, Done, Nothing, Operation, Rows
 from crewlet.statelog import writes
+from crewlet.statelog.broker_time import moment
 from crewlet.statelog.domain import Domain
 from crewlet.statelog.envelope import OPERATOR, Author
 from crewlet.statelog.position import Position
-from crewlet.statelog.retention.rows import LastBackup, now_us, time_of
+from crewlet.statelog.retention.rows import LastBackup, now_us
 from crewlet.statelog.retention.status import LogStatus, log_status
 
 if TYPE_CHECKING:
@@ -220,7 +221,7 @@ class RetentionVerbs:
             path=str(path),
             position=at.position,
             identity=at.identity,
-            until=time_of(at.at_us) if at.seq else None,
+            until=moment(at.at_us) if at.seq else None,
             fault=own.error if own.finding else "",
         )
 

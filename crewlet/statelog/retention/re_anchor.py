@@ -24,11 +24,11 @@ from crewlet.broker.logs import LogEntry, LogMissing, LogState, LogUnreachable, 
 from crewlet.coordination.store import Conflict
 from crewlet.errors import NodeRefused
 from crewlet.statelog import envelope, operation_id, own_records, schema, trim
+from crewlet.statelog.broker_time import moment
 from crewlet.statelog.envelope import Author, Envelope
 from crewlet.statelog.own_records import Generation
 from crewlet.statelog.position import NEVER, Position
 from crewlet.statelog.retention.keeper import LogKeeper
-from crewlet.statelog.retention.rows import time_of
 
 LISTED: Final = 20
 READ_S: Final = 20.0
@@ -97,7 +97,7 @@ async def plan(keeper: LogKeeper) -> Plan:
         node=replica.node_id,
         reason=reason,
         keeps=at.position,
-        keeps_until=time_of(at.at_us) if at.seq else None,
+        keeps_until=moment(at.at_us) if at.seq else None,
         generation=await _unused(keeper, max(generations) + 1),
         records=records,
         listed=listed,
@@ -251,7 +251,7 @@ def _described(entry: LogEntry) -> GivenUpRecord:
     record = envelope.decode(entry.body)
     return GivenUpRecord(
         seq=entry.seq,
-        at=time_of(entry.at_us),
+        at=moment(entry.at_us),
         kind=record.kind if record else "unreadable",
         by=record.by.name if record else "",
         scope=record.scope if record else (),

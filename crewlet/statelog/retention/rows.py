@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import Final, TypeVar
 
 import msgspec
@@ -86,10 +85,6 @@ class RetentionRows:
 def now_us(clock: Clock) -> int:
     """The wall clock in microseconds since 1970, as the rows and the broker count time."""
     return int(clock.now().timestamp() * 1e6)
-
-
-def time_of(at_us: int) -> datetime:
-    return datetime.fromtimestamp(at_us / 1e6, UTC)
 
 
 def _decoded(entry: Entry, kind: type[T]) -> T:

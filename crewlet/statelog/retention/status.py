@@ -14,8 +14,9 @@ from crewlet.broker.logs import LogMissing, LogState, StateLogs
 from crewlet.errors import CrewletError
 from crewlet.statelog import identity, trim
 from crewlet.statelog.answers import Level
+from crewlet.statelog.broker_time import moment
 from crewlet.statelog.position import Position
-from crewlet.statelog.retention.rows import LastBackup, RetentionRows, now_us, time_of
+from crewlet.statelog.retention.rows import LastBackup, RetentionRows, now_us
 from crewlet.statelog.surfaces import LAG_UNKNOWN
 from crewlet.statelog.trim import Floor, NodePosition
 
@@ -102,7 +103,7 @@ async def log_status(
         floor=floor.seq if floor else None,
         held_by=floor.term if floor else "",
         blocked=floor is not None and floor.blocked,
-        last_backup_at=time_of(backup.at_us) if backup else None,
+        last_backup_at=moment(backup.at_us) if backup else None,
         error=error,
         nodes=_copies(positions, stream, state, now_us(clock), readable=not error),
     )
@@ -124,7 +125,7 @@ def _copies(
             position=Position(stream, row.generation, row.seq),
             lag=row.lag if readable and now - row.at_us < SILENT_US else None,
             retained=row.retained,
-            reported_at=time_of(row.at_us).replace(microsecond=0),
+            reported_at=moment(row.at_us).replace(microsecond=0),
             error=row.error,
         )
         for row in positions
