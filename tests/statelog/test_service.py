@@ -274,7 +274,7 @@ def test_work_tools_limits_what_a_seat_may_call(setting):
         listed = {row["tool"] for row in await node.ask("tools.ls", handle="dev")}
         assert listed == seen.keys() - {"failed"}
         assert (await node.one("tools.show", handle="dev", tool="page_write"))["parameters"]
-        assert (await node.refused("tools.call", handle="dev", tool="page_list")).exit == 3
+        assert (await node.refused("tools.call", handle="dev", tool="page_write")).exit == 3
 
     on_fleet(test)
     assert seen["failed"] == (setting in ("read", "none"))
