@@ -190,7 +190,7 @@ WRITE_REFUSALS: Final = _table(
     Refusal(
         "op_reused",
         None,
-        "The operation id already names a write to another object.",
+        "The operation id already names a write with other arguments.",
         "Send the write with a new operation id.",
     ),
     Refusal(
@@ -203,7 +203,7 @@ WRITE_REFUSALS: Final = _table(
     Refusal(
         "superseded",
         None,
-        "The operation took effect, and a later record has replaced that effect.",
+        "An earlier call with this operation id took effect, and a later record undid that.",
         "To get the effect again, use a new operation id.",
     ),
 )

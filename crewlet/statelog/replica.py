@@ -18,11 +18,11 @@ from crewlet.statelog.domain import A, Command, Domain, Question, R
 from crewlet.statelog.envelope import SYSTEM, Author
 from crewlet.statelog.operation_id import RandomBits
 from crewlet.statelog.own_records import Eviction
-from crewlet.statelog.position import Mark, Position
+from crewlet.statelog.position import Mark
 from crewlet.statelog.reader import Reader
 from crewlet.statelog.reads import Health, Mode
 from crewlet.statelog.refusals import BadParams
-from crewlet.statelog.schema import Checkpoint, Reading, WakePage
+from crewlet.statelog.schema import Checkpoint, WakePage
 from crewlet.statelog.search.index import SearchIndex
 from crewlet.statelog.search.indexer import Indexer
 from crewlet.statelog.store import MemoryFile, Store
@@ -147,14 +147,6 @@ class Replica:
     def digest(self) -> str:
         """A digest of the replicated rows. It reads them all on the event loop."""
         return self._store.read_now(lambda tables: schema.digest(tables.db))
-
-    async def digest_at(self) -> tuple[Position, str]:
-        """The digest and its position, from a reader thread."""
-
-        def both(tables: Reading) -> tuple[Position, str]:
-            return schema.checkpoint(tables).position, schema.digest(tables.db)
-
-        return await self._store.read(both, within_s=None)
 
     def add_listener(self, listener: Callable[[], None]) -> Callable[[], None]:
         """Call a function on the event loop after each commit. Return one that ends the calls."""
