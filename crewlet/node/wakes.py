@@ -15,9 +15,9 @@ from crewlet.outbound import Poster
 from crewlet.queue import Publisher
 from crewlet.statelog.service import StateLogService
 from crewlet.wakes.costs import ItemCosts
-from crewlet.wakes.duty import WakeDuty
 from crewlet.wakes.lost_costs import LostCosts
 from crewlet.wakes.people import PeopleNotices
+from crewlet.wakes.singleton import WakeSingleton
 
 SINGLETON: Final = f"{WORKER}wakes"
 
@@ -44,7 +44,7 @@ class NodeWakes:
         self._notices = PeopleNotices(company, notifier)
         self.costs = ItemCosts(service)
         sweep = LostCosts(self.costs, broker, service.clock).run
-        self.singleton = WakeDuty(
+        self.singleton = WakeSingleton(
             service, company, queue, broker.store, self._notices.add, self._hand_off, sweep
         )
         queue.add_listener(self.costs.on_event)

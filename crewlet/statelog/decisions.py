@@ -9,14 +9,14 @@ import msgspec
 from msgspec import Raw, Struct
 
 from crewlet import topics
-from crewlet.statelog import apply, envelope, own_records, schema, scope
+from crewlet.statelog import envelope, own_records, schema, scope, verdicts
 from crewlet.statelog.answers import Written
-from crewlet.statelog.apply import LedgerEntry
 from crewlet.statelog.domain import Command, Deciding, Domain, Draft, Rejected, Tables, Unchanged
 from crewlet.statelog.envelope import Author, Envelope
 from crewlet.statelog.own_records import Eviction, Void
 from crewlet.statelog.position import Mark, Position
 from crewlet.statelog.refusals import WriteRefused
+from crewlet.statelog.verdicts import LedgerEntry
 
 _ENCODER: Final = msgspec.json.Encoder(order="sorted")
 
@@ -100,7 +100,7 @@ def decide(
     if not isinstance(draft, Draft):
         return NoChange(draft, Position(domain.stream, generation, seq))
     proposal = _propose(tables, domain, node, op, draft, (generation, seq))
-    if retained and schema.meets_retained(tables, apply.footprint(proposal.record)):
+    if retained and schema.meets_retained(tables, verdicts.footprint(proposal.record)):
         raise WriteRefused("deferred")
     if schema.deleted_at(tables, proposal.record.subject) is not None:
         raise WriteRefused("deleted")

@@ -13,13 +13,13 @@ from msgspec import Struct, field
 from crewlet import topics
 from crewlet.broker.logs import LogEntry
 from crewlet.sqlite import CORRUPT
-from crewlet.statelog import apply, envelope, own_records, schema, scope
-from crewlet.statelog.apply import Facts, LedgerEntry, Verdict
+from crewlet.statelog import envelope, own_records, schema, scope, verdicts
 from crewlet.statelog.domain import Applied, Domain, Rejected, Stored
 from crewlet.statelog.envelope import Envelope
 from crewlet.statelog.operation_id import lowest_since
 from crewlet.statelog.own_records import Eviction, Generation, Void
 from crewlet.statelog.position import Mark, Position
+from crewlet.statelog.verdicts import Facts, LedgerEntry, Verdict
 
 MAX_ROWS: Final = 4000
 
@@ -145,7 +145,7 @@ class Fold:
         mark = self._judge(entry, (self._mark[0], entry.seq), again=False)
         if mark is None:
             return False
-        if entry.at_us // apply.HOUR_US != self._at_us // apply.HOUR_US:
+        if entry.at_us // verdicts.HOUR_US != self._at_us // verdicts.HOUR_US:
             self._forget(entry.at_us)
         self._mark = self._on_log[entry.subject] = mark
         self._at_us = entry.at_us
@@ -178,7 +178,7 @@ class Fold:
         return self._batch
 
     def _judge(self, entry: LogEntry, mark: Mark, *, again: bool) -> Mark | None:
-        """Do with a record what `apply.judge` says. Return its mark, or None to stop."""
+        """Do with a record what `verdicts.judge` says. Return its mark, or None to stop."""
         record = envelope.decode(entry.body)
         if record is None and envelope.is_stray(entry.body):
             self._batch.strays.append(mark)
@@ -187,7 +187,7 @@ class Fold:
             return self._retain(entry, mark, None, "its envelope cannot be read")
         own = own_records.body_of(record) if record.kind in own_records.KINDS else None
         facts = self._facts(record, own, mark, entry.at_us)
-        verdict = apply.judge(record, facts)
+        verdict = verdicts.judge(record, facts)
         # No gate drops a re-anchor: its writer continues in the new generation regardless.
         if isinstance(own, Generation) and own.generation > mark[0] and verdict != "halt":
             if verdict == "apply" and own.after == self._mark:
@@ -200,7 +200,7 @@ class Fold:
             self._stop(record, mark, verdict)
             return None
         ledger = facts.ledger if verdict == "copy" else None
-        if apply.is_retained(record, verdict, facts):
+        if verdicts.is_retained(record, verdict, facts):
             reason = "it follows a retained record" if facts.readable else f"version {record.v}"
             self._retain(entry, mark, record, reason)
         elif verdict == "apply" and (ledger := self._run(record, own, mark, entry.at_us)) is None:
@@ -234,7 +234,7 @@ class Fold:
             },
         )
         if self._retained:
-            facts.meets_retained = schema.meets_retained(tables, apply.footprint(record))
+            facts.meets_retained = schema.meets_retained(tables, verdicts.footprint(record))
             facts.scope_unknown = schema.retained_at(tables, scope.EVERYTHING) is not None
         for at, node, evicted in self._evictions:
             if node == record.node and at < mark:
@@ -258,7 +258,7 @@ class Fold:
 
     def _retain(self, entry: LogEntry, mark: Mark, record: Envelope | None, reason: str) -> Mark:
         version = 0 if record is None else max(0, min(record.v, 2**31))
-        paths = (scope.EVERYTHING,) if record is None else apply.footprint(record)
+        paths = (scope.EVERYTHING,) if record is None else verdicts.footprint(record)
         self._tables.execute(
             "INSERT INTO log_retained VALUES (?, ?, ?, ?, ?, ?, ?)",
             (*mark, entry.at_us, version, reason, entry.subject, entry.body),
@@ -350,5 +350,5 @@ class Fold:
         """Expire the ledger by the log's time, but keep what a retained record will ask."""
         if self._retained:
             [(at_us,)] = self._tables.all("SELECT min(?, min(at_us)) FROM log_retained", (at_us,))
-        before = apply.forget_before(at_us)
+        before = verdicts.forget_before(at_us)
         self._tables.execute("DELETE FROM log_ledger WHERE op < ?", (lowest_since(before),))

@@ -14,10 +14,10 @@ from crewlet.broker.logs import LogEntry
 from crewlet.errors import CrewletError
 from crewlet.statelog import scope
 from crewlet.statelog.answers import Incomplete
-from crewlet.statelog.apply import LedgerEntry
 from crewlet.statelog.domain import Domain, Row, Tables, Value, Wake
 from crewlet.statelog.envelope import Author, decode
 from crewlet.statelog.position import NEVER, Mark, Position
+from crewlet.statelog.verdicts import LedgerEntry
 
 VERSION: Final = 1
 """The file's `user_version`."""

@@ -14,7 +14,6 @@ from crewlet.statelog import decisions, operation_id, reads, writes
 from crewlet.statelog.answers import Written
 from crewlet.statelog.appender import Appender
 from crewlet.statelog.applier import Applier
-from crewlet.statelog.apply import DROPS
 from crewlet.statelog.decisions import NoChange, Operation, Proposal
 from crewlet.statelog.domain import Domain
 from crewlet.statelog.fold import FAULTS, Outcome
@@ -23,6 +22,7 @@ from crewlet.statelog.reads import Refuse
 from crewlet.statelog.refusals import TWINS, BadParams, WriteRefused
 from crewlet.statelog.schema import Reading
 from crewlet.statelog.store import Store
+from crewlet.statelog.verdicts import DROPS
 from crewlet.statelog.writes import DecideAfter, Resend
 
 T = TypeVar("T")

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.cli.app import run
-from crewlet.statelog import apply
+from crewlet.statelog import verdicts
 from crewlet.testing.statelog.simulation import campaign
 from crewlet.testing.statelog.simulation.audit import INVARIANTS
 from crewlet.testing.statelog.simulation.run import play
@@ -35,8 +35,8 @@ def test_a_seed_repeats_its_trace(profile):
 
 
 def test_the_command_reports_a_violation_with_its_seed_and_trace(monkeypatch, capsys, tmp_path):
-    judge = apply.judge
-    monkeypatch.setattr(apply, "judge", lambda one, facts: judge(replace(one, bases={}), facts))
+    judge = verdicts.judge
+    monkeypatch.setattr(verdicts, "judge", lambda one, facts: judge(replace(one, bases={}), facts))
     trace = tmp_path / "trace.txt"
     line = ["simulate", "--profile", "statelog-core"]
     assert run([*line, "--seeds", "1..20", "--trace", str(trace), "-o", "json"]) == 1

@@ -1,4 +1,4 @@
-"""The duty `worker:trim`: publishes each log's floor, then purges the records below it."""
+"""The singleton `worker:trim`: publishes each log's floor, then purges the records below it."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.budgets import service
+from crewlet.budgets import reservations
 from crewlet.budgets.account import is_full
 from crewlet.workspaces import checkout
 from tests.mutants.mutant import Patches, Tier
@@ -23,7 +23,7 @@ def running_calls_are_not_counted(patch: Patches) -> None:
     def fits(usage: Any, amount: Any) -> bool:
         return not is_full(usage, amount)
 
-    patch.set(service, "fits", fits)
+    patch.set(reservations, "fits", fits)
 
 
 @TIER.fault(

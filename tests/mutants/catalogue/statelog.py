@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from crewlet.broker.logs import LogError
-from crewlet.statelog import apply, holder_wire, schema
+from crewlet.statelog import holder_wire, schema, verdicts
 from crewlet.statelog.appender import Appender
 from crewlet.statelog.applier import Applier
 from crewlet.statelog.fold import Fold
@@ -66,8 +66,8 @@ def stream_info_instead_of_a_barrier(patch: Patches) -> None:
 @fault(221)
 def a_base_is_ignored(patch: Patches) -> None:
     """Appliers leave races to the broker's expected sequence, so an update is lost."""
-    judge = apply.judge
-    patch.set(apply, "judge", lambda record, facts: judge(replace(record, bases={}), facts))
+    judge = verdicts.judge
+    patch.set(verdicts, "judge", lambda record, facts: judge(replace(record, bases={}), facts))
 
 
 @fault(260)
@@ -78,7 +78,7 @@ def a_dropped_record_moves_neither_number(patch: Patches) -> None:
     def take_or_forget(self, entry):
         marks = dict(self._on_log), dict(self._touched)
         taken = take(self, entry)
-        if taken and self._batch.outcomes[-1].verdict in apply.DROPS:
+        if taken and self._batch.outcomes[-1].verdict in verdicts.DROPS:
             self._on_log, self._touched = marks
         return taken
 
@@ -104,7 +104,7 @@ def the_ledger_expires_by_the_wall_clock(patch: Patches) -> None:
     publish = Applier._publish
 
     def expire_first(self, batch):
-        lowest = lowest_since(apply.forget_before(now_us(self._clock)))
+        lowest = lowest_since(verdicts.forget_before(now_us(self._clock)))
         with contextlib.suppress(apsw.Error):
             self._store._db.execute("DELETE FROM log_ledger WHERE op < ?", (lowest,))
         publish(self, batch)

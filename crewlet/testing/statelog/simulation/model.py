@@ -1,4 +1,4 @@
-"""A copy of the registers in dictionaries. The product's `apply.judge` gives every verdict."""
+"""A copy of the registers in dictionaries. The product's `verdicts.judge` gives every verdict."""
 
 from __future__ import annotations
 
@@ -11,9 +11,8 @@ from msgspec import Raw
 
 from crewlet import topics
 from crewlet.broker.logs import LogEntry
-from crewlet.statelog import apply, decisions, envelope, own_records, scope
+from crewlet.statelog import decisions, envelope, own_records, scope, verdicts
 from crewlet.statelog.answers import Written
-from crewlet.statelog.apply import Facts, LedgerEntry
 from crewlet.statelog.decisions import NoChange, Operation, Proposal
 from crewlet.statelog.domain import Deciding, Draft, Rejected, Row, Stored, Unchanged, Value
 from crewlet.statelog.envelope import Envelope
@@ -22,6 +21,7 @@ from crewlet.statelog.operation_id import lowest_since
 from crewlet.statelog.own_records import Eviction, Generation, Void
 from crewlet.statelog.position import NEVER, Mark, Position
 from crewlet.statelog.refusals import WriteRefused
+from crewlet.statelog.verdicts import Facts, LedgerEntry
 from crewlet.testing.statelog.registers import NAME, REGISTERS
 
 STREAM = REGISTERS.stream
@@ -92,7 +92,7 @@ class Copy:
     def retained_in(self, paths: Sequence[str]) -> Mark | None:
         """The first retained record that meets the paths."""
         for mark, entry in self.retained:
-            if scope.meet(apply.footprint(decoded(entry.body)), paths):
+            if scope.meet(verdicts.footprint(decoded(entry.body)), paths):
                 return mark
         return None
 
@@ -100,7 +100,7 @@ class Copy:
         """Move to the next record, unless the verdict is `halt` or `foreign`."""
         outcome = self._judge(entry, (self.mark[0], entry.seq), version)
         if outcome.verdict not in ("halt", "foreign"):
-            new_hour = entry.at_us // apply.HOUR_US != self.at_us // apply.HOUR_US
+            new_hour = entry.at_us // verdicts.HOUR_US != self.at_us // verdicts.HOUR_US
             self.mark = self.on_log[entry.subject] = outcome.mark
             self.at_us = entry.at_us
             if new_hour:
@@ -127,18 +127,18 @@ class Copy:
 
     def _forget(self) -> None:
         at_us = self.retained[0][1].at_us if self.retained else self.at_us
-        lowest = lowest_since(apply.forget_before(at_us))
+        lowest = lowest_since(verdicts.forget_before(at_us))
         self.ledger = {op: entry for op, entry in self.ledger.items() if op >= lowest}
 
     def _judge(self, entry: LogEntry, mark: Mark, version: int) -> Outcome:
         record = decoded(entry.body)
         own = own_records.body_of(record) if record.kind in own_records.KINDS else None
         facts = self._facts(record, mark, entry.at_us, version)
-        verdict = apply.judge(record, facts)
+        verdict = verdicts.judge(record, facts)
         if isinstance(own, Generation) and own.generation > mark[0]:
             verdict = "foreign"  # a re-anchor continues no checkpoint, so other nodes adopt
         known = facts.ledger if verdict == "copy" else None
-        if apply.is_retained(record, verdict, facts):
+        if verdicts.is_retained(record, verdict, facts):
             self.retained += ((mark, entry),)
         elif verdict not in ("halt", "foreign", "raced"):
             if verdict == "apply":
@@ -157,7 +157,7 @@ class Copy:
             readable=record.v <= version,
             gate=own_gate or record.kind in REGISTERS.gates,
             own_gate=own_gate,
-            meets_retained=bool(self.retained and self.retained_in(apply.footprint(record))),
+            meets_retained=bool(self.retained and self.retained_in(verdicts.footprint(record))),
             ledger=self.ledger.get(record.op),
             touched=self.touched,
         )

@@ -20,7 +20,7 @@ from crewlet.wakes.feed import WakeFeed
 CHECK_S: Final = 5.0
 
 
-class WakeDuty:
+class WakeSingleton:
     """A former holder keeps publishing until the cursor shuts it out, as a frozen node would."""
 
     def __init__(self, world: World, truth: Truth, nodes: Sequence[RealNode]) -> None:

@@ -19,7 +19,7 @@ from crewlet.testing.statelog.simulation.core_node import CoreNode
 from crewlet.testing.statelog.simulation.plan import LEAF, NODES, draw
 from crewlet.testing.statelog.simulation.real_broker import LoopRuntime, Servers
 from crewlet.testing.statelog.simulation.real_node import DISK_ERROR, RealNode
-from crewlet.testing.statelog.simulation.real_wakes import WakeDuty
+from crewlet.testing.statelog.simulation.real_wakes import WakeSingleton
 from crewlet.testing.statelog.simulation.scenario import Scenario
 from crewlet.testing.statelog.simulation.steps import Life, Runtime, Steps
 from crewlet.testing.statelog.simulation.world import Trace, Violation, World
@@ -71,10 +71,10 @@ async def _play_real(make_world: Callable[[Runtime], World]) -> World:
     audit = Audit(world)
     servers: Servers = {}
     fleet = {name: RealNode(name, world, audit, servers) for name in (*NODES, LEAF)}
-    duty = WakeDuty(world, audit.truth, list(fleet.values()))
-    runtime.spawn(duty.run(), Life())
+    singleton = WakeSingleton(world, audit.truth, list(fleet.values()))
+    runtime.spawn(singleton.run(), Life())
     try:
-        await Scenario(world, audit, fleet, read_cursor, duty.unfinished).play()
+        await Scenario(world, audit, fleet, read_cursor, singleton.unfinished).play()
     except Exception:
         world.fail("crash", traceback.format_exc(limit=-4))
     for node in fleet.values():

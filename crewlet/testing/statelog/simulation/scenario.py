@@ -67,7 +67,7 @@ class Scenario:
         self._runtime.spawn(self._faults.inject(fault), self._life)
 
     def _trim(self) -> None:
-        """Any node may believe that it holds the duty, so two passes can overlap."""
+        """Any node may believe that it holds the singleton, so two passes can overlap."""
         machine = self._world.random.choice(list(self._machines.values()))
         trimmer = Trimmer(
             machine.logs,

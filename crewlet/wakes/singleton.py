@@ -28,7 +28,7 @@ CHECK_S: Final = 15.0
 log = structlog.get_logger(__name__)
 
 
-class WakeDuty:
+class WakeSingleton:
     """Create it before the service runs a domain. `published` is called with each delivery.
 
     `hand_off` moves the singleton to another data node, if there is one. `sweep` runs beside the
