@@ -21,7 +21,7 @@ class FakeMain:
         self.calls: list[tuple[object, ...]] = []
         self.end: int | CrewletError = 0
 
-    def __call__(self, *arguments: object, apply: bool) -> int:
+    def __call__(self, *arguments: object, apply: bool, mode: str | None) -> int:
         self.calls.append((*arguments, apply))
         if isinstance(self.end, CrewletError):
             raise self.end
