@@ -1,31 +1,21 @@
-"""Checks that there are no import cycles at run time.
-
-Imports for type checkers are ignored, because an actor and its cell refer to each other's type.
-"""
+"""Checks that there are no import cycles, at run time or for type checkers."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 
 import grimp
+import pytest
 
 
-def test_there_are_no_import_cycles() -> None:
-    graph = grimp.build_graph("actors", "crewlet", exclude_type_checking_imports=True)
+@pytest.mark.parametrize("with_types", [False, True], ids=["run time", "type checkers"])
+def test_there_are_no_import_cycles(with_types: bool) -> None:
+    graph = grimp.build_graph("actors", "crewlet", exclude_type_checking_imports=not with_types)
     needs = {one: graph.find_modules_directly_imported_by(one) for one in graph.modules}
+    assert "actors.consumer.broker_adapter" in needs["actors.consumer.gateway"]
+    if with_types:  # an actor and its cell refer to each other's type
+        needs = {one: of for one, of in needs.items() if not one.startswith("actors.system.")}
     try:
         TopologicalSorter(needs).prepare()
     except CycleError as error:
         raise AssertionError(" -> ".join(error.args[1])) from None
-
-
-def _edges(graph: grimp.ImportGraph) -> Iterator[tuple[str, str]]:
-    for one in graph.modules:
-        for other in graph.find_modules_directly_imported_by(one):
-            yield one, other
-
-
-def test_the_graph_is_not_empty() -> None:
-    graph = grimp.build_graph("actors", "crewlet", exclude_type_checking_imports=True)
-    assert ("actors.consumer.gateway", "actors.consumer.broker_adapter") in set(_edges(graph))

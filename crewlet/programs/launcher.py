@@ -12,7 +12,6 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-import crewlet
 from crewlet.agents.phases import Phase
 from crewlet.company.program import ProgramSpec
 from crewlet.events.phases import Round
@@ -193,7 +192,7 @@ def _replace(path: Path, text: str) -> None:
 
 def _python_path() -> dict[str, str]:
     """Let `crewlet mcp` find this package, also if the node found it by PYTHONPATH."""
-    return {"PYTHONPATH": str(Path(crewlet.__file__).parents[1])}
+    return {"PYTHONPATH": str(Path(__file__).parents[2])}
 
 
 def _installations(program: str) -> Iterator[Path]:
