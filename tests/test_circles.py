@@ -10,7 +10,10 @@ import pytest
 
 @pytest.mark.parametrize("with_types", [False, True], ids=["run time", "type checkers"])
 def test_there_are_no_import_cycles(with_types: bool) -> None:
-    graph = grimp.build_graph("actors", "crewlet", exclude_type_checking_imports=not with_types)
+    # grimp's cache returns outdated imports if two kinds of graph share it.
+    graph = grimp.build_graph(
+        "actors", "crewlet", exclude_type_checking_imports=not with_types, cache_dir=None
+    )
     needs = {one: graph.find_modules_directly_imported_by(one) for one in graph.modules}
     assert "actors.consumer.broker_adapter" in needs["actors.consumer.gateway"]
     if with_types:  # an actor and its cell refer to each other's type
