@@ -102,7 +102,9 @@ def _to_standard_logging(logger: object, method: str, event: EventDict) -> Event
         extra = {NAME: fields}
         record = target.makeRecord(target.name, level, *where, _line(fields), (), None, extra=extra)
         # Text instead of exc_info, from which error trackers would read local variables.
-        record.exc_text = fields.get("exception")
+        if exception := fields.get("exception"):
+            # A lone surrogate would make a handler that writes UTF-8 drop the record.
+            record.exc_text = exception.encode("utf-8", "backslashreplace").decode()
         target.handle(record)
     raise structlog.DropEvent
 

@@ -119,3 +119,11 @@ def test_json_lines_have_no_python_reprs(monkeypatch):
     expected = {"next": "2026-01-02T00:00:00Z", "path": "/a", "seats": ["dev"], "why": "***"}
     assert {key: own[key] for key in expected} == expected
     assert (other["event"], other["logger"]) == ("from a library", "library")
+
+
+def test_a_traceback_with_a_lone_surrogate_can_be_written_as_utf8(caplog):
+    async def raises(turn):
+        raise ValueError("bad \ud800")
+
+    fail_on_a_node(raises)
+    assert b"bad \\ud800" in caplog.text.encode()
