@@ -356,11 +356,24 @@ class Applier:
                 lambda entries, pending: self._heard(epoch, entries, pending),
                 lambda: self.doubt() if epoch == self.progress.epoch else None,
             )
+            unchanged = await self._is_log_unchanged()
         except BaseException:
             self.progress.restart(self.checkpoint.seq)
             raise
+        if not unchanged:
+            self.doubt()
         self._waiters.check()
-        return True
+        return unchanged
+
+    async def _is_log_unchanged(self) -> bool:
+        """A follower reports a restore of the broker, but not one between the check and its start.
+
+        No record is applied before this has returned."""
+        at = self.checkpoint
+        if not at.seq:
+            return True
+        record = await self._logs.at(at.stream, at.seq)
+        return (record is not None and record.at_us == at.at_us) or await self.check()
 
     async def _unfollow(self) -> None:
         follower, self._follower = self._follower, None

@@ -65,3 +65,27 @@ async def test_a_read_that_sees_its_own_eviction_before_the_applier_reports_it_i
     await other.replica.evict("a")
     fold.apply_batch(evicted.file.db, REGISTERS, fleet.log.entries[-1:])  # the writer thread
     await refused("evicted", evicted.get("a", "stale"))
+
+
+@with_fleet
+async def test_a_restore_between_the_check_and_the_follower_is_found(fleet):
+    a = await fleet.node("a")
+    await a.write(SET, "kept", 1)
+    backup = fleet.broker.logs.copy(REGISTERS.stream)
+    await a.write(SET, "lost", 1)
+    follow = a.link.follow
+
+    async def after_a_restore(*args):
+        a.link.follow = follow
+        await asyncio.sleep(1)
+        fleet.broker.logs.restore(backup)
+        b = await fleet.node("b")
+        for key in ("other", "later"):
+            await b.write(SET, key, 1)
+        return await follow(*args)
+
+    a.link.follow = after_a_restore
+    fleet.broker.logs.interrupt()
+    await asyncio.sleep(10)
+    assert a.replica.checkpoint.seq == 2
+    await refused("wrong_stream", a.get("later", "stale"))

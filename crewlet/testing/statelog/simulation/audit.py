@@ -197,9 +197,12 @@ class Audit:
         """Check the whole history. Writes promise nothing across a restore, which loses some."""
         fork_s = self.truth.fork_s
         calls = [call for call in self._reads if call.ended < fork_s]
+        kept = {one.op for one in self.truth.head.history()}
         for op_id, attempts in self.attempts.items():
             op, outcomes = self.truth.operations[op_id], [one.outcome for one in attempts]
-            closed = outcomes[-1] in ("rejected", "unchanged") or set(outcomes) == {"refused"}
+            # A repeat cannot know of an effect that a re-anchor has given up.
+            closed = outcomes[-1] in ("rejected", "unchanged") and op_id in kept
+            closed = closed or set(outcomes) == {"refused"}
             if closed and op_id in self.truth.effects and not attempts[0].began < fork_s < math.inf:
                 self._fail("refused", f"{op_id} took effect, but was answered {outcomes}")
             if op.command is not EVICT:

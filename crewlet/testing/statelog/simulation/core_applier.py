@@ -168,7 +168,11 @@ class CoreApplier:
             await self._steps.until(lambda: self._due, self._beats, pause_s)
 
     async def _beat(self) -> None:
-        """Register, then read the facts in the order that `identity` demands."""
+        if (found := await self._judge()) is not None:
+            await self._act(*found)
+
+    async def _judge(self) -> tuple[LogState, trim.Floor] | None:
+        """Register, then read the facts in the order that `identity` demands. None if outdated."""
         copy, epoch = self.copy, self.progress.epoch
         try:
             await self._report()
@@ -182,7 +186,7 @@ class CoreApplier:
             raise
         self._floor_read_s = self._steps.time()
         if epoch != self.progress.epoch:
-            return
+            return None
         own = identity.Checkpoint(
             identity=copy.identity, generation=copy.mark[0], seq=copy.mark[1], at_us=copy.at_us
         )
@@ -198,7 +202,7 @@ class CoreApplier:
             self.verdict = verdict
         self._floor = floor.seq
         self._truncated = identity.peer_ahead(own, log, peers, copy.evicted)
-        await self._act(state, floor)
+        return state, floor
 
     async def _act(self, state: LogState, floor: trim.Floor) -> None:
         if self.verdict.action != "follow":
@@ -219,12 +223,25 @@ class CoreApplier:
             self.copy.identity = state.identity
         self._checked_first, self.own_last = state.first, min(self.own_last, state.last)
         follower = await self._logs.follow(STREAM, self.copy.mark[1], self._heard, self.doubt)
-        if epoch != progress.epoch:
-            follower.end()
-            return
+        follower.pause()
         self._follower = follower
+        try:  # the broker may have been restored since the check
+            unchanged = not self.copy.mark[1] or await self._is_log_unchanged()
+        except FAILURES:
+            follower.end()
+            raise
+        if epoch != progress.epoch or not unchanged:
+            self.doubt()
+            return
+        follower.resume()
         progress.follow(state, self._steps.time())
         self.changed()
+
+    async def _is_log_unchanged(self) -> bool:
+        record = await self._logs.at(STREAM, self.copy.mark[1])
+        if record is not None and record.at_us == self.copy.at_us:
+            return True
+        return await self._judge() is not None and self.verdict.action == "follow"
 
     async def _report(self) -> None:
         row = trim.NodePosition(
