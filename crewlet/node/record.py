@@ -31,6 +31,7 @@ def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
     core.queue.add_recorder(store.add)
     if data is not None and isinstance(core.broker, Retaining):
         refill = Refill(store, core.broker, core.node_id)
+        core.queue.on_unconfirmed(refill.look_for)
         closers.push_async_callback(_cancel, asyncio.create_task(refill.run(), name="refill"))
     return store
 

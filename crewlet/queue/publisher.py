@@ -48,6 +48,7 @@ class Publisher:
         self._clock = clock
         self._listeners: list[Listener] = []
         self._recorders: list[Recorder] = []
+        self._unconfirmed: list[Listener] = []
         self._in_doubt: dict[str, None] = {}
         self._background: dict[asyncio.Task[object], None] = {}
 
@@ -62,6 +63,10 @@ class Publisher:
         Relays and duplicates are left out, so that a fleet records each event once.
         """
         self._recorders.append(recorder)
+
+    def on_unconfirmed(self, listener: Listener) -> None:
+        """Call the listener if a publish was cancelled or gave up, and may have been stored."""
+        self._unconfirmed.append(listener)
 
     async def publish(
         self,
@@ -86,7 +91,11 @@ class Publisher:
             raise TooLarge(
                 f"event {event.id} has {len(body)} bytes; a mailbox takes {MAX_EVENT_BYTES}"
             )
-        receipt = await self._until_known(topic, body, message_id or event.id, within_s)
+        try:
+            receipt = await self._until_known(topic, body, message_id or event.id, within_s)
+        except (PublishUnknown, asyncio.CancelledError):
+            _call_all(self._unconfirmed, topic, stamped)
+            raise
         # A duplicate may be this node's own earlier try, which was stored but not confirmed.
         first = not receipt.duplicate or (message_id or event.id) in self._in_doubt
         self._in_doubt.pop(message_id or event.id, None)
@@ -175,11 +184,7 @@ class Publisher:
         return subscription
 
     def _tell(self, topic: str, event: Event) -> None:
-        for listener in self._listeners:
-            try:
-                listener(topic, event)
-            except (Exception, asyncio.CancelledError):  # it may read a cancelled task
-                log.exception("publish_listener_failed", topic=topic, id=event.id)
+        _call_all(self._listeners, topic, event)
 
     def _tell_recorders(
         self, event: Event, body: bytes, attached: Mapping[str, object] | None
@@ -198,3 +203,11 @@ class Publisher:
         task: asyncio.Task[object] = asyncio.ensure_future(coroutine)
         self._background[task] = None
         task.add_done_callback(lambda done: self._background.pop(done, None))
+
+
+def _call_all(listeners: list[Listener], topic: str, event: Event) -> None:
+    for listener in listeners:
+        try:
+            listener(topic, event)
+        except (Exception, asyncio.CancelledError):  # it may read a cancelled task
+            log.exception("publish_listener_failed", topic=topic, id=event.id)

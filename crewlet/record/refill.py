@@ -13,12 +13,14 @@ import structlog
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.retained import Retaining
+from crewlet.broker.subjects import matches
 from crewlet.errors import CorruptEvent
+from crewlet.events import Event
 from crewlet.events.envelope import at, read_wire
 from crewlet.record.rows import NotCommitted, micros, moment
 from crewlet.record.schema import MINUTE
 from crewlet.record.store import EventStore
-from crewlet.record.writer import RETRY_S
+from crewlet.record.writer import OVERLAP, RETRY_S
 
 AFTER_TROUBLE_S: Final = 2.0
 BETWEEN_PAGES_S: Final = 0.02
@@ -37,6 +39,11 @@ class Refill:
         self._broker = broker
         self._node_id = node_id
         self._stamp = msgspec.json.encode(node_id)
+
+    def look_for(self, topic: str, event: Event) -> None:
+        """Ask for a refill after a publish without an answer: only the broker knows its result."""
+        if matches(topics.EVENTS, topic):
+            self._store.gaps.refill_from(micros(event.timestamp) - OVERLAP)
 
     async def run(self) -> None:
         loop, due, retry_s = asyncio.get_running_loop(), asyncio.Event(), RETRY_S

@@ -244,6 +244,26 @@ def test_a_stalled_disk_delays_no_publish(tmp_path, monkeypatch):
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("end", [asyncio.CancelledError, Unavailable])
+def test_a_stored_event_whose_publish_got_no_answer_is_refilled(tmp_path, end):
+    async def main():
+        async with node_on(tmp_path, MemoryBroker()) as node:
+            await asyncio.sleep(10)
+            publish, sent = node.broker.publish, event(id="lost", node="", at=node.clock.now())
+
+            async def unanswered(*args, **more):
+                await publish(*args, **more)
+                raise end("no answer")
+
+            node.broker.publish = unanswered
+            await asyncio.wait([asyncio.create_task(node.queue.record(sent))])
+            node.broker.publish = publish
+            await asyncio.sleep(10)
+            assert [row.id for row in await walk(node.record.page)].count("lost") == 1
+
+    run_virtual(main)
+
+
 def test_a_duplicate_is_recorded_only_if_it_may_be_the_own_unconfirmed_try():
     async def main():
         client, recorded = MemoryBroker().client("n1"), []
