@@ -227,6 +227,20 @@ def test_a_stop_during_the_start_leaves_no_process(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+def test_a_start_that_is_cancelled_as_it_ends_leaves_no_process(tmp_path: Path) -> None:
+    async def play() -> None:
+        server = EmbeddedServer(tmp_path)
+        starting = asyncio.create_task(server.start())
+        await asyncio.sleep(0)
+        server._booting.add_done_callback(lambda _: starting.cancel())
+        await asyncio.wait({starting})
+        left = _children()
+        await server.stop()
+        assert starting.cancelled() and not left
+
+    asyncio.run(play())
+
+
 def _children() -> list[str]:
     return [
         child.name()

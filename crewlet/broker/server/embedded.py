@@ -148,10 +148,9 @@ class EmbeddedServer:
         self._booting = asyncio.create_task(self._boot())
         try:
             await asyncio.wait({self._booting})
-        finally:
-            if not self._booting.done():
-                self._booting.cancel()
-                await asyncio.wait({self._booting})
+        except asyncio.CancelledError:
+            await self._halt()  # the boot may just have succeeded
+            raise
         if self._booting.cancelled():
             raise BrokerRefused("the embedded broker was stopped while it started")
         self._booting.result()
@@ -162,14 +161,15 @@ class EmbeddedServer:
         The server cannot be started again, because its credentials are for one boot.
         """
         self._stopped = True
-        for task in (self._booting, self._watching):
-            if task is not None and not task.done():
-                task.cancel()
-                await asyncio.wait({task})
-        self._watching = None
-        await self._end()
+        await self._halt()
 
     # -- internals -------------------------------------------------------------------------
+
+    async def _halt(self) -> None:
+        await _cancel(self._booting)
+        await _cancel(self._watching)  # read only now, because the boot starts it
+        self._watching = None
+        await self._end()
 
     async def _boot(self) -> None:
         try:
@@ -391,3 +391,9 @@ class EmbeddedServer:
                 with contextlib.suppress(ProcessLookupError):
                     child.kill()
                 await child.wait()
+
+
+async def _cancel(task: asyncio.Task[None] | None) -> None:
+    if task is not None and not task.done():
+        task.cancel()
+        await asyncio.wait({task})
