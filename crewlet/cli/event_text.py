@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from crewlet.events import Event, types
 from crewlet.record.rows import row_of
 
@@ -28,8 +30,14 @@ def describe(event: Event) -> str:
             return text + (f", attempt {attempt}" if attempt > 1 else "")
         case types.LLM_UNAVAILABLE | types.TURN_GUARD_BREACH | types.TURN_TRIGGER_SKIPPED:
             return _joined(event.summary, event.value("reason", str, ""))
-    row = row_of(event)  # its summary names the seat, which `Event.summary` may not know
+    row = row_of(_without_default_summary(event))  # a row's summary names the seat
     return event.summary if row is None else row.summary
+
+
+def _without_default_summary(event: Event) -> Event:
+    """The node gives each listed event a `summary`, by default only its actor and type."""
+    bare = replace(event, body={key: raw for key, raw in event.body.items() if key != "summary"})
+    return bare if bare.summary == event.summary else event
 
 
 def _delivery(event: Event) -> str:

@@ -85,6 +85,10 @@ def test_a_delivery_is_shown_with_its_name_and_whom_it_woke():
 def test_an_event_without_a_summary_says_which_seat_did_what(kind, body, expected):
     event = Event.new(kind, at=datetime.now(UTC), trace=Trace.root(), body=body)
     assert describe(event) == expected
+    as_listed = {**body, "summary": event.summary}  # the node fills it in for `-o json`
+    assert (
+        describe(Event.new(kind, at=event.timestamp, trace=event.trace, body=as_listed)) == expected
+    )
 
 
 @pytest.mark.field("A13")
