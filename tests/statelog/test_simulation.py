@@ -51,7 +51,7 @@ def test_a_campaign_in_which_a_fault_never_occurs_fails(monkeypatch, capsys):
     line = ["simulate", "--profile", "statelog-core", "--seeds", "1..10"]
     monkeypatch.setitem(campaign.EXPECTED, "statelog-core", ("write", "fault.meteor"))
     assert run(line) == 0
-    monkeypatch.setattr(campaign, "MUST_MEET", 10)
+    monkeypatch.setitem(campaign.MUST_MEET, "statelog-core", 10)
     assert run(line) == 1
     assert "shows nothing for fault.meteor" in capsys.readouterr().out
 

@@ -48,7 +48,8 @@ EXPECTED: Final[dict[Profile, tuple[str, ...]]] = {
 }
 """The events that a campaign of MUST_MEET seeds or more has to contain."""
 
-MUST_MEET: Final = 2000
+MUST_MEET: Final[dict[Profile, int]] = {"statelog": 2000, "statelog-core": 10_000}
+"""The rarest event of `statelog-core` occurs about twice in 1,000 seeds."""
 
 _CHUNK: Final[dict[Profile, int]] = {"statelog": 4, "statelog-core": 40}
 """Seeds for one task of a worker: about half a second."""
@@ -74,7 +75,8 @@ class Summary(Struct, kw_only=True):
 
     @property
     def passed(self) -> bool:
-        return not self.violations and not (self.unseen and self.seeds >= MUST_MEET)
+        too_narrow = self.unseen and self.seeds >= MUST_MEET[self.profile]
+        return not self.violations and not too_narrow
 
 
 def run_campaign(
