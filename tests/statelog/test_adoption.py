@@ -8,6 +8,7 @@ from crewlet import topics
 from crewlet.errors import NodeRefused
 from crewlet.statelog import applier
 from crewlet.statelog.refusals import ReadRefused
+from crewlet.statelog.replica import Replica
 from crewlet.statelog.retention import files, re_anchor
 from crewlet.testing.statelog.domain_tester import TESTER
 from crewlet.testing.statelog.registers import NAME, OLD_REGISTERS, SET
@@ -53,6 +54,20 @@ async def test_a_node_that_joins_after_a_trim_adopts_in_chunks_under_a_hold(flee
     assert await fleet.rows.holds(NAME) == []
     assert (await b.write(SET, "b", 7, op_id=op_id)).result == {"value": 7}  # from the ledger
     assert await b.get("b") == 8
+    await assert_same(a, b, value=5)
+
+
+@with_keepers
+async def test_an_adoption_is_tried_again_after_an_unexpected_error(fleet, monkeypatch):
+    a, adopt = await trimmed(fleet), Replica.adopt
+
+    async def fails_once(replica, path):
+        monkeypatch.setattr(Replica, "adopt", adopt)
+        raise RuntimeError("unexpected")
+
+    monkeypatch.setattr(Replica, "adopt", fails_once)
+    b = await fleet.node("b")
+    await beats()
     await assert_same(a, b, value=5)
 
 

@@ -54,8 +54,11 @@ class Adoption:
             if await self._attempt():
                 self.state = ""
                 return True
-        except FAILURES as error:
+        except Exception as error:  # any error: without further attempts the copy stays unusable
             self.state = f"the adoption failed: {error}"
+            if self.state != before and not isinstance(error, FAILURES):
+                log.exception("state_log_adoption_failed", domain=self._domain, problem=self.state)
+                return False
         if self.state != before:
             log.warning("state_log_adoption_failed", domain=self._domain, problem=self.state)
         return False

@@ -213,9 +213,14 @@ class LogKeeper:
                     self._served = await self._broker.serve(subject, self._server.answer)
                 await self.beat()
                 self._problem = ""
-            except FAILURES as error:
+            except Exception as error:  # any error: without a heartbeat the node blocks the trim
                 if not self._problem:
-                    log.warning("state_log_heartbeat_failed", domain=self._domain, error=str(error))
+                    log.warning(
+                        "state_log_heartbeat_failed",
+                        domain=self._domain,
+                        error=str(error),
+                        exc_info=not isinstance(error, FAILURES),
+                    )
                 self._problem = f"its last heartbeat failed: {error}"
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S if self._problem else HEARTBEAT_S):
