@@ -208,13 +208,14 @@ class TestEnding:
 
     @pytest.mark.field("LB2")
     def test_a_command_dies_with_a_killed_node(self, tmp_path: Path) -> None:
+        """The command reads its turn first, which the node sends once the group is guarded."""
         pid = tmp_path / "pid"
         script = f"""
 import asyncio
 from crewlet.company import HandlerSpec
 from crewlet.handlers import build_handler
 from handler_turns import a_turn
-command = ("/bin/sh", "-c", "sleep 60 & echo $! > {pid}; wait")
+command = ("/bin/sh", "-c", "cat > /dev/null; sleep 60 & echo $! > {pid}; wait")
 asyncio.run(build_handler(HandlerSpec(command=command, timeout_s=60))(a_turn()))
 """
         node = subprocess.Popen([sys.executable, "-c", script], cwd=Path(__file__).parent)
