@@ -151,6 +151,45 @@ def test_announcements_lost_with_the_connection_are_repeated(
     runner.run(play())
 
 
+def test_a_reconnect_replaces_the_announcer_without_a_backoff(
+    runner: asyncio.Runner, real: Real, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(announcements, "BACKOFF_S", (3600, 3600))
+
+    async def play() -> None:
+        async with scene_on(real) as scene:
+            await scene.park("reconnected")
+            scene.proxy.cut()
+            await scene.publish("reconnected")
+            await scene.all_arrive()
+
+    runner.run(play())
+
+
+def test_a_delete_just_after_a_reconnect_waits_for_the_announcer(
+    runner: asyncio.Runner, real: Real
+) -> None:
+    async def play() -> None:
+        async with scene_on(real) as scene:
+            mailbox, seats = box("deleted"), scene.owner._seats
+            await scene.owner.ensure(mailbox)
+            await scene.publish("deleted")
+            prepare, reconnected = seats.announcements._prepare, asyncio.Event()
+
+            async def prepare_slowly(wait_s: float) -> None:
+                await asyncio.sleep(0.3)
+                await prepare(wait_s)
+
+            seats.announcements._prepare = prepare_slowly
+            scene.owner._connection.on_up.append(reconnected.set)
+            scene.proxy.cut()
+            await reconnected.wait()
+            assert await scene.owner.delete(mailbox) is True
+            assert (await seats.counts(mailbox.topic))[1] == {}
+
+    runner.run(play())
+
+
 def test_announcements_continue_after_a_kill_of_the_server(tmp_path: Path) -> None:
     async def play() -> None:
         async with serving(tmp_path) as real, scene_on(real) as scene:

@@ -36,6 +36,10 @@ class Cable:
 
     async def _join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self._to)
+        if self._server is None:  # accepted just before the cut
+            writer.close()
+            far_writer.close()
+            return
         for ends in ((reader, far_writer), (far_reader, writer)):
             self._writers.add(ends[1])
             task = asyncio.create_task(self._pump(*ends))

@@ -86,7 +86,7 @@ class Announcements:
         self._replacing: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._connection.on_down.append(self._replace)
-        self._connection.on_up.append(self._replace)
+        self._connection.on_up.append(self._on_reconnect)
 
     @property
     def live(self) -> bool:
@@ -103,10 +103,23 @@ class Announcements:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
+        self._cancel_replacing()
+        self._drop()
+
+    async def wait_until_live(self, wait_s: float) -> None:
+        """Wait up to `wait_s` for the next consumer, unless the client is disconnected."""
+        if self._replacing is not None and self._connection.connected:
+            await asyncio.wait({self._replacing}, timeout=wait_s)
+
+    def _on_reconnect(self) -> None:
+        # An earlier try is in its backoff, or was prepared for the server as it was before.
+        self._cancel_replacing()
+        self._replace()
+
+    def _cancel_replacing(self) -> None:
         if self._replacing is not None:
             self._replacing.cancel()
             self._replacing = None
-        self._drop()
 
     def _replace(self) -> None:
         if self._timer is None:

@@ -327,6 +327,8 @@ class SeatStream:
 
     async def empty(self, mailbox: Mailbox) -> None:
         """Delete the messages and the attempts of a seat's mailbox."""
+        if not (self.announcements.live or self._replicated):
+            await self.announcements.wait_until_live(WAIT_S)
         if (last := await self._message({"last_by_subj": mailbox.topic})) is not None:
             await self.remove_from(mailbox.topic, Removal(last.sequence, ()))
         await self._api.call(f"STREAM.PURGE.{names.ATTEMPTS}", {"filter": _row_of(mailbox)})
