@@ -45,6 +45,8 @@ def failure_of(error: Exception) -> Failure:
 
 
 def status_of(failure: Failure) -> int:
+    if failure.code == "too_many" and failure.details is not UNSET:
+        return 409  # a domain's limit: unlike the rate limit, waiting does not lift it
     if failure.code in _BY_CODE:
         return _BY_CODE[failure.code]
     if failure.code.startswith("unknown_") and failure.details is UNSET:  # not a domain's rule

@@ -12,6 +12,7 @@ from crewlet.domains.tracker.arguments import Create
 from crewlet.domains.tracker.operations import create
 from crewlet.errors import StoreUnavailable
 from tests.api.served import client, token
+from tests.statelog.served import on_fleet
 from tests.wakes.scene import ROOT, in_scene
 
 
@@ -171,3 +172,13 @@ def test_rest_files_reads_and_changes_with_if_match():
         assert (await http.get("/work/ENG-1")).status_code == 404
 
     in_scene(test)
+
+
+def test_a_full_list_is_a_conflict_and_not_a_rate_limit():
+    async def test(fleet):
+        node = await fleet.start()
+        await node.file_item(labels=[f"l{n}" for n in range(50)])
+        reply = await node.change(labels={"add": ["more"]})
+        assert (reply.status_code, reply.json()["error"]) == (409, "too_many")
+
+    on_fleet(test)
