@@ -17,6 +17,7 @@ from crewlet.node.verbs.budget import BudgetRow
 from crewlet.node.verbs.inspection import PeekRow
 from crewlet.node.verbs.notes import Told
 from crewlet.node.verbs.operation import Done
+from crewlet.node.verbs.retention import GateRow
 from crewlet.node.verbs.run import RunRow
 from crewlet.node.verbs.schedule import ScheduleRow
 from crewlet.node.verbs.why_rules import Reason
@@ -110,6 +111,8 @@ ENDPOINTS: Final = (
     _act("seat.tell", "Send a note to a running turn", Told),
     _act("node.drain", "Move all seats off a node"),
     _act("node.undrain", "Let a drained node take seats"),
+    _act("retention.evict", "Stop waiting for a node that will not come back", GateRow),
+    _act("retention.readmit", "Let an evicted node use the state logs again", GateRow),
     _act("dlq.replay", "Replay dead letters", ReplayRow),
     _act("dlq.drop", "Delete dead letters"),
     _act("run.answer", "Answer a question or an approval", Done),

@@ -161,6 +161,11 @@ def _plan_text(plan: Mapping[str, Any]) -> str:
     return text
 
 
+def _op_id() -> click.Option:
+    about = "Repeat the call whose unknown outcome named this id."
+    return click.Option(["--op-id"], default="", metavar="ID", help=about)
+
+
 ACTS: Final = (
     RemoteCommand(
         words="retention set-capacity",
@@ -177,6 +182,7 @@ ACTS: Final = (
         params=(
             node_id(required=True),
             click.Option(["--force"], is_flag=True, help="Evict the node although it is alive."),
+            _op_id(),
         ),
         columns=_GATES,
         shown=_with_token,
@@ -186,7 +192,7 @@ ACTS: Final = (
         words="retention readmit",
         about="Let an evicted node use the logs again.",
         more="If the trim has passed its copy, the node adopts another node's.",
-        params=(node_id(required=True),),
+        params=(node_id(required=True), _op_id()),
         columns=_GATES,
         shown=_with_token,
         examples="retention readmit node-2",

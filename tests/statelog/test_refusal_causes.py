@@ -12,13 +12,11 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet import topics
-from crewlet.api.guard import error_response
 from crewlet.company.node_file import RetentionSettings
-from crewlet.domains.verbs import refused
 from crewlet.statelog import envelope
 from crewlet.statelog.operation_id import new_op_id
 from crewlet.statelog.own_records import GENERATION, Generation
-from crewlet.statelog.refusals import HEARTBEAT_S, READ_REFUSALS, WRITE_REFUSALS, WriteRefused
+from crewlet.statelog.refusals import HEARTBEAT_S, READ_REFUSALS, WRITE_REFUSALS
 from crewlet.statelog.retention.rows import RETENTION
 from tests.statelog.served import LOG, on_fleet
 
@@ -168,13 +166,14 @@ async def restore_behind_a_peer(node, fleet):
 
 
 async def eviction_repeated_after_readmission(node, fleet):
-    """Evictions have no route, so the refusal is given to the API's error handler."""
-    first = await node.replica.evict("n9")
-    await node.replica.readmit("n9")
-    with pytest.raises(WriteRefused) as raised:
-        await node.replica.evict("n9", op_id=first.op_id)
-    response = error_response(refused(raised.value))
-    return httpx.Response(response.status_code, headers=response.headers, content=response.body)
+    await fleet.start("n2")
+    await asyncio.sleep(2)
+    evict = {"node": "n2", "force": True}
+    rows = (await node.http.post("/acts/retention.evict", json=evict)).json()["rows"]
+    again = {**evict, "op_id": rows[0]["op_id"]}
+    assert (await node.http.post("/acts/retention.evict", json=again)).json()["rows"] == rows
+    assert (await node.http.post("/acts/retention.readmit", json={"node": "n2"})).is_success
+    return await node.http.post("/acts/retention.evict", json=again)
 
 
 READS = {

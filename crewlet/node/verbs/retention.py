@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
+from crewlet.domains.verbs import refused
 from crewlet.node.retention import NodeRetention
 from crewlet.node.verbs.operation import SHOWN, AnyOperation, Done, Nothing, Operation, Rows
 from crewlet.statelog import writes
@@ -19,6 +20,7 @@ from crewlet.statelog.broker_time import moment
 from crewlet.statelog.domain import Domain
 from crewlet.statelog.envelope import OPERATOR, Author
 from crewlet.statelog.position import Position
+from crewlet.statelog.refusals import BadParams, LogRefusal
 from crewlet.statelog.retention.rows import LastBackup, now_us
 from crewlet.statelog.retention.status import LogStatus, log_status
 
@@ -51,8 +53,11 @@ class BackedUp(OfLog, frozen=True):
 
 
 class OfNode(Struct, frozen=True, forbid_unknown_fields=True):
+    """`op_id` repeats an earlier call, which then cannot undo what was decided since."""
+
     node: str
     force: bool = False
+    op_id: str = ""
 
 
 class GateRow(Struct, frozen=True, kw_only=True):
@@ -62,6 +67,7 @@ class GateRow(Struct, frozen=True, kw_only=True):
     node: str
     outcome: str
     position: Position | None
+    op_id: str
 
 
 class SnapshotRow(Struct, frozen=True, kw_only=True):
@@ -153,30 +159,41 @@ class RetentionVerbs:
                 f"{args.node} is alive, or its session has not expired yet; stop it and wait, "
                 "or add --force",
             )
-        async for row in self._gate(keepers, args.node, caller, evicted=True):
+        async for row in self._gate(keepers, args, caller, evicted=True):
             yield row
 
     async def admit(self, args: OfNode, caller: Caller) -> Rows:
         if args.node == self._node_id:
             raise Refused("self", f"{args.node} cannot readmit itself; add --on with another node")
         keepers = await self._followed_by(args.node)
-        async for row in self._gate(keepers, args.node, caller, evicted=False):
+        async for row in self._gate(keepers, args, caller, evicted=False):
             yield row
 
     async def _gate(
-        self, keepers: Sequence[LogKeeper], node: str, caller: Caller, *, evicted: bool
+        self, keepers: Sequence[LogKeeper], args: OfNode, caller: Caller, *, evicted: bool
     ) -> Rows:
-        unsure = False
+        """Each log has its own ledger, so one operation id serves all of them."""
+        unsure, op_id, by = False, args.op_id, Author(name=caller.user, role=OPERATOR)
         for keeper in keepers:
             replica = keeper.replica
             write = replica.evict if evicted else replica.readmit
-            written = await write(node, by=Author(name=caller.user, role=OPERATOR))
+            try:
+                written = await write(args.node, by=by, op_id=op_id or None)
+            except (LogRefusal, BadParams) as error:
+                raise refused(error) from None
+            op_id = written.op_id
             await keeper.beat()  # the trim learns of evictions from the positions
             unsure |= written.outcome == "unknown"
-            name = replica.domain.name
-            yield GateRow(log=name, node=node, outcome=written.outcome, position=written.position)
+            yield GateRow(
+                log=replica.domain.name,
+                node=args.node,
+                outcome=written.outcome,
+                position=written.position,
+                op_id=op_id,
+            )
         if unsure:
-            raise Refused("partial", "the broker did not confirm a record; run it again", PARTIAL)
+            message = f"the broker did not confirm a record; run it again with --op-id {op_id}"
+            raise Refused("partial", message, PARTIAL)
 
     async def _followed_by(self, node: str) -> list[LogKeeper]:
         """All keepers, if the node has followed any of their logs."""
