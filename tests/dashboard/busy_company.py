@@ -31,6 +31,7 @@ units:
 """
 
 FORMULA = '=1+1;=2+2,"@SUM(A1)"'
+LOOP = "github:octo/site#3"
 TASKS = 40
 ROUNDS = 300
 
@@ -73,9 +74,14 @@ def _fill(running):
     send(running, "builder", "start a build")
     until(lambda: running.call("run.ls"), 60)
     running.call("run.ask", handle="builder", run_id="build-1", text=HOSTILE)
-    for text in ("@octo-qa look", "@octo-qa look again", "@octo-qa and once more"):
+    # Comments that wait together are one turn, which the loop guard counts as one wake.
+    deliver(running, "issue_comment", comment(3, "@octo-qa look", sender="octo-dev"))
+    until(lambda: running.call("history.turns", conversation=LOOP)[0]["rows"], 120)
+    for text in ("@octo-qa look again", "@octo-qa and once more"):
         deliver(running, "issue_comment", comment(3, text, sender="octo-dev"))
     until(lambda: len(asking(running)) == 2, 60)
+    [loop] = [row["run_id"] for row in asking(running) if row["handle"] == "qa"]
+    until(lambda: running.call("run.show", handle="qa", run_id=loop)[0]["held_messages"] == 2, 60)
 
     def idle():
         agents = [row for row in running.call("seats") if row["handle"] in ("dev", "qa")]
