@@ -6,14 +6,21 @@ million. A turn has five events with random ids, and one turn in a hundred fails
 
 from __future__ import annotations
 
+import itertools
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
 
 import apsw
 
+from actors.system import SystemClock
+from crewlet.history.arguments import SpendArgs
+from crewlet.history.coverage import Member
+from crewlet.history.local import LocalHistory
+from crewlet.history.reader import FleetHistory
+from crewlet.history.scatter import Scatter
 from crewlet.record.days import DayFiles
 from crewlet.record.rows import Filter, Key, micros
 from crewlet.record.schema import DAY, HOUR, MINUTE, TABLES
@@ -69,6 +76,19 @@ def fill(folder: Path, events: int, days: int, now: datetime) -> None:
         db.close()
 
 
+def _history(store: EventStore) -> FleetHistory:
+    """Return the history of a fleet of one node."""
+    clock = SystemClock()
+    local = LocalHistory(store, clock.monotonic)
+
+    async def no_peer(peer: str, body: bytes, within_s: float) -> Sequence[bytes]:
+        return ()
+
+    return FleetHistory(
+        lambda: Scatter("node-1", local, no_peer, clock, [Member("node-1")]), clock.monotonic
+    )
+
+
 async def reads(store: EventStore, now: datetime) -> dict[str, Callable[[], Awaitable[Any]]]:
     """Return the reads behind the dashboard's pages. They look for rows of two weeks ago."""
     middle = Key(micros(now - timedelta(days=14)), "")
@@ -91,6 +111,12 @@ async def reads(store: EventStore, now: datetime) -> dict[str, Callable[[], Awai
         keys, _ = await store.turn_starts(wanted)
         return await store.turn_events([key.id for key in keys])
 
+    history, minutes = _history(store), itertools.count()
+
+    def spend() -> Awaitable[Any]:
+        """Read the whole page. Its period moves, as in a dashboard that is left open."""
+        return history.spend(SpendArgs(since=month + timedelta(minutes=next(minutes))))
+
     return {
         **{name: lambda f=wanted: store.page(f) for name, wanted in filters.items()},
         "two weeks back": lambda: store.page(Filter(), middle),
@@ -100,6 +126,6 @@ async def reads(store: EventStore, now: datetime) -> dict[str, Callable[[], Awai
         "50 turns of a seat": lambda: turns(Filter(seat=old.seat)),
         "histogram of a day": lambda: store.counts(Filter(since=now - timedelta(days=2)), 1800),
         "histogram of a month": lambda: store.counts(Filter(since=month), 86400),
-        "spend of a month": lambda: store.spend(month, now),
+        "spend of a month": spend,
         "text that is not there": lambda: store.page(Filter(text="no such text")),
     }

@@ -193,10 +193,11 @@ class LocalHistory:
 
     async def _spend(self, question: Question) -> Reply:
         wanted = question.filter
-        rows = await self._store.spend(
-            wanted.since or moment(question.floor), wanted.until or moment(question.instant)
-        )
-        sums = spend.sums_of(row for row in rows if wanted.seat in ("", row.seat))
+        since = wanted.since or moment(question.floor)
+        sums = await self._store.spend(since, wanted.until or moment(question.instant), wanted.seat)
+        if size(sums) <= self._room:
+            return Reply(version=VERSION, sums=tuple(sums))
+        sums = spend.ranked(sums)
         count = fitting(sums, self._room)
         kept = tuple(spend.capped(sums, count))
         return Reply(version=VERSION, sums=kept, omitted=len(sums) - count)

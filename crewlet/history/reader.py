@@ -206,14 +206,12 @@ class FleetHistory:
         since = _period(_filter(args, read), read)[0]
         wanted = Filter(seat=args.seat, since=moment(since), until=moment(until))
         sums = [each for reply in await read.ask("spend", filter=wanted) for each in reply.sums]
-        seats = (each for each in sums if each.dimension == "seat")
-        units = (replace(each, key=self._unit_of(each.key)) for each in seats)
         return answers.SpendAnswer(
             since=moment(since),
             until=moment(until),
             total=spend.total_of(sums),
             by_day=spend.groups_of(sums, "day"),
-            by_unit=spend.groups_of(units, "seat"),
+            by_unit=spend.groups_of(sums, "seat", self._unit_of),
             by_seat=spend.groups_of(sums, "seat"),
             by_model=spend.groups_of(sums, "model"),
             by_work_item=spend.groups_of(sums, "work_item"),

@@ -8,7 +8,7 @@ from msgspec import Raw, Struct, field
 
 from crewlet.events.phases import Spend
 from crewlet.history.answers import Reason
-from crewlet.record.rows import KEEP_DAYS, Bucket, EventRow, Filter, Gap, Key, StoredEvent
+from crewlet.record.rows import KEEP_DAYS, Bucket, EventRow, Filter, Gap, Key, StoredEvent, Sum
 
 VERSION: Final = 1
 """Raise it when a question changes its meaning. A node answers only its own version."""
@@ -95,19 +95,6 @@ class ConversationShare(Struct, frozen=True, kw_only=True):
     last_turn: str
     work_item: str
     spend: Spend
-
-
-class Sum(Struct, frozen=True, array_like=True):
-    """The spend of one group. The cost is an integer, so that the order of addition is free."""
-
-    dimension: str
-    key: str
-    rounds: int = 0
-    input_tokens: int = 0
-    output_tokens: int = 0
-    cached_tokens: int = 0
-    nano_usd: int = 0
-    unpriced_rounds: int = 0
 
 
 class Reply(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -38,6 +38,7 @@ class DayFiles:
         self.folder = folder
         self._open: dict[int, apsw.Connection] = {}
         self._readers = ReadPool()
+        self._generations: dict[int, int] = {}
 
     def path(self, day: int) -> Path:
         return self.folder / f"{day_name(day)}.db"
@@ -54,6 +55,10 @@ class DayFiles:
                 with contextlib.suppress(ValueError):  # not a date, so not a file of the store
                     days.append((date.fromisoformat(match[1]) - _FIRST).days)
         return sorted(days)
+
+    def generation(self, day: int) -> int:
+        """Return a number that changes when the writer starts a new file for the day."""
+        return self._generations.get(day, 0)
 
     def size(self) -> int:
         total = 0
@@ -89,12 +94,16 @@ class DayFiles:
         db = sqlite.open_writer(self.path(day))
         try:
             if not _has_tables(db):
-                with db:
-                    db.execute(TABLES)
+                self._create_tables(day, db)
         except BaseException:
             db.close(True)
             raise
         return db
+
+    def _create_tables(self, day: int, db: apsw.Connection) -> None:
+        self._generations[day] = self.generation(day) + 1
+        with db:
+            db.execute(TABLES)
 
     def close(self, day: int) -> None:
         self._readers.close(day)
@@ -142,7 +151,7 @@ class DaysInMemory(DayFiles):
     def writing(self, day: int) -> apsw.Connection:
         if day not in self._open:
             self._open[day] = apsw.Connection(":memory:")
-            self._open[day].execute(TABLES)
+            self._create_tables(day, self._open[day])
         return self._open[day]
 
     def vanished(self) -> list[int]:

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import apsw
@@ -14,7 +15,7 @@ from msgspec.structs import replace
 
 from crewlet.events import types
 from crewlet.record.conditions import LATEST, Conditions, conditions_of, span_of
-from crewlet.record.days import FAILURES, DayFiles, day_name
+from crewlet.record.days import FAILURES, DayFiles
 from crewlet.record.rows import (
     Bucket,
     EventRow,
@@ -22,10 +23,11 @@ from crewlet.record.rows import (
     Key,
     NoEventStore,
     ReadTooSlow,
-    SpendRow,
     StoredEvent,
+    Sum,
 )
-from crewlet.record.schema import COLUMNS, DAY, SUMS, TALLIES, packed, read_event, read_row
+from crewlet.record.schema import COLUMNS, DAY, TALLIES, packed, read_event, read_row
+from crewlet.record.spend import Change, Period, Periods
 
 T = TypeVar("T")
 
@@ -231,22 +233,31 @@ class Reader:
                     failures[bucket] += failed
         return [Bucket(one * step, counts[one], failures[one]) for one in sorted(counts)]
 
-    def spend(self, since: int, until: int) -> list[SpendRow]:
-        sums = ", ".join(f"sum({name})" for name in SUMS)
-        part = (
-            f"SELECT seat, model, item, {sums} FROM spend WHERE at >= :since AND at < :until "
-            "GROUP BY 1, 2, 3"
-        )
-        outside = (
-            "SELECT 1 FROM spend WHERE at < :since UNION ALL "
-            "SELECT 1 FROM spend WHERE at >= :until LIMIT 1"
-        )
-        values, rows = {"since": since, "until": until}, []
-        for day in self._between(since, until - 1):
-            sql = part if self._select(day, outside, values, tuple) else "SELECT * FROM day_spend"
-            name = day_name(day)
-            rows += [_spend_row(name, one) for one in self._sums(day, sql, values)]
-        return rows
+    def spend(self, periods: Periods, seat: str, since: int, until: int) -> list[Sum]:
+        period = periods.take(seat, since, until)
+        try:
+            while not self._update(period):
+                period = Period(seat, since, until)
+        except ReadTooSlow:
+            periods.keep(period)  # the next read continues with the days that are left
+            raise
+        sums = list(period.sums.values())
+        periods.keep(period)
+        return sums
+
+    def _update(self, period: Period) -> bool:
+        """Correct the sums. Return False if a day that they include is gone or was replaced."""
+        changes: dict[int, Change] = {}
+        try:
+            for day in sorted({*period.days, *self._between(period.since, period.until - 1)}):
+                read = partial(period.change, day=day, generation=self._days.generation(day))
+                if change := self._in_time(day, read):
+                    changes[day] = change
+                elif day in period.days:
+                    return False
+        finally:
+            period.apply(changes)
+        return True
 
     # -- days -------------------------------------------------------------------------
 
@@ -277,18 +288,21 @@ class Reader:
         return self._on(day, lambda db: [convert(one) for one in db.execute(sql, values)]) or []
 
     def _sums(self, day: int, sql: str, values: dict[str, Any]) -> list[Any]:
-        """Run a statement that has no partial answer. Raises ReadTooSlow when the time is up."""
+        return self._in_time(day, lambda db: db.execute(sql, values).fetchall()) or []
 
-        def read(db: apsw.Connection) -> list[Any]:
+    def _in_time(self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
+        """Run a read that has no partial answer. Raises ReadTooSlow when the time is up."""
+
+        def watched(db: apsw.Connection) -> T:
             if self._late():
                 raise apsw.InterruptError
             db.set_progress_handler(self._late, STEPS)
             try:
-                return db.execute(sql, values).fetchall()
+                return read(db)
             finally:
                 db.set_progress_handler(None)
 
-        return self._on(day, read) or []
+        return self._on(day, watched)
 
 
 def _parts(
@@ -311,19 +325,3 @@ def _has_origin(db: apsw.Connection, node: str) -> bool:
 
 def _json(values: Sequence[object]) -> str:
     return msgspec.json.encode(values).decode()
-
-
-def _spend_row(day: str, values: Sequence[Any]) -> SpendRow:
-    seat, model, item, rounds, input_tokens, output_tokens, cached, cost, unpriced = values
-    return SpendRow(
-        day=day,
-        seat=seat,
-        model=model,
-        work_item=item,
-        rounds=rounds,
-        input_tokens=input_tokens,
-        output_tokens=output_tokens,
-        cached_tokens=cached,
-        cost_usd=round(cost, 9),
-        unpriced_rounds=unpriced,
-    )

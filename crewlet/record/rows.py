@@ -15,6 +15,8 @@ KEEP_DAYS: Final = 30
 MAX_ROWS: Final = 500
 """The most rows that one read returns."""
 
+NANO: Final = 10**9
+
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
 
@@ -157,22 +159,34 @@ class Bucket(Struct, frozen=True):
     failed: int = 0
 
 
-class SpendRow(Struct, frozen=True, kw_only=True):
-    """The model requests of one UTC day (`2026-12-24`), seat, model and work item.
+class Sum(Struct, frozen=True, array_like=True, gc=False):
+    """The model requests of one UTC `day` (`2026-12-24`), `seat`, `model` or `work_item`.
 
-    `cost_usd` leaves out the `unpriced_rounds`.
+    The cost leaves out the `unpriced_rounds`. It is an integer, so that the order of addition is
+    free.
     """
 
-    day: str
-    seat: str
-    model: str
-    work_item: str
+    dimension: str
+    key: str
     rounds: int = 0
     input_tokens: int = 0
     output_tokens: int = 0
     cached_tokens: int = 0
-    cost_usd: float = 0.0
+    nano_usd: int = 0
     unpriced_rounds: int = 0
+
+    def __add__(self, other: Sum) -> Sum:
+        """Add the amounts, and keep this dimension and key."""
+        return Sum(
+            self.dimension,
+            self.key,
+            self.rounds + other.rounds,
+            self.input_tokens + other.input_tokens,
+            self.output_tokens + other.output_tokens,
+            self.cached_tokens + other.cached_tokens,
+            self.nano_usd + other.nano_usd,
+            self.unpriced_rounds + other.unpriced_rounds,
+        )
 
 
 class Gap(Struct, frozen=True):

@@ -30,11 +30,12 @@ from crewlet.record.rows import (
     NoEventStore,
     NotCommitted,
     RecordHealth,
-    SpendRow,
     StoredEvent,
+    Sum,
     micros,
 )
 from crewlet.record.schema import entry_of
+from crewlet.record.spend import Periods
 from crewlet.record.writer import Writer
 
 T = TypeVar("T")
@@ -62,6 +63,7 @@ class EventStore:
         self._writer = Writer(self._days, self.gaps, clock)
         self._backlog = Backlog(self._writer, self.gaps)
         self._readers: ThreadPoolExecutor | None = None
+        self._periods = Periods()
         self._stopped = False
         if folder is None:
             return
@@ -175,9 +177,13 @@ class EventStore:
         """Return all events of these turns, oldest first. Raises ReadTooSlow above 50,000."""
         return await self._read(lambda reader: reader.turn_events(list(turn_ids), floor))
 
-    async def spend(self, since: datetime, until: datetime) -> list[SpendRow]:
-        """Return the sums of the model requests from `since` up to `until`. Raises ReadTooSlow."""
-        return await self._read(lambda reader: reader.spend(micros(since), micros(until)))
+    async def spend(self, since: datetime, until: datetime, seat: str = "") -> list[Sum]:
+        """Sum the model requests from `since` up to `until` once for each dimension.
+
+        The sums are in no order. Raises ReadTooSlow.
+        """
+        low, high = micros(since), micros(until)
+        return await self._read(lambda reader: reader.spend(self._periods, seat, low, high))
 
     async def _read(self, read: Callable[[Reader], T]) -> T:
         if self._stopped:

@@ -19,8 +19,8 @@ from crewlet.record.rows import Filter
 from crewlet.record.store import EventStore
 
 EVENTS = 10_000_000
-SLOW = {"text that is not there": 1500, "spend of a month": 1500}
-"""The search ends at its time budget. The spend has 174,000 groups."""
+SLOW = {"text that is not there": 1500}
+"""The search ends at its time budget."""
 
 
 @pytest.mark.long
@@ -33,9 +33,12 @@ def test_pages_take_under_50_ms(tmp_path):
         store = EventStore(folder, SystemClock())
         assert sum(one.count for one in await store.counts(Filter(), 86400)) >= EVENTS
         times = {}
-        for name, read in (await record_data.reads(store, now)).items():
+        reads = await record_data.reads(store, now)
+        for name, read in reads.items():
+            first = await median_ms(read, 1)
             times[name] = await median_ms(read, 3 if name in SLOW else 11)
-            print(f"{name}: {times[name]:.1f} ms")
+            print(f"{name}: {times[name]:.1f} ms; the first read {first:.1f} ms")
+        assert (await reads["spend of a month"]()).total.rounds > EVENTS / 6
         await store.stop()
         beside = store.health().bytes / EVENTS - record_data.BODY_BYTES
         grown = (psutil.Process().memory_info().rss - before) / 2**20

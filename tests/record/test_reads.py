@@ -11,7 +11,7 @@ import pytest
 from crewlet.events import Trace, decode, encode, types
 from crewlet.record import reader
 from crewlet.record import store as store_module
-from crewlet.record.rows import Filter, Key, NoEventStore, ReadTooSlow, micros, row_of
+from crewlet.record.rows import NANO, Filter, Key, NoEventStore, ReadTooSlow, Sum, micros, row_of
 from crewlet.record.store import EventStore
 from tests.record.samples import NOON, SetClock, event, walk
 
@@ -170,10 +170,15 @@ def test_spend_is_summed_by_day_seat_model_and_the_work_item_of_the_turn():
 
     async def test(store):
         for hours, times in ((24, 2), (1, 1)):
-            big, small = await store.spend(start.timestamp, NOON + timedelta(hours=hours))
-            assert (big.day, big.seat, big.work_item) == ("2026-12-24", "dev", "github acme/app#1")
-            assert (big.model, big.input_tokens, big.cost_usd) == ("big", 100 * times, 0.5 * times)
-            assert (small.rounds, small.unpriced_rounds) == (times, times)
+            sums = await store.spend(start.timestamp, NOON + timedelta(hours=hours))
+            both = (2 * times, 107 * times, 10 * times, 0, NANO // 2 * times, times)
+            assert set(sums) == {
+                Sum("day", "2026-12-24", *both),
+                Sum("seat", "dev", *both),
+                Sum("work_item", "github acme/app#1", *both),
+                Sum("model", "big", times, 100 * times, 10 * times, 0, NANO // 2 * times, 0),
+                Sum("model", "small", times, 7 * times, 0, 0, 0, times),
+            }
 
     run(test, [start, *phases, phases[0]])
 
