@@ -26,6 +26,7 @@ from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
 
 ROOT = Path(__file__).parents[2]
 GUIDE = ROOT / "docs/guide/monitoring.md"
+WITH_PAGES = f"{COMPANY}space: eng\n"
 
 GOOD = Round(model="m", ms=1500, input_tokens=1000, output_tokens=16, cost_usd=0.25)
 BAD = Round(model="m", ms=10, error_kind="rate_limit")
@@ -55,6 +56,11 @@ async def use_everything(one: Operated):
     await one.node.queue.record(spent(GOOD, BAD))
     one.node.edge.refusals.add("github", 401, "bad_signature", "wrong signature")
     await asyncio.sleep(20)
+
+
+async def use_the_pages(one: Operated):
+    await one.one("state.write", verb="page.new", args={"space": "eng", "title": "a", "body": "b"})
+    await one.one("state.read", verb="page.ls")
 
 
 @pytest.mark.certifies(471)
@@ -134,10 +140,7 @@ def test_a_meter_gets_the_same_metrics_also_from_a_second_node_of_the_process(mo
         return {metric.name: metric.data.data_points for metric in metrics}
 
     async def test(one: Operated, two: Operated) -> None:
-        await one.one(
-            "state.write", verb="page.new", args={"space": "eng", "title": "a", "body": "b"}
-        )
-        await one.one("state.read", verb="page.ls")
+        await use_the_pages(one)
         await use_everything(one)
         points = read()
         assert set(points) >= {each.name for each in instruments.ALL}
@@ -146,7 +149,7 @@ def test_a_meter_gets_the_same_metrics_also_from_a_second_node_of_the_process(mo
         (turns,) = points["messaging.process.duration"]
         assert turns.explicit_bounds == instruments.TURN_DURATION.bounds
 
-    on_nodes(test, "n1", "n2", company=f"{COMPANY}space: eng\n")
+    on_nodes(test, "n1", "n2", company=WITH_PAGES)
     after = read()
     assert sum(point.value for point in after["crewlet.turns"]) == 1
     assert "crewlet.seats" not in after
@@ -161,6 +164,7 @@ def queries():
 
 def test_the_dashboard_and_the_alerts_name_metrics_labels_and_values_that_exist():
     async def test(one: Operated) -> None:
+        await use_the_pages(one)
         await use_everything(one)
         samples = await scrape(one)
         for query in queries():
@@ -176,7 +180,12 @@ def test_the_dashboard_and_the_alerts_name_metrics_labels_and_values_that_exist(
                 if label != "job" and values:
                     assert {(label, value) for value in values.split("|")} <= pairs, query
 
-    on_nodes(test)
+    on_nodes(test, company=WITH_PAGES)
+
+
+def test_the_dashboard_shows_every_metric_of_the_state_logs():
+    shown = set(re.findall(r"crewlet_log_\w+", " ".join(queries())))
+    assert shown == {one.prometheus_name for one in instruments.ALL if ".log." in one.name}
 
 
 def test_the_guide_lists_every_metric_and_alarm():
