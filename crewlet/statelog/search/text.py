@@ -29,6 +29,16 @@ _UNSPACED: Final = (
 _UNSPACED_RUN: Final = re.compile(f"([{_UNSPACED}]+)")
 _TERM: Final = re.compile(r'"([^"]+)"|([^\s"]+)')
 
+_QUESTION: Final = re.compile(
+    r"\s*(?:how|what|when|where|which|who|why|can|should|do|does|is|are)(?:['\u2019]s)?\s", re.I
+)
+_FILLER: Final = re.compile(
+    r"(?:how|what|when|where|which|who|why)(?: s)?|can|could|should|would|do|does|did|is|are|was"
+    r"|were|be|have|has|i|we|you|it|my|our|your|a|an|the|this|that|there|to|of|in|on|at|by|for"
+    r"|with|from|about|and|or|if"
+)
+_ACRONYM: Final = re.compile(r"\b[A-Z]{2,}\b")
+
 
 def fold(text: str) -> str:
     """Return the text without case and accents. Line breaks stay as they are."""
@@ -66,7 +76,19 @@ def terms(query: str) -> list[Term]:
         text = "".join(char if _in_token(char) else " " for char in phrase or word)
         if text := " ".join(text.split()):
             found[Term(text, bool(phrase))] = None
-    return list(found)[:MAX_TERMS]
+    return _without_filler(list(found), query[:MAX_QUERY_CHARS])[:MAX_TERMS]
+
+
+def _without_filler(found: list[Term], query: str) -> list[Term]:
+    """Reduce an English question to its keywords. Acronyms, such as IT, stay.
+
+    Otherwise only the longest documents have all its words, and they hide the one that answers."""
+    if not _QUESTION.match(query):
+        return found
+    kept = {word.lower() for word in _ACRONYM.findall(query)}
+    return [
+        t for t in found if t.quoted or t.text in kept or not _FILLER.fullmatch(t.text)
+    ] or found
 
 
 def _in_token(char: str) -> bool:

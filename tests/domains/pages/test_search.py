@@ -28,7 +28,7 @@ def test_all_words_are_wanted_before_beginnings_and_single_words(wiki):
     assert wiki.found("keys rotate") == ["eng/a"]
     assert wiki.found("kube") == ["eng/b"]
     assert wiki.found('"keys pager"') == []
-    loose = wiki.read(questions.SEARCH, query="how do I rotate keys?")
+    loose = wiki.read(questions.SEARCH, query="please rotate keys!")
     assert ([hit.page for hit in loose.hits], loose.matched) == (["eng/a", "eng/b"], "some")
 
 
@@ -123,3 +123,14 @@ def test_a_damaged_or_foreign_index_is_rebuilt(wiki, tmp_path, damage):
     index = caught_up(SearchIndex(PAGES.corpus, path), wiki)
     assert index.search(wiki.tester.tables, "word").ids == (id,)
     index.close()
+
+
+def test_a_question_is_searched_by_its_keywords(wiki):
+    wiki.new("Eviction", "Evict nodes that are gone.")
+    wiki.new("Diary", "How do I know? A node may be evicted. " + "Other words. " * 50)
+    wiki.new("Help desk", "IT resets passwords.")
+    wiki.new("Banking", "Reset passwords yourself.")
+    assert wiki.found("How do I evict a node?") == ["eng/Eviction", "eng/Diary"]
+    assert wiki.found("does IT reset passwords") == ["eng/Help desk"]
+    for exact in ('how do "I" evict', "how do I", "evict a node"):
+        assert wiki.found(exact) == ["eng/Diary"]
