@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from crewlet.company import Company
-from crewlet.sources.native import OUTSIDERS_SEAT, TRACKER, UNCLAIMED, Change, Delivery
+from crewlet.sources.native import OUTSIDERS_SEAT, TRACKER, UNBLOCKED, UNCLAIMED, Change, Delivery
 from crewlet.statelog.domain import Wake
-from crewlet.statelog.envelope import Author
+from crewlet.statelog.envelope import OPERATOR, Author
 from crewlet.statelog.position import Position
 
 
@@ -20,7 +20,7 @@ def delivery_of(
             event_type=wake.event_type,
             subject=wake.subject,
             text=wake.text,
-            to=wake.to or _lead(source, wake, company),
+            to=_without_author(wake.to, by) or _lead(source, wake, company),
             progress=wake.progress,
             metadata={**wake.metadata, OUTSIDERS_SEAT: by.seat} if by.outsider else wake.metadata,
         )
@@ -36,6 +36,15 @@ def concerns_a_seat(source: str, delivery: Delivery, company: Company) -> bool:
         change.to or any(route.covers(source, change.event_type) for route in company.routes)
         for change in delivery.changes
     )
+
+
+def _without_author(to: Mapping[str, str], by: Author) -> Mapping[str, str]:
+    """Leave out the agent that an operator's token is named after.
+
+    The applier of pages knows an author only by its seat, and must keep writing the same rows."""
+    if by.role != OPERATOR or to.get(by.name) in (None, UNBLOCKED):
+        return to
+    return {handle: reason for handle, reason in to.items() if handle != by.name}
 
 
 def _lead(source: str, wake: Wake, company: Company) -> Mapping[str, str]:

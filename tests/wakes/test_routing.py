@@ -17,6 +17,7 @@ from crewlet.events import Trace
 from crewlet.node.start_files import company_file
 from crewlet.sources import Notification
 from crewlet.sources.generic import Generic
+from crewlet.statelog.envelope import OPERATOR, Author
 from crewlet.statelog.position import Position
 from crewlet.web import make_app
 from tests.wakes.scene import ADA, in_scene, seat
@@ -161,3 +162,12 @@ def test_a_route_needs_its_domain(tmp_path) -> None:
     )
     (warning,) = company_file(path).report.warnings
     assert "the file has no `project`" in str(warning)
+
+
+def test_a_page_does_not_wake_the_agent_that_the_authors_token_is_named_after() -> None:
+    async def test(scene) -> None:
+        page = CreatePage(title="Runbook", body="@dev and @ops")
+        await scene.write(pages.create, page, Author(name="dev", role=OPERATOR))
+        assert scene.woken() == [("ops", "mentioned")]
+
+    in_scene(test)
