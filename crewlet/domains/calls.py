@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final, TypeVar
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, inspect
 
 from crewlet.company import Company
 from crewlet.sources.generic_rule import ANYBODY
@@ -34,7 +35,30 @@ def decoded(given: Mapping[str, Any], kind: type[A]) -> A:
         msgspec.json.encode(given)  # a lone surrogate is valid in Python, but not in a record
         return msgspec.convert(given, kind, strict=False)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise BadParams(f"the arguments do not fit: {error}") from None
+        raise BadParams(f"the arguments do not fit: {error}{_way_out(str(error), kind)}") from None
+
+
+def _way_out(error: str, kind: type[Struct]) -> str:
+    """Say what the argument that msgspec's error names takes, if it is a choice or a list."""
+    at = re.search(r" - at `\$\.(\w+)`$", error)
+    info = inspect.type_info(kind)
+    if at is None or not isinstance(info, inspect.StructType):
+        return ""
+    wanted = next((field.type for field in info.fields if field.encode_name == at[1]), None)
+    for one in _alternatives(wanted):
+        if isinstance(one, inspect.LiteralType) and "enum" in error:
+            return f"; {at[1]} is one of: {', '.join(map(str, one.values))}"
+        if isinstance(one, inspect.StructType) and "add" in (field.name for field in one.fields):
+            return f'; {at[1]} takes {{"add": [...]}}, {{"remove": [...]}} or {{"set": [...]}}'
+    return ""
+
+
+def _alternatives(wanted: inspect.Type | None) -> list[inspect.Type | None]:
+    if isinstance(wanted, inspect.Metadata):
+        return _alternatives(wanted.type)
+    if isinstance(wanted, inspect.UnionType):
+        return [one for each in wanted.types for one in _alternatives(each)]
+    return [wanted]
 
 
 def take_op_id(given: dict[str, Any]) -> str:

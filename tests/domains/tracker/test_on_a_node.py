@@ -182,3 +182,16 @@ def test_a_full_list_is_a_conflict_and_not_a_rate_limit():
         assert (reply.status_code, reply.json()["error"]) == (409, "too_many")
 
     on_fleet(test)
+
+
+def test_a_wrong_choice_or_a_bare_list_is_told_what_fits():
+    async def test(fleet):
+        node = await fleet.start()
+        for reply, way_out in (
+            (await node.change(state="in_progress"), "one of: doing, done, dropped, review, todo"),
+            (await node.read(order="oldest"), "order is one of: changed, newest, priority"),
+            (await node.change(labels=["bug"]), 'labels takes {"add": [...]}'),
+        ):
+            assert (reply.status_code, way_out in reply.json()["message"]) == (400, True)
+
+    on_fleet(test)
