@@ -359,3 +359,14 @@ def test_thousands_of_items_and_long_threads_load_in_parts(open_tab, scratch):
     button(main, "Show earlier ones (21)").click()
     shows(main, "Remark 0")
     tab.check()
+
+
+def test_a_link_to_a_markdown_file_leads_to_its_page(open_tab, scratch):
+    write(scratch, "page.new", space="eng", title="Fire drill", body="## Exits")
+    body = "[the drill](../guide/Fire%20drill.md#exits) [gone](gone.md) [odd](100%.md)"
+    page = write(scratch, "page.new", space="eng", title="Safety", body=body)["id"]
+    tab = open_tab(scratch)
+    text = tab.go(f"/pages/{page}").locator(".markdown")
+    assert text.inner_text() == "the drill [gone](gone.md) [odd](100%.md)"
+    link(text, "the drill").click()
+    titled(tab, "Fire drill")

@@ -60,7 +60,7 @@ class ChangePage(Arguments, frozen=True, kw_only=True):
 
     page: Reference
     if_match: Version | None = None
-    body: str | None = None
+    body: str | UnsetType | None = UNSET
     edits: Annotated[tuple[Edit, ...], Meta(max_length=100)] = ()
     append: str = ""
     revert_to: Version | None = None
@@ -70,7 +70,7 @@ class ChangePage(Arguments, frozen=True, kw_only=True):
     owner: Name | UnsetType | None = UNSET
     review_by: date | UnsetType | None = UNSET
     trashed: bool | None = None
-    followers: Followers | None = None
+    followers: Followers | UnsetType | None = UNSET
     note: Note = ""
 
 

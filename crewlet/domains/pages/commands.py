@@ -85,7 +85,8 @@ def _change(tables: Tables, args: ChangePage, deciding: Deciding) -> Draft | Unc
         review_by=None if review_by == page.review_by else review_by,
         trashed=None if args.trashed == bool(page.trashed) else args.trashed,
     )
-    record = _with_followers(tables, record, args.followers)
+    if args.followers is not UNSET:
+        record = _with_followers(tables, record, args.followers or Followers(set=()))
     if record == PageRecord(id=page.id, version=page.version):
         return Unchanged(receipt(page))
     if page.trashed and record.trashed is None:
@@ -95,7 +96,7 @@ def _change(tables: Tables, args: ChangePage, deciding: Deciding) -> Draft | Unc
 
 
 def _check_version(page: Page, args: ChangePage) -> None:
-    if args.if_match is None and args.body is not None:
+    if args.if_match is None and args.body is not UNSET:
         raise Rejected(
             "version_needed",
             f"to replace the whole text of {page.address}, give the version that you read; "
@@ -117,14 +118,14 @@ def _title(text: str) -> Title:
 
 
 def _new_text(tables: Tables, page: Page, args: ChangePage) -> Text | None:
-    ways = [args.body is not None, args.revert_to is not None, bool(args.edits or args.append)]
+    ways = [args.body is not UNSET, args.revert_to is not None, bool(args.edits or args.append)]
     if not any(ways):
         return None
     if sum(ways) > 1:
         raise Rejected("bad_edit", "give the whole text, or edits, or a version to go back to")
     before = rows.body(tables, page.id, page.text_version)
-    if args.body is not None:
-        after = args.body
+    if args.body is not UNSET:
+        after = args.body or ""
     elif args.revert_to is not None:
         after = rows.body(tables, page.id, rows.text_version(tables, page, args.revert_to))
     else:

@@ -47,7 +47,12 @@ async def change(access: Access, args: ChangePage) -> Written:
 
 async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:
     await _check_readable(access, args.space)
-    return await access.read(questions.LIST, args)
+    company, by, name = access.company, access.by, args.owner.removeprefix("@")
+    owner = name and (known_handle(company, name, by) or name)
+    answer = await access.read(questions.LIST, replace(args, owner=owner))
+    if owner and not answer.value.pages and not args.after:
+        handle_of(company, name, by)  # a seat that has left can be named while it owns pages
+    return answer
 
 
 async def search(access: Access, args: SearchPages) -> Answer[PageHits]:
@@ -114,7 +119,7 @@ def _with_handles(access: Access, args: Write) -> Write:
 
     if args.owner:
         args = replace(args, owner=handle(args.owner))
-    if (given := args.followers) is None:
+    if not (given := args.followers):
         return args
     followers = Followers(
         add=tuple(map(handle, given.add)),

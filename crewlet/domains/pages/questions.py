@@ -51,7 +51,10 @@ def _of_space(tables: Tables, args: ListPages | SearchPages) -> tuple[str, ...]:
 
 def _of_list(tables: Tables, args: ListPages) -> tuple[str, ...]:
     if args.links_to and args.space:
-        return (*_of_space(tables, args), *rows.scope_of(tables, args.links_to))
+        return (
+            *_of_space(tables, args),
+            *rows.scope_of(tables, _reference(tables, args, args.links_to)),
+        )
     return _of_space(tables, args)
 
 
@@ -70,9 +73,9 @@ def _list(tables: Tables, args: ListPages) -> PageList:
     if args.title:
         where["canonical = ?"] = (names.canonical(args.title),)
     if args.parent:
-        where["parent = ? AND parent != ''"] = (rows.require(tables, args.parent).id,)
+        where["parent = ? AND parent != ''"] = (_listed(tables, args, args.parent).id,)
     if args.links_to:
-        ids = [page.id for page in detail.backlinks(tables, rows.require(tables, args.links_to))]
+        ids = [page.id for page in detail.backlinks(tables, _listed(tables, args, args.links_to))]
         where["id IN (SELECT value FROM json_each(?))"] = (json.encode(ids).decode(),)
     if args.owner:
         where["owner = ?"] = (args.owner,)
@@ -88,6 +91,16 @@ def _list(tables: Tables, args: ListPages) -> PageList:
     pages = [Page(*row) for row in found[: args.limit]]
     following = _cursor(pages[-1], args) if len(found) > args.limit else None
     return PageList([PageSummary(**summary_fields(page)) for page in pages], following)
+
+
+def _reference(tables: Tables, args: ListPages, page: str) -> str:
+    """In a list of one space, a page of that space can be named by its title alone."""
+    in_space = f"{args.space}/{page}"
+    return in_space if not rows.find(tables, page) and rows.find(tables, in_space) else page
+
+
+def _listed(tables: Tables, args: ListPages, page: str) -> Page:
+    return rows.require(tables, _reference(tables, args, page))
 
 
 def _cursor(page: Page, args: ListPages) -> str:

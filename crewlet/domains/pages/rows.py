@@ -129,13 +129,20 @@ def require(tables: Tables, reference: str) -> Page:
     if page is not None:
         return page
     address, known = _address(reference), spaces(tables)
-    if address is None and not names.is_id(reference.strip().lower()):
+    if namesakes := _with_title(tables, known, address[1] if address else reference):
+        hint = f"did you mean {' or '.join(namesakes)}?"
+    elif address is None and not names.is_id(reference.strip().lower()):
         hint = f"name a page by its id or as SPACE/Title, such as {(known or ['eng'])[0]}/Runbook"
     elif address is not None and known and address[0] not in known:
         hint = f"the spaces are {', '.join(known)}"
     else:
         hint = "search or list the pages to find its title"
     raise Rejected("not_found", f"there is no page {reference[:SHOWN]!r}; {hint}")
+
+
+def _with_title(tables: Tables, known: list[str], title: str) -> list[str]:
+    found = (by_title(tables, space, names.canonical(title)) for space in known)
+    return [page.address for page in found if page is not None][:5]
 
 
 def require_current(tables: Tables, reference: str) -> Page:

@@ -119,7 +119,7 @@ async def _write(access: Access, args: PageWrite) -> Written:
     change = ChangePage(
         page=args.page,
         if_match=args.version,
-        body=args.body,
+        body=UNSET if args.body is None else args.body,
         edits=args.edits,
         append=args.append,
         title=args.title,
@@ -128,7 +128,7 @@ async def _write(access: Access, args: PageWrite) -> Written:
         owner=args.owner,
         review_by=args.review_by,
         trashed=args.trashed,
-        followers=followers,
+        followers=followers or UNSET,
         note=args.note,
     )
     try:

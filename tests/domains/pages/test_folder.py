@@ -119,7 +119,7 @@ def test_subfolders_become_parents_and_other_front_matter_is_kept(wiki, folder):
         "Café": ("---\n\nA rule above.\n", ["eng/Alpha", "eng/b", "eng/c"], None, None),
     }
     assert all("mentioned" not in wake.to.values() for wake in wiki.tester.wakes())
-    assert [name for name, did in folder.run(Export).items() if did != "unchanged"] == ["a/b/c.md"]
+    assert set(folder.run(Export).values()) == {"unchanged"}
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32", "cp1252"])
@@ -219,3 +219,31 @@ def test_an_export_writes_and_removes_nothing_outside_its_folder(wiki, folder, t
     saved["pages"][id]["path"] = "../a.md"
     folder.put(state.NAME, json.dumps(saved))
     assert "outside the folder" in folder.refused(Export)[0]
+
+
+def test_links_between_files_become_links_between_pages(wiki, folder):
+    folder.put("guide/Fire drill.md", "[up](../start.md#top) [here](README.md) [up](../index.md)")
+    folder.put("adr/README.md", "")
+    folder.put(
+        "start.md",
+        '[`a`](guide/Fire%20drill.md "t") [b](adr/README.md) [c](gone.MD) ![d](pic.md) [e](e.png)\n'
+        "[f](https://x.org/f.md) [g](//x.org/g.md) `[h](h.md)` [i](%00.md) [j](.md)",
+    )
+    folder.run(Import)
+    start = wiki.get("eng/start")
+    links = [(link.text, link.page) for link in start.links]
+    assert links == [("Fire drill", "eng/Fire drill"), ("adr", "eng/adr"), ("gone", None)]
+    assert [link.page for link in wiki.get("eng/Fire drill").links] == ["eng/start"]
+    assert [page.page for page in start.backlinks] == ["eng/Fire drill"]
+
+
+@pytest.mark.parametrize("name", ["guide", "Q: what?"])
+def test_a_folder_gets_a_file_only_once_its_page_has_changed(wiki, folder, name):
+    folder.put(f"{name}/a.md", "text")
+    folder.run(Import)
+    assert set(folder.run(Export).values()) == {"unchanged"}
+    assert set(folder.files()) == {f"{name}/a.md"}
+    wiki.change(f"eng/{name}", append="About it.")
+    folder.run(Export)
+    assert set(folder.files()) == {f"{name}/a.md", f"{name}.md"}
+    assert set(folder.run(Import).values()) == {"unchanged"}

@@ -66,3 +66,34 @@ def test_a_delete_without_a_body_may_carry_a_clients_default_content_type():
         assert (reply.status_code, (await node.read("/work/ENG-1")).status_code) == (200, 404)
 
     on_fleet(test)
+
+
+def test_a_list_names_its_owner_and_pages_as_a_write_does():
+    async def test(fleet):
+        node = await fleet.start(company=WITH_A_UNIT)
+        await node.http.post("/pages", json={"title": "Handbook"})
+        page = {"title": "Prices", "owner": "seller", "parent": "Handbook", "body": "[[Handbook]]"}
+        await node.http.post("/pages", json=page)
+        for query in ({"owner": "Seller"}, {"parent": "handbook"}, {"links_to": "Handbook"}):
+            listed = (await node.read("/pages", space="eng", **query)).json()
+            assert [one["title"] for one in listed["pages"]] == ["Prices"]
+        assert (await node.read("/pages", owner="dev")).json()["pages"] == []
+        assert (await node.read("/pages", owner="sellr")).json()["error"] == "unknown_seat"
+        for path in ("/pages/prices", "/pages/sales%2FPrices"):
+            assert "did you mean eng/Prices?" in (await node.read(path)).json()["message"]
+
+    on_fleet(test)
+
+
+def test_null_clears_the_text_and_the_followers():
+    async def test(fleet):
+        node, path = await fleet.start(), "/pages/eng%2FNotes"
+        page = {"title": "Notes", "body": "text", "followers": {"add": ["dev"]}}
+        await node.http.post("/pages", json=page)
+        blind = await node.http.patch(path, json={"body": None})
+        assert blind.json()["error"] == "version_needed"
+        await node.http.patch(path, json={"body": None, "followers": None, "if_match": 1})
+        shown = (await node.read(path)).json()
+        assert (shown["body"], shown["followers"]) == ("", [])
+
+    on_fleet(test)

@@ -56,7 +56,7 @@ function span(found, context) {
   if (key) return h("a", { href: href("work", key) }, key);
   if (angled ?? bare) return h(Link, { url: angled ?? bare });
   if (url.startsWith("#") && context.pageLink) return context.pageLink(url, text);
-  if (!/^https?:\/\//i.test(url)) return found[0];
+  if (!/^https?:\/\//i.test(url)) return (!image && context.fileLink?.(url, text)) || found[0];
   const shown = inline(text || url, { ...inner, inLink: true });
   return h(Link, { url }, image ? ["Image: ", shown] : shown);
 }
@@ -190,12 +190,13 @@ function blocks(lines, outer) {
 }
 
 /** `pageLink(target, label)` renders a `[[link]]`, and must keep its identity between renders.
+ *  So must `fileLink(url, label)`, which may render a link to a relative path.
  *  `below` is the level of the heading that the text stands under. `wrapped` joins lines. */
-export function Markdown({ text, pageLink, below = 2, wrapped = false }) {
+export function Markdown({ text, pageLink, fileLink, below = 2, wrapped = false }) {
   const projects = domains.use().tracker;
   return useMemo(() => {
-    const context = { pageLink, projects: projects ?? [], below, sizes: [], depth: 0 };
+    const context = { pageLink, fileLink, projects: projects ?? [], below, sizes: [], depth: 0 };
     const elements = blocks(text.split(/\r?\n/), context);
     return h("div", { class: wrapped ? "markdown wrapped" : "markdown" }, elements);
-  }, [text, pageLink, projects]);
+  }, [text, pageLink, fileLink, projects]);
 }

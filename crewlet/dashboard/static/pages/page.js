@@ -6,7 +6,7 @@ import { readRows, useReading } from "../domains.js";
 import { counted, number } from "../format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib.js";
 import { href } from "../router.js";
-import { linksOf, titleOf } from "./parts/page-links.js";
+import { fileLinksOf, linksOf, titleOf } from "./parts/page-links.js";
 import { Author, DomainPage } from "./parts/served.js";
 import { commas } from "./parts/work.js";
 
@@ -47,6 +47,7 @@ function Side({ page }) {
 
 function Text({ page, section }) {
   const pageLink = useMemo(() => linksOf(page), [JSON.stringify([page.space, page.links])]);
+  const fileLink = useMemo(() => fileLinksOf(page), [pageLink]);
   const article = useRef();
   useEffect(() => {
     if (!section) return;
@@ -60,7 +61,8 @@ function Text({ page, section }) {
     <div class="with-aside">
       <article class="card" ref=${article}>
         ${page.body
-          ? html`<${Markdown} text=${page.body} pageLink=${pageLink} below=${1} wrapped />`
+          ? html`<${Markdown} text=${page.body} pageLink=${pageLink} fileLink=${fileLink}
+              below=${1} wrapped />`
           : html`<${Empty}>This page has no text.<//>`}
       </article>
       <${Side} page=${page} />

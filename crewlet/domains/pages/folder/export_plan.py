@@ -46,9 +46,13 @@ def plan_export(
                 "move the file away, or delete it with --force"
             )
     removed = {step.path for step in steps}
+    folders = {place.rpartition("/")[0] for _, _, place in placed}
     for page, path, place in placed:
         found = None if path in removed else _digest(root, path)
         old = state.pages.get(page.id)
+        if old and found is None and place in folders and _is_only_a_folder(page, place, old):
+            steps.append(Step("unchanged", old.path, page.id, old))
+            continue
         step = _step(page, path, place, old if old and old.path == path else None, found, force)
         if isinstance(step, str):
             problems.append(f"{path}: {step}")
@@ -57,6 +61,11 @@ def plan_export(
     if problems:
         raise FolderRefused(*problems)
     return steps
+
+
+def _is_only_a_folder(page: Remote, place: str, old: Synced) -> bool:
+    """Whether an import made the page for a folder without a file, and it has not changed."""
+    return not old.file and (old.place, old.content) == (place, page.content.digest)
 
 
 def _step(
@@ -119,7 +128,6 @@ def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote,
             page.id: old
             for page in below[parent]
             if (old := state.pages.get(page.id)) is not None
-            and old.file
             and old.title == page.content.title
             and old.place.rpartition("/")[0] == folder.removesuffix("/")
         }
@@ -127,7 +135,9 @@ def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote,
         taken |= {names.canonical(name) for old in kept.values() for name in (old.path, old.place)}
         for page in below[parent]:
             if page.id in kept:
-                path, place = kept[page.id].path, kept[page.id].place
+                place = kept[page.id].place
+                path = kept[page.id].path if kept[page.id].file else f"{place}.md"
+                taken.add(names.canonical(path))
             else:
                 place = folder + stem_for(page.content.title)
                 if taken & {names.canonical(place), names.canonical(f"{place}.md")}:

@@ -42,6 +42,27 @@ export function linksOf(page) {
   };
 }
 
+/** The title that an import gives the Markdown file at a relative path, as in `markup.py`. */
+function titleOfFile(path) {
+  const found = /^(?!\/)([^:?]+)\.(?:md|markdown)$/i.exec(path);
+  try {
+    const [stem, folder] = decodeURIComponent(found?.[1] ?? "").split("/").reverse();
+    return /^(_?index|readme)$/i.test(stem) ? folder : stem;
+  } catch {
+    return undefined; // a percent sign that escapes nothing
+  }
+}
+
+/** Return the renderer of `[label](Title.md)`. It gives nothing unless that leads to a page. */
+export function fileLinksOf(page) {
+  const resolved = new Map(page.links.map((link) => [link.text.toLowerCase(), link.id]));
+  return (url, label) => {
+    const [path, section] = split(url);
+    const id = resolved.get(titleOfFile(path)?.toLowerCase());
+    return id && html`<a href=${href("pages", id, { section })}>${label || path}</a>`;
+  };
+}
+
 /** The title in `space/Title`. */
 export function titleOf(address) {
   return address.slice(address.indexOf("/") + 1);
