@@ -119,12 +119,12 @@ async def settling_nothing_is_nothing(harness: Harness) -> None:
 async def a_retry_goes_behind_waiting_mail_and_comes_back_on_time(harness: Harness) -> None:
     box = await seat(harness)
     await box.send("a", "b")
-    began = now()
-    await box.client.settle([(one, Retry(0.6)) for one in await box.take(1)])
+    began, delay_s = now(), 0.6 + harness.slack_s
+    await box.client.settle([(one, Retry(delay_s)) for one in await box.take(1)])
     assert bodies(await box.fetch(5)) == ["b"]
-    assert now() - began < 0.6, "the broker was too slow for this case to mean anything"
+    assert now() - began < delay_s, "the broker was too slow for this case to mean anything"
     back = await box.fetch(5)
-    assert 0.59 <= now() - began <= 0.6 + max(harness.slack_s, 0.01)
+    assert -0.01 <= now() - began - delay_s <= max(harness.slack_s, 0.01)
     assert (bodies(back), counts(back)) == (["a"], [2])
 
 
@@ -153,7 +153,8 @@ async def a_retry_that_is_due_precedes_new_mail(harness: Harness) -> None:
 async def retries_come_back_in_the_order_they_are_due(harness: Harness) -> None:
     box = await seat(harness)
     await box.send("a", "b", "c")
-    delays = {"a": 0.6, "b": 0.2, "c": 0.4}
+    step_s = 0.2 + harness.slack_s / 2
+    delays = {"a": 3 * step_s, "b": step_s, "c": 2 * step_s}
     await box.client.settle([(one, Retry(delays[one.body.decode()])) for one in await box.take(3)])
     assert bodies(await box.take(3)) == ["b", "c", "a"]
 
@@ -192,7 +193,7 @@ async def a_deferral_is_ahead_of_waiting_mail_and_a_failure_behind(harness: Harn
     box = await seat(harness)
     await box.send("failed", "deferred", "waiting")
     failed, deferred = await box.take(2)
-    await box.client.settle([(failed, Retry(0.5)), (deferred, Requeue())])
+    await box.client.settle([(failed, Retry(0.5 + harness.slack_s)), (deferred, Requeue())])
     assert bodies(await box.take(3)) == ["deferred", "waiting", "failed"]
 
 

@@ -28,7 +28,8 @@ class Harness(Protocol):
 
     @property
     def slack_s(self) -> float:
-        """How late a timer of this broker may fire; 0 in virtual time."""
+        """How late a timer or a reply of this broker may be; 0 in virtual time. A case adds it to
+        each time span in which something must happen."""
 
     def name(self) -> str:
         """A handle that no other case or earlier run has used on this broker."""

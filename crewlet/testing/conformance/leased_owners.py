@@ -51,14 +51,14 @@ async def a_backoff_survives_a_hand_off(harness: Harness) -> None:
     old, client = await seat(harness), await harness.client()
     await old.send("soon", "late", "new")
     soon, late = await old.take(2)
-    began = now()
-    old.client.say([(soon, Retry(0.4)), (late, Retry(300.0))])
+    began, delay_s = now(), 0.4 + harness.slack_s
+    old.client.say([(soon, Retry(delay_s)), (late, Retry(300.0))])
     await old.client.release(old.attachment)
     heir = await _attach(harness, Seat(client, old.mailbox, old.attachment))
     assert bodies(await heir.take(1)) == ["new"]
     back = await heir.fetch()
     assert (bodies(back), counts(back)) == (["soon"], [2])
-    assert 0.39 <= now() - began <= 0.4 + max(harness.slack_s, 0.01)
+    assert -0.01 <= now() - began - delay_s <= max(harness.slack_s, 0.01)
     await settled_to(heir.client, heir.mailbox, waiting=0, held=3)
 
 

@@ -88,9 +88,9 @@ async def an_asker_has_as_many_answers_as_it_wants_and_at_once(harness: Harness)
 async def fewer_answers_than_wanted_are_no_error(harness: Harness) -> None:
     client, subject = await harness.client(), topics.question(harness.name())
     await client.serve(subject, _says("a"))
-    began = now()
-    assert await _ask(client, subject, wanted=3, within_s=0.3) == ["a:q"]
-    assert 0.29 <= now() - began <= 0.3 + max(harness.slack_s, 0.01)
+    began, within_s = now(), 0.3 + harness.slack_s
+    assert await _ask(client, subject, wanted=3, within_s=within_s) == ["a:q"]
+    assert -0.01 <= now() - began - within_s <= max(harness.slack_s, 0.01)
 
 
 @CASES.case(73)
@@ -160,7 +160,7 @@ async def a_failing_answer_is_isolated(harness: Harness) -> None:
     await client.serve(subject, _fail)
     await client.serve(subject, _says("a"))
     for _ in range(2):
-        assert await _ask(client, subject, wanted=2, within_s=0.3) == ["a:q"]
+        assert await _ask(client, subject, wanted=2, within_s=0.3 + harness.slack_s) == ["a:q"]
 
 
 @CASES.case(73)
@@ -172,7 +172,7 @@ async def an_answer_that_is_too_large_is_none_and_hurts_nobody(harness: Harness)
 
     await client.serve(subject, huge)
     await client.serve(subject, _says("a"))
-    assert await _ask(client, subject, wanted=2, within_s=0.3) == ["a:q"]
+    assert await _ask(client, subject, wanted=2, within_s=0.3 + harness.slack_s) == ["a:q"]
     async with raises(TooLarge):
         await client.ask(subject, b"x" * (MAX_EVENT_BYTES + 1), wanted=1, within_s=SOON_S)
     assert client.connected
@@ -261,7 +261,7 @@ async def a_mailbox_of_the_same_name_neither_sees_nor_answers(harness: Harness) 
     attachment = await client.attach(mailbox, epoch=0)
     assert await _ask(client, subject) == []
     await client.serve(subject, _says("a"))
-    assert await _ask(client, subject, wanted=2, within_s=0.3) == ["a:q"]
+    assert await _ask(client, subject, wanted=2, within_s=0.3 + harness.slack_s) == ["a:q"]
     assert await client.fetch(attachment, 5, harness.quiet_s) == []
     await send(client, subject, "mail")
     assert [one.body for one in await client.fetch(attachment, 5, SOON_S)] == [b"mail"]

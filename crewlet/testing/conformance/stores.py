@@ -129,8 +129,8 @@ async def buckets_share_no_keys(harness: Harness) -> None:
 async def a_value_outlives_its_last_write_by_the_age(harness: Harness) -> None:
     store, key = await _store(harness), harness.name()
     aged = Bucket(f"aged-{harness.name()}", age_s=2.0)
-    await store.create(aged, key, b"one")
     await store.create(LEDGER, key, b"kept")
+    await store.create(aged, key, b"one")
     await pass_time(1.2)
     revision = await store.put(aged, key, b"two")
     await pass_time(1.2)

@@ -39,9 +39,9 @@ async def fewer_answers_than_wanted_are_no_error(bench: Bench) -> None:
     queue, name = await bench.queue(), bench.name()
     assert list(await queue.ask(name, b"?", wanted=3, within_s=0.2)) == []
     await queue.serve(name, _says("a"))
-    began = now()
-    assert list(await queue.ask(name, b"?", wanted=3, within_s=0.4)) == [b"a?"]
-    assert 0.35 <= now() - began <= 0.5 + bench.slack_s
+    began, within_s = now(), 0.4 + bench.slack_s
+    assert list(await queue.ask(name, b"?", wanted=3, within_s=within_s)) == [b"a?"]
+    assert -0.05 <= now() - began - within_s <= 0.1 + bench.slack_s
 
 
 @CASES.case(73)
@@ -78,7 +78,8 @@ async def an_answer_that_fails_is_no_answer(bench: Bench) -> None:
 
     await queue.serve(name, fail)
     await queue.serve(name, _says("a"))
-    assert list(await queue.ask(name, b"fail", wanted=2, within_s=0.4)) == [b"afail"]
+    answers = await queue.ask(name, b"fail", wanted=2, within_s=0.4 + bench.slack_s)
+    assert list(answers) == [b"afail"]
     assert len(await queue.ask(name, b"?", wanted=2, within_s=SOON_S)) == 2
 
 

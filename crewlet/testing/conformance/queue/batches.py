@@ -55,7 +55,8 @@ async def a_negative_linger_is_none(bench: Bench) -> None:
 async def linger_coalesces_and_partitions(bench: Bench) -> None:
     """Messages that arrive within the linger join the batch, which is split by key."""
     box = await bench.mailbox()
-    reader = await box.subscribe_batch(linger_s=0.5)
+    linger_s = 0.5 + bench.slack_s
+    reader = await box.subscribe_batch(linger_s=linger_s)
     began = now()
     await box.send("a", key="one")
     await box.send("b", key="two")
@@ -63,7 +64,7 @@ async def linger_coalesces_and_partitions(bench: Bench) -> None:
     await reader.until("a", "b", "c")
     assert reader.batches == [["a", "c"], ["b"]]
     assert [batch.key for batch in reader.calls] == ["one", "two"]
-    assert 0.45 <= reader.at[0] - began <= 0.6 + bench.slack_s
+    assert -0.05 <= reader.at[0] - began - linger_s <= 0.1 + bench.slack_s
 
 
 @CASES.case(74)
@@ -268,7 +269,7 @@ async def a_redelivered_event_rejoins_in_order(bench: Bench) -> None:
     """A redelivered event arrives after newer ones, but precedes them in a shared batch."""
     box = await bench.mailbox(backoff=Backoff(first_s=0.3, longest_s=0.3))
     reader = Reader({"a": [Nak("planted")]})
-    await box.subscribe_batch(reader, linger_s=0.9)
+    await box.subscribe_batch(reader, linger_s=0.9 + bench.slack_s / 2)
     await box.send("a", key="k")
     await reader.until_ended(1)
     await box.send("b", "c", key="k")

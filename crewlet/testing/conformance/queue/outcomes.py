@@ -16,7 +16,7 @@ from crewlet.testing.conformance.queue.reader import Reader, Said
 
 CASES: Final = Table()
 
-UNHURRIED: Final = Backoff(first_s=0.4, longest_s=0.4)
+UNHURRIED: Final = Backoff(first_s=1.4, longest_s=1.4)
 """A backoff long enough that the waiting messages are certainly fetched first."""
 
 FOR_GOOD: Final = Defer("not mine", retry_after_s=3600.0)

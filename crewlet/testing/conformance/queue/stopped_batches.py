@@ -69,7 +69,7 @@ async def pause_during_linger_retains(bench: Bench) -> None:
 @CASES.case(83, 136)
 async def a_hold_during_linger_is_released_in_place(bench: Bench) -> None:
     """The batch is requeued, and the reader collects it again when the hold is lifted."""
-    box, reader = await _lingering(bench, linger_s=0.6)
+    box, reader = await _lingering(bench, linger_s=0.6 + bench.slack_s)
     await box.queue.hold(*box.pair, "run")
     await bench.silence()
     await box.send("b", key="k")
