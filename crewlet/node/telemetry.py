@@ -78,7 +78,10 @@ class Telemetry:
 
     async def _flush(self) -> None:
         """Shut down in daemon threads: the SDK retries for longer, and the exit must not wait."""
-        threads = [threading.Thread(target=stop, daemon=True) for stop in self._shutdowns]
+        threads = [
+            threading.Thread(target=stop, name="otlp-flush", daemon=True)
+            for stop in self._shutdowns
+        ]
         for thread in threads:
             thread.start()
         loop = asyncio.get_running_loop()

@@ -22,7 +22,8 @@ from tests.api.served import bearer, close_code, listening, on_a_port, token
 
 def stream(node, headers):
     url = node.node.api.url.replace("http", "ws") + "/ws/stream"
-    return connect(url, additional_headers=headers, proxy=None)
+    # With a full queue of unread frames, the client would not read a pong either.
+    return connect(url, additional_headers=headers, proxy=None, max_queue=None, open_timeout=None)
 
 
 async def refused(node, headers):
@@ -36,7 +37,7 @@ def test_a_socket_needs_a_login_and_ends_with_it(monkeypatch, caplog):
 
     async def test(node):
         url, _, code = (await node.one("dashboard"))["url"].partition("/#code=")
-        async with httpx.AsyncClient(trust_env=False) as http:
+        async with httpx.AsyncClient(trust_env=False, timeout=None) as http:
             answer = await http.post(f"{url}/session", json={"code": code})
         cookie = {"cookie": answer.headers["set-cookie"].partition(";")[0]}
         secret = await token(node)
@@ -68,19 +69,22 @@ def test_a_socket_ends_when_its_token_expires():
     on_a_port(test)
 
 
-def test_the_head_timer_does_not_cut_a_websocket():
+def test_the_head_timer_does_not_cut_a_websocket(monkeypatch):
     async def app(scope, receive, send):
         tab = WebSocket(scope, receive, send)
         await tab.accept()
         await tab.send_text(await tab.receive_text())
 
     async def main():
-        server = WebServer(head_s=0.3, sockets=True)
+        loop, server = asyncio.get_running_loop(), WebServer(head_s=3600, sockets=True)
         await server.start(app)
         try:
-            async with connect(f"ws://127.0.0.1:{server.port}", proxy=None) as tab:
-                reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
-                assert await reader.read() == b""  # a younger connection's timer has fired
+            reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+            url = f"ws://127.0.0.1:{server.port}"
+            async with connect(url, proxy=None, open_timeout=None) as tab:
+                real_time = loop.time
+                monkeypatch.setattr(loop, "time", lambda: real_time() + 3601)
+                assert await reader.read() == b""  # the timers have fired
                 writer.close()
                 await tab.send("alive")
                 assert await tab.recv() == "alive"

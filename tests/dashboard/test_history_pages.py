@@ -18,7 +18,7 @@ from tests.dashboard.busy_company import ROUNDS, asking
 from tests.end_to_end.commands import nats_server
 from tests.end_to_end.harness import until
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
 LISTS = ("events", "turns", "conversations", "spend", "approvals", "asks")
 

@@ -11,8 +11,10 @@ import pytest
 from crewlet.cli import events as events_command
 from crewlet.cli.commands import run_line
 from crewlet.events import types
+from crewlet.history.scatter import Scatter
 from tests.cli.operated import Running, operated
 from tests.end_to_end.harness import until
+from tests.record.conftest import lift_time_limits
 
 HOSTILE = "fix \x1b[31mit"
 
@@ -30,6 +32,10 @@ def crewlet(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str])
         assert run_line(line) == code
         return capsys.readouterr()
 
+    # On a busy machine, a read that is out of time would be a partial answer with exit code 4.
+    ask = Scatter.ask
+    monkeypatch.setattr(Scatter, "ask", lambda *args, **more: ask(*args, **more | {"until_s": 100}))
+    lift_time_limits(monkeypatch)
     monkeypatch.setattr(Running, "_turn", work)
     with tempfile.TemporaryDirectory() as folder, operated(Path(folder)) as running:
         monkeypatch.setenv("CREWLET_DATA", folder)

@@ -28,6 +28,8 @@ class Collector(Struct):
     metrics: set[str] = field(default_factory=set)
     headers: dict = field(default_factory=dict)
     raw: bytes = b""
+    answering: threading.Event = field(default_factory=threading.Event)
+    """While it is clear, requests get no answer."""
 
     def named(self, name: str) -> list[Received]:
         return [span for span in self.spans if span.name == name]
@@ -72,6 +74,7 @@ def _span(span, resource: dict) -> Received:
 @contextmanager
 def collecting():
     collector, lock = Collector(), threading.Lock()
+    collector.answering.set()
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
@@ -79,6 +82,7 @@ def collecting():
             with lock:
                 collector.headers = {name.lower(): value for name, value in self.headers.items()}
                 collector.take(self.path, body)
+            collector.answering.wait()
             self.send_response(200)
             self.send_header("Content-Length", "0")
             self.end_headers()

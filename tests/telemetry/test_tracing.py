@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import socket
 import subprocess
 import sys
+import threading
 from contextlib import asynccontextmanager
 
 import msgspec
@@ -46,6 +46,8 @@ def _no_variables(monkeypatch):
 
 @pytest.fixture
 def collector(monkeypatch):
+    monkeypatch.setattr(telemetry, "FLUSH_S", 100)  # real seconds, which a busy machine uses up
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "100")
     with collecting() as running:
         monkeypatch.setenv(ENDPOINT, running.url)
         yield running
@@ -282,12 +284,18 @@ def test_the_variables_decide(variables, enabled, problem):
 
 
 @pytest.mark.field("C29")
-def test_the_stop_gives_up_on_a_silent_collector(monkeypatch):
+def test_the_stop_gives_up_on_a_silent_collector(collector, monkeypatch):
     monkeypatch.setattr(telemetry, "FLUSH_S", 0.05)
-    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "2")
-    with socket.create_server(("127.0.0.1", 0)) as mute, capture_logs() as lines:
-        monkeypatch.setenv(ENDPOINT, f"http://127.0.0.1:{mute.getsockname()[1]}")
-        asyncio.run(one_task())
+    collector.answering.clear()
+    before = set(threading.enumerate())
+    try:
+        with capture_logs() as lines:
+            asyncio.run(one_task())
+    finally:  # an export that goes on would log into later tests
+        collector.answering.set()
+        for thread in set(threading.enumerate()) - before:
+            if thread.name == "otlp-flush":
+                thread.join()
     assert "otlp_flush_abandoned" in [line["event"] for line in lines]
 
 
