@@ -36,6 +36,7 @@ from crewlet.handlers.outcomes import VARIABLE as OUTCOME
 from crewlet.handlers.phase_file import PHASE_FILE, PHASES, reporting_phases
 from crewlet.handlers.preflight import command_problem, script_index
 from crewlet.handlers.process import ChildProcess
+from crewlet.handlers.start_gate import start_error
 from crewlet.handlers.stderr import Lines
 from crewlet.mcp_server.address import NAME as SOCKET_NAME
 from crewlet.mcp_server.address import VARIABLE as MCP_SOCKET
@@ -143,7 +144,9 @@ class Command:
             return self.not_started(error)
         try:
             child.write(launch.stdin)
-            return await self._supervise(turn, child, timeout_s)
+            ended = await self._supervise(turn, child, timeout_s)
+            failed = start_error(launch.argv[0], child.exit_code, lines.last)
+            return ended if failed is None else self.not_started(failed)
         except asyncio.CancelledError:
             await self._end_cancelled(turn, child)
             raise

@@ -35,6 +35,10 @@ class InputPipe(_Pipe):
         super().__init__(own_fd, child_fd)
         self._rest = memoryview(b"")
 
+    def send_first(self, data: bytes) -> None:
+        """Write a few bytes before the message. Call it before `handed_over`, so it cannot fail."""
+        os.write(self._fd, data)
+
     def send(self, data: bytes) -> None:
         self._rest = memoryview(data)
         self._loop.add_writer(self._fd, self._write)

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 
+from crewlet.handlers import start_gate
 from crewlet.handlers.pipes import InputPipe, OutputPipe
 from crewlet.handlers.process_group import GroupGuard, left_in
 from crewlet.handlers.stderr import Lines
@@ -91,8 +92,6 @@ class ChildProcess(asyncio.SubprocessProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.SubprocessTransport, transport)
-        if self._guard is not None:
-            self._guard.watch(self._transport.get_pid())
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
         if fd == 2:
@@ -114,12 +113,13 @@ class ChildProcess(asyncio.SubprocessProtocol):
         running turns finish.
         """
         try:
+            gated = start_gate.gated(argv, environment, folder)
             self._guard = GroupGuard()
             for fd in (1, 2):
                 self._outputs.append(OutputPipe(partial(self.pipe_data_received, fd)))
-            await asyncio.get_running_loop().subprocess_exec(
+            transport, _ = await asyncio.get_running_loop().subprocess_exec(
                 lambda: self,
-                *argv,
+                *gated,
                 stdin=self._stdin.child_fd,
                 stdout=self._outputs[0].child_fd,
                 stderr=self._outputs[1].child_fd,
@@ -127,6 +127,8 @@ class ChildProcess(asyncio.SubprocessProtocol):
                 cwd=folder,
                 start_new_session=True,
             )
+            self._guard.watch(transport.get_pid())
+            self._stdin.send_first(start_gate.OPEN)
         except BaseException:
             self.close()
             raise

@@ -25,8 +25,7 @@ class GroupGuard:
     """A shell that kills the group when its stdin closes, which happens if the node dies.
 
     PR_SET_PDEATHSIG would need a `preexec_fn`, which can deadlock in a process with threads. On a
-    system without /bin/sh there is no guard. The guard learns the group just after the command has
-    started, and before it gets its turn: a node that is killed in between leaves it running.
+    system without /bin/sh there is no guard. `start_gate` holds the program back until `watch`.
     """
 
     def __init__(self) -> None:

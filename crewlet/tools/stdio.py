@@ -23,6 +23,7 @@ from mcp.shared.message import SessionMessage
 from mcp.types import ErrorData, JSONRPCError, jsonrpc_message_adapter
 
 from crewlet.company.tools import ServerAddress
+from crewlet.handlers import start_gate
 from crewlet.handlers.command import argv
 from crewlet.handlers.process_group import GroupGuard
 from crewlet.handlers.stderr import Lines, printable
@@ -38,6 +39,9 @@ GRACE_S: Final = 1.0
 
 EXIT_S: Final = 2.0
 """How long to wait for the exit code and the rest of stderr after stdout has closed."""
+
+KILLED_S: Final = 5.0
+"""How long to wait for the exit after SIGKILL. A process with a low priority is slow to die."""
 
 MAX_STRAY_LINES: Final = 1000
 """A server is stopped after this many lines in a row that are not MCP."""
@@ -104,8 +108,9 @@ class StdioTransport:
         env |= {name: value.reveal() for name, value in self._address.env}
         command = argv(self._address.command, self._folder)
         try:
+            gated = start_gate.gated(command, env, self._folder)
             return await anyio.open_process(
-                command, env=env, cwd=self._folder, start_new_session=True
+                gated, env=env, cwd=self._folder, start_new_session=True
             )
         except (OSError, ValueError) as error:
             cause = getattr(error, "strerror", None) or error
@@ -183,8 +188,11 @@ async def _lines(process: Process) -> AsyncIterator[tuple[bytes, bool]]:
 
 
 async def _write(process: Process, to_send: MemoryObjectReceiveStream[SessionMessage]) -> None:
+    """Let the server run, which the guard knows by now, and then send it the messages."""
     assert process.stdin is not None
     with suppress(anyio.ClosedResourceError):
+        with suppress(anyio.BrokenResourceError, OSError):
+            await process.stdin.send(start_gate.OPEN)
         async for each in to_send:
             text = each.message.model_dump_json(by_alias=True, exclude_unset=True)
             with suppress(anyio.BrokenResourceError, OSError):  # the reader reports the exit
@@ -210,6 +218,7 @@ async def _stop(process: Process) -> None:
             await _exited(process, GRACE_S)
     finally:
         _signal(process, signal.SIGKILL)
+    await _exited(process, KILLED_S)
     with suppress(OSError, anyio.BrokenResourceError), anyio.move_on_after(GRACE_S):
         await process.aclose()
 
