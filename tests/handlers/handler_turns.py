@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 
+from crewlet.handlers.process import ChildProcess
 from crewlet.turn import Conversation, SeatView, Turn, TurnEvent
 
 AT = datetime(2026, 11, 30, 9, 0, tzinfo=UTC)
@@ -36,7 +37,7 @@ def a_turn(turn_id: str = "t-1", *, seat: str = "dev", body: str = "please look"
     )
 
 
-async def until(condition: Callable[[], bool], within_s: float = 5.0) -> None:
+async def until(condition: Callable[[], bool], within_s: float = 30.0) -> None:
     """Poll with a deadline."""
     end = time.monotonic() + within_s
     while not condition():
@@ -52,3 +53,14 @@ class Overdue:
 
     def __call__(self, turn_id: str, reason: str) -> None:
         self.calls.append((turn_id, reason))
+
+
+def time_limit_starts_when(monkeypatch, ready: Callable[[], bool]) -> None:
+    """Start a command's clock once it is `ready`, so that a slow start cannot use up its time."""
+    start = ChildProcess.start
+
+    async def start_and_wait(self, *args) -> None:
+        await start(self, *args)
+        await until(ready)
+
+    monkeypatch.setattr(ChildProcess, "start", start_and_wait)

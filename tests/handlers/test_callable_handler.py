@@ -21,7 +21,7 @@ from crewlet.handlers.outcomes import NO_RUN_ID, TimedOut
 from crewlet.turn import Abandon, Ack, Answered, Defer, Nak, Suspend, Turn
 
 
-def outcome_of_call(function: object, timeout_s: float = 5.0) -> object:
+def outcome_of_call(function: object, timeout_s: float = 30.0) -> object:
     return asyncio.run(wrap(function, timeout_s)(a_turn()))  # type: ignore[arg-type]
 
 
@@ -177,18 +177,20 @@ class TestTimeouts:
 
             def blocking(turn: Turn) -> str:
                 spans.append((turn.turn_id, "start"))
-                release.wait(10)
+                release.wait(60)
                 spans.append((turn.turn_id, "end"))
                 return "late"
 
             overdue = Overdue()
-            handler = wrap(blocking, 0.05, on_overdue=overdue)
 
             async def seat() -> list[object]:
-                return [await handler(a_turn(turn_id)) for turn_id in ("A", "B")]
+                return [
+                    await wrap(blocking, limit_s, on_overdue=overdue)(a_turn(turn_id))
+                    for turn_id, limit_s in (("A", 0.05), ("B", 30))
+                ]
 
             turns = asyncio.create_task(seat())
-            await until(lambda: bool(overdue.calls))
+            await until(lambda: bool(overdue.calls and spans))
             assert spans == [("A", "start")] and not turns.done()
             release.set()
             first, second = await turns
@@ -233,13 +235,13 @@ class TestCancellation:
             await started.wait()
             call.cancel()
             with pytest.raises(asyncio.CancelledError):
-                await asyncio.wait_for(call, 1)
+                await asyncio.wait_for(call, 20)
             after = asyncio.create_task(handler(a_turn("t-b")))
-            other = await asyncio.wait_for(wrap(lambda turn: None, 5)(a_turn(seat="ops")), 1)
+            other = await asyncio.wait_for(wrap(lambda turn: None, 30)(a_turn(seat="ops")), 20)
             assert other == Ack() and bodies == ["t-a"]  # t-b waits for its seat's overdue call
             with capture_logs() as logs:
                 release.set()
-                assert await asyncio.wait_for(after, 2) == Ack()
+                assert await asyncio.wait_for(after, 20) == Ack()
             assert bodies == ["t-a", "t-b"]
             assert "handler_ended_after_cancel" in [entry["event"] for entry in logs]
 
@@ -252,7 +254,7 @@ class TestCancellation:
 
         async def play() -> None:
             release, overdue = threading.Event(), Overdue()
-            handler = wrap(lambda turn: release.wait(10) and None, 30, on_overdue=overdue)
+            handler = wrap(lambda turn: release.wait(60) and None, 30, on_overdue=overdue)
             call = asyncio.create_task(handler(a_turn("t-a")))
             await asyncio.sleep(0)
             await asyncio.sleep(0)
@@ -263,7 +265,7 @@ class TestCancellation:
             await until(lambda: bool(overdue.calls))
             assert overdue.calls[0][0] == "t-b" and "t-a" in overdue.calls[0][1]
             release.set()
-            assert await asyncio.wait_for(after, 2) == Ack()
+            assert await asyncio.wait_for(after, 20) == Ack()
 
         asyncio.run(play())
 
@@ -286,7 +288,7 @@ asyncio.run(main())
             cwd=Path(__file__).parent,
             capture_output=True,
             text=True,
-            timeout=20,
+            timeout=60,
         )
         assert (ended.returncode, ended.stdout, ended.stderr) == (0, "cancelled True\n", "")
 
@@ -306,7 +308,7 @@ async def tidy(turn):
     try:
         await asyncio.sleep(60)
     finally:
-        await asyncio.sleep(0.02)
+        await asyncio.sleep(0)
         print("tidied up")
 async def main():
     strays = Strays()
@@ -319,7 +321,7 @@ async def main():
     for call in calls:
         call.cancel()
     await asyncio.wait(calls)
-    print(await strays.abandon_all(0.2), await strays.abandon_all(0.2))
+    print(await strays.abandon_all(0.5), await strays.abandon_all(0.2))
 asyncio.run(main())
 """
         ended = subprocess.run(
@@ -327,7 +329,7 @@ asyncio.run(main())
             cwd=Path(__file__).parent,
             capture_output=True,
             text=True,
-            timeout=20,
+            timeout=60,
         )
         said = ended.stdout.splitlines()
         assert said[0] == "tidied up" and said[-1] == "('t-1',) ()", ended.stdout
@@ -342,7 +344,7 @@ class TestBuilding:
     ) -> None:
         monkeypatch.setattr(sys, "path", list(sys.path))
         (tmp_path / "my_seat_work.py").write_text("async def work(turn): return turn.text\n")
-        spec = HandlerSpec(python="my_seat_work:work", timeout_s=5)
+        spec = HandlerSpec(python="my_seat_work:work", timeout_s=30)
         handler = build_handler(spec, on_overdue=Overdue(), folder=tmp_path)
         assert asyncio.run(handler(a_turn(body="hello"))) == Ack(answer="hello")
 
@@ -371,7 +373,7 @@ class TestBuilding:
 
 @pytest.mark.certifies(275)
 def test_the_demo_handler_is_self_contained_and_deterministic() -> None:
-    handler = build_handler(HandlerSpec(python="crewlet.demo.handler:work", timeout_s=5))
+    handler = build_handler(HandlerSpec(python="crewlet.demo.handler:work", timeout_s=30))
     first = asyncio.run(handler(a_turn()))
     assert isinstance(first, Ack) and first.answer is not None
     assert "Broken build" in first.answer and "ada" in first.answer

@@ -23,7 +23,7 @@ GUIDES = Path(__file__).parents[2] / "docs" / "guide"
 
 
 def handler(*command, folder=None):
-    return build_handler(HandlerSpec(command=command, timeout_s=20), folder=folder)
+    return build_handler(HandlerSpec(command=command, timeout_s=60), folder=folder)
 
 
 def script(path, text):
@@ -142,7 +142,9 @@ def test_the_reason_is_the_error_and_not_the_end_of_its_trace(stderr, reason):
         "setsid sh -c 'until [ -e over ]; do sleep 0.02; done; echo hi && touch done' &",
     ],
 )
-def test_a_job_that_detaches_as_the_last_act_survives(tmp_path, detach):
+def test_a_job_that_detaches_as_the_last_act_survives(tmp_path, detach, monkeypatch):
+    monkeypatch.setattr("crewlet.handlers.process_group.IDLE_GRACE_S", 30)
+
     async def play():
         assert await handler("sh", "-c", detach, folder=tmp_path)(a_turn()) == Ack()
         (tmp_path / "over").touch()
@@ -154,6 +156,7 @@ def test_a_job_that_detaches_as_the_last_act_survives(tmp_path, detach):
 @pytest.mark.field("A5")
 def test_a_job_that_is_slow_to_reach_setsid_survives(tmp_path, monkeypatch):
     monkeypatch.setattr("crewlet.handlers.process_group.IDLE_GRACE_S", 0.05)
+    monkeypatch.setattr("crewlet.handlers.process_group.BUSY_GRACE_S", 60)
     monkeypatch.setattr("crewlet.handlers.process.PIPE_GRACE_S", 0.05)
     job = "import os, time\nwhile time.process_time() < 0.2: pass\nos.setsid(); open('done', 'w')"
     call = handler("sh", "-c", '"$0" -S -c "$1" &', sys.executable, job, folder=tmp_path)

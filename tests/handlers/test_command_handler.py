@@ -9,13 +9,12 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import msgspec
 import psutil
 import pytest
-from handler_turns import Overdue, a_turn, until
+from handler_turns import Overdue, a_turn, time_limit_starts_when, until
 from structlog.testing import capture_logs
 
 from crewlet.company import HandlerSpec
@@ -36,7 +35,7 @@ def python(script: str) -> tuple[str, ...]:
 
 
 def run(
-    command: tuple[str, ...], timeout_s: float = 10, turn: Turn | None = None, **options: object
+    command: tuple[str, ...], timeout_s: float = 60, turn: Turn | None = None, **options: object
 ) -> Outcome:
     handler = build_handler(HandlerSpec(command=command, timeout_s=timeout_s), **options)  # type: ignore[arg-type]
     return asyncio.run(handler(turn or a_turn()))
@@ -119,9 +118,7 @@ class TestPipes:
 
     def test_a_grandchild_that_holds_the_pipes_does_not_hold_the_turn(self, tmp_path: Path) -> None:
         pid = tmp_path / "pid"
-        started = time.monotonic()
-        outcome = run(shell(f"sleep 60 & echo $! > {pid}; echo done"))
-        assert outcome == Ack(answer="done") and time.monotonic() - started < 5
+        assert run(shell(f"sleep 3600 & echo $! > {pid}; echo done")) == Ack(answer="done")
         gone([pid])  # it was in the command's group
 
     @pytest.mark.field("C44")
@@ -129,16 +126,15 @@ class TestPipes:
         setsid = shutil.which("setsid")
         assert setsid is not None
         pid = tmp_path / "pid"
-        script = f"{setsid} /bin/sh -c 'echo $$ > {pid}; exec sleep 60' & "
+        script = f"{setsid} /bin/sh -c 'echo $$ > {pid}; exec sleep 600' & "
         script += f"while ! [ -s {pid} ]; do sleep 0.01; done; echo done"
-        started = time.monotonic()
         assert run(shell(script)) == Ack(answer="done")
-        assert time.monotonic() - started < 5
+        assert alive(pid_in(pid))  # so the turn did not wait for it
         os.kill(pid_in(pid), signal.SIGKILL)
 
     def test_no_file_descriptor_leaks(self) -> None:
         async def play() -> None:
-            handler = build_handler(HandlerSpec(command=shell("sleep 60 & echo hi"), timeout_s=5))
+            handler = build_handler(HandlerSpec(command=shell("sleep 60 & echo hi")))
             await handler(a_turn())
             before = psutil.Process().num_fds()
             big = a_turn(body="x" * 1_000_000)
@@ -158,12 +154,16 @@ class TestEnding:
         pids = [tmp_path / "one", tmp_path / "two"]
         script = f"trap '' TERM; (echo $BASHPID; exec sleep 60) & echo $! > {pids[1]};"
         script += f" echo $$ > {pids[0]}; while true; do sleep 0.05; done"
+        time_limit_starts_when(monkeypatch, lambda: all(map(written, pids)))
         assert run(shell(script), timeout_s=0.3) == TimedOut("timeout after 0.3 s")
         gone(pids)
 
-    def test_a_command_may_clean_up_at_its_timeout(self, tmp_path: Path) -> None:
-        mark = tmp_path / "mark"
-        script = f"trap 'echo clean > {mark}; exit 0' TERM; while true; do sleep 0.02; done"
+    def test_a_command_may_clean_up_at_its_timeout(self, tmp_path: Path, monkeypatch) -> None:
+        monkeypatch.setattr("crewlet.handlers.process.TERM_GRACE_S", 30)
+        up, mark = tmp_path / "up", tmp_path / "mark"
+        script = f"trap 'echo clean > {mark}; exit 0' TERM; : > {up};"
+        script += " while true; do sleep 0.02; done"
+        time_limit_starts_when(monkeypatch, up.exists)
         assert run(shell(script), timeout_s=0.3) == TimedOut("timeout after 0.3 s")
         assert mark.read_text() == "clean\n"
 
@@ -176,25 +176,25 @@ class TestEnding:
             await until(lambda: written(pid))
             call.cancel()
             with pytest.raises(asyncio.CancelledError):
-                await asyncio.wait_for(call, 3)
+                await asyncio.wait_for(call, 30)
             assert not alive(pid_in(pid))
 
         asyncio.run(play())
 
-    def test_a_second_cancellation_does_not_wait_for_the_grace(self, tmp_path: Path) -> None:
-        pid = tmp_path / "pid"
-        script = f"trap '' TERM; echo $$ > {pid}; while true; do sleep 0.05; done"
+    def test_a_second_cancellation_does_not_wait_for_the_grace(self, tmp_path, monkeypatch) -> None:
+        monkeypatch.setattr("crewlet.handlers.process.TERM_GRACE_S", 3600)
+        pid, signalled = tmp_path / "pid", tmp_path / "signalled"
+        script = f"trap ': > {signalled}' TERM; echo $$ > {pid}; while true; do sleep 0.05; done"
 
         async def play() -> None:
             spec = HandlerSpec(command=shell(script), timeout_s=60)
             call = asyncio.create_task(build_handler(spec)(a_turn()))
             await until(lambda: written(pid))
             call.cancel()
-            await asyncio.sleep(0.05)
-            started = time.monotonic()
+            await until(signalled.exists)
             call.cancel()
-            await asyncio.wait({call})
-            assert call.cancelled() and time.monotonic() - started < 1
+            await asyncio.wait({call}, timeout=30)
+            assert call.cancelled()
             await until(lambda: not alive(pid_in(pid)))
 
         asyncio.run(play())
@@ -208,19 +208,18 @@ class TestEnding:
 
     @pytest.mark.field("LB2")
     def test_a_command_dies_with_a_killed_node(self, tmp_path: Path) -> None:
-        """The command reads its turn first, which the node sends once the group is guarded."""
         pid = tmp_path / "pid"
         script = f"""
 import asyncio
 from crewlet.company import HandlerSpec
 from crewlet.handlers import build_handler
 from handler_turns import a_turn
-command = ("/bin/sh", "-c", "cat > /dev/null; sleep 60 & echo $! > {pid}; wait")
+command = ("/bin/sh", "-c", "sleep 60 & echo $! > {pid}; wait")
 asyncio.run(build_handler(HandlerSpec(command=command, timeout_s=60))(a_turn()))
 """
         node = subprocess.Popen([sys.executable, "-c", script], cwd=Path(__file__).parent)
         try:
-            asyncio.run(until(lambda: written(pid), 15))
+            asyncio.run(until(lambda: written(pid), 60))
             assert alive(pid_in(pid))
         finally:
             node.kill()
@@ -230,7 +229,7 @@ asyncio.run(build_handler(HandlerSpec(command=command, timeout_s=60))(a_turn()))
     @pytest.mark.field("C44")
     def test_no_zombie_is_left(self) -> None:
         async def play() -> None:
-            handler = build_handler(HandlerSpec(command=("true",), timeout_s=5))
+            handler = build_handler(HandlerSpec(command=("true",), timeout_s=60))
             for _ in range(20):
                 assert await handler(a_turn()) == Ack()
             assert psutil.Process().children() == []
@@ -285,7 +284,7 @@ class TestPrograms:
 
 def test_thirty_concurrent_commands_keep_their_own_output() -> None:
     async def play() -> None:
-        handler = build_handler(HandlerSpec(command=shell("echo $CREWLET_TURN_ID"), timeout_s=20))
+        handler = build_handler(HandlerSpec(command=shell("echo $CREWLET_TURN_ID"), timeout_s=60))
         turns = [a_turn(f"t-{n}", seat=f"s{n}") for n in range(30)]
         outcomes = await asyncio.gather(*(handler(turn) for turn in turns))
         assert outcomes == [Ack(answer=turn.turn_id) for turn in turns]

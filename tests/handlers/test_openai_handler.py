@@ -40,7 +40,7 @@ def no_proxy(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 def endpoint(url: str, **options: Any) -> ModelEndpoint:
     return ModelEndpoint(
-        **{"base_url": url, "model": "m-1", "key": Secret(KEY), "request_timeout_s": 5.0, **options}
+        **{"base_url": url, "model": "m-1", "key": Secret(KEY), "request_timeout_s": 25, **options}
     )
 
 

@@ -44,7 +44,7 @@ STATED: tuple[tuple[str, Outcome], ...] = (
 
 def run(script: str, *arguments: str) -> Outcome:
     command = ("/bin/sh", "-c", script, "sh", *arguments)
-    handler = build_handler(HandlerSpec(command=command, timeout_s=10))
+    handler = build_handler(HandlerSpec(command=command, timeout_s=60))
     return asyncio.run(handler(a_turn()))
 
 

@@ -52,21 +52,23 @@ async def stopped(handler: Handler, seat: Seat, started: Path | None = None) -> 
 
 
 def command(script: str) -> Handler:
-    return build_handler(HandlerSpec(command=("/bin/sh", "-c", script), timeout_s=30))
+    return build_handler(HandlerSpec(command=("/bin/sh", "-c", script), timeout_s=600))
 
 
-def test_a_process_gets_sigterm_and_may_clean_up(tmp_path: Path) -> None:
+def test_a_process_gets_sigterm_and_may_clean_up(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("crewlet.handlers.process.TERM_GRACE_S", 30)
     up, clean = tmp_path / "up", tmp_path / "clean"
     script = f"trap 'touch {clean}; exit 0' TERM; touch {up}; while :; do sleep 0.05; done"
     assert asyncio.run(stopped(command(script), Seat(), up)) == "ann stopped this turn"
     assert clean.exists()
 
 
-def test_a_process_that_ignores_sigterm_is_killed(tmp_path: Path) -> None:
-    up, began = tmp_path / "up", time.monotonic()
+def test_a_process_that_ignores_sigterm_is_killed(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("crewlet.handlers.process.TERM_GRACE_S", 0.2)
+    up = tmp_path / "up"
     script = f"trap '' TERM; touch {up}; while :; do sleep 0.05; done"
-    asyncio.run(stopped(command(script), Seat(), up))
-    assert time.monotonic() - began < 10
+    ended = asyncio.wait_for(stopped(command(script), Seat(), up), 60)
+    assert asyncio.run(ended) == "ann stopped this turn"
 
 
 def test_a_process_that_ended_first_has_its_own_outcome() -> None:

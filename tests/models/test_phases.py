@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 
 from actors.system import run_virtual
 from crewlet.turn import state_of
+from tests.handlers.handler_turns import time_limit_starts_when
 from tests.models.rig import company_of, running
 
 PRICED = """
@@ -104,7 +105,7 @@ def test_a_turn_without_phases_records_nothing_more():
 
 
 @pytest.mark.parametrize("end", ["exit 0", "exit 1", "exec sleep 30"])
-def test_a_command_reports_its_phases_however_it_ends(tmp_path, end):
+def test_a_command_reports_its_phases_however_it_ends(tmp_path, end, monkeypatch):
     rounds = [{"model": "main", "input_tokens": 1000, "ms": 40}, {"cost_usd": 0.5}]
     lines = [
         json.dumps({"phase": "fix", "rounds": rounds, "tool_calls": [{"name": "edit"}]}),
@@ -113,9 +114,10 @@ def test_a_command_reports_its_phases_however_it_ends(tmp_path, end):
         json.dumps({"phase": "test", "ms": 1500, "error_kind": "red", "reason": "2 tests fail"}),
     ]
     (tmp_path / "lines").write_text("\n".join(lines))
-    script = f'cp {tmp_path}/lines "$CREWLET_PHASES"; {end}'
+    script = f'cp {tmp_path}/lines "$CREWLET_PHASES"; : > {tmp_path}/written; {end}'
+    time_limit_starts_when(monkeypatch, (tmp_path / "written").exists)
     (tmp_path / "work.sh").write_text(script)
-    timeout_s = 1 if "sleep" in end else 30
+    timeout_s = 0.1 if "sleep" in end else 30
     handler = f"handler: {{command: [sh, {tmp_path}/work.sh], timeout_s: {timeout_s}}}\n"
 
     async def test(rig):

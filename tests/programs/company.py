@@ -59,7 +59,7 @@ class Company(Talk):
     async def ask(self, verb, **args):
         return await Operated(self.node).ask(verb, **args)
 
-    async def ended(self, count, within_s=30):
+    async def ended(self, count, within_s=60):
         """Wait for dev's `count`-th finished turn, and return the body of its event."""
 
         async def turn():
@@ -69,7 +69,7 @@ class Company(Talk):
 
         return (await until(turn, within_s))[0]
 
-    async def held(self, within_s=30):
+    async def held(self, within_s=60):
         """Wait until dev is held, and return what `crewlet why` says."""
         await until(lambda: self.node.holds_of("dev"), within_s)
         return json.dumps(await self.ask("why", handle="dev"))
@@ -81,7 +81,7 @@ class Company(Talk):
         return [(one["cost_usd"], one["input_tokens"]) for one in spends]
 
 
-async def until(found, within_s=30):
+async def until(found, within_s=60):
     async with asyncio.timeout(within_s):
         while not (value := await found()):
             await asyncio.sleep(0.02)

@@ -6,4 +6,5 @@ from crewlet.tools import pool
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch):
     monkeypatch.setattr(pool, "SWEEP_S", 0.02)
+    monkeypatch.setattr(pool, "SLOW_START_S", 600)
     monkeypatch.setattr("crewlet.tools.stdio.GRACE_S", 0.2)

@@ -121,7 +121,9 @@ def test_a_busy_server_dies_with_its_node(tmp_path):
     asyncio.run(until(lambda: not alive(starts(tmp_path)[0])))
 
 
-def test_a_server_built_on_the_mcp_package_works(tmp_path):
+def test_a_server_built_on_the_mcp_package_works(tmp_path, monkeypatch):
+    monkeypatch.setattr("crewlet.tools.stdio.NICENESS", 0)  # or a busy machine starves its imports
+
     async def main():
         command = [sys.executable, str(COUNTING), str(tmp_path / "comments")]
         async with Seats({"t": tiny(tmp_path, command=command)}) as seats:
