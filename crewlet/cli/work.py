@@ -37,6 +37,10 @@ CHANGES: Final = (
     Column("change", free=True),
 )
 LOAD: Final = tuple(map(Column, ("assignee", "todo", "doing", "review", "blocked", "asked")))
+PROJECTS: Final = (
+    Column("key", "project"),
+    *map(Column, ("open", "closed", "unit", "lead", "archived")),
+)
 
 
 def _note(text: str) -> None:
@@ -157,8 +161,17 @@ def load(call: StateCall, out: Output, **args: Any) -> None:
     out.rows(map(encode, seats), LOAD)
 
 
+@click.command("projects", epilog=examples("projects"))
+@read_options
+def projects(call: StateCall, out: Output) -> None:
+    """List the projects with their numbers of items.
+
+    An archived project has left the company file and keeps its items."""
+    out.rows(map(encode, call("work.projects")["projects"]), PROJECTS)
+
+
 _ABOUT: Final = "The tracker: work items and their comments."
 
 work = OrderedGroup("work", help=_ABOUT, short_help=_ABOUT)
-for _command in (ls, show, *work_write.EDITING, history, load, work_write.purge):
+for _command in (ls, show, *work_write.EDITING, history, load, projects, work_write.purge):
     work.add_command(_command)

@@ -7,7 +7,7 @@ from msgspec.structs import asdict, replace
 
 from crewlet.domains.parts import Access
 from crewlet.domains.seats import handle_of, known_handle, own_seat
-from crewlet.domains.tracker.arguments import Comment, Create, ListEdit, Purge, Update
+from crewlet.domains.tracker.arguments import Arguments, Comment, Create, ListEdit, Purge, Update
 from crewlet.domains.tracker.colleagues import (
     check_project,
     default_project,
@@ -24,14 +24,22 @@ from crewlet.domains.tracker.commands import (
     UpdateItem,
 )
 from crewlet.domains.tracker.queries import Changes, Filter, ItemHistory, ListItems, LoadOf, Show
-from crewlet.domains.tracker.questions import CHANGES, HISTORY, LIST, LOAD, SEARCH, SHOW
-from crewlet.domains.tracker.results import Detail, History, Listing, Load, ProjectView
+from crewlet.domains.tracker.questions import CHANGES, HISTORY, LIST, LOAD, PROJECTS, SEARCH, SHOW
+from crewlet.domains.tracker.results import (
+    Detail,
+    History,
+    Listing,
+    Load,
+    Projects,
+    ProjectSummary,
+    ProjectView,
+)
 from crewlet.statelog.answers import Answer, Written
 from crewlet.statelog.domain import Rejected
 
 
 async def list_items(access: Access, args: ListItems) -> Answer[Listing]:
-    """A seat or project that has left the company can be named for as long as it has items."""
+    """A seat that has left the company can be named for as long as it has items."""
     company, by, given = access.company, access.by, asdict(args)
     for flag, name in (("mine", "assignee"), ("asked_of_me", "asked_of")):
         if given.pop(flag):
@@ -44,7 +52,7 @@ async def list_items(access: Access, args: ListItems) -> Answer[Listing]:
         for name in filter(None, (wanted.assignee, wanted.asked_of)):
             handle_of(company, name, by)
         if wanted.project:
-            check_project(company, wanted.project)
+            await _check_readable(access, wanted.project)
     return answer
 
 
@@ -59,17 +67,27 @@ async def history(access: Access, args: ItemHistory) -> Answer[History]:
 async def changes(access: Access, args: Changes) -> Answer[History]:
     answer = await access.read(CHANGES, args)
     if args.project and not answer.value.changes and not args.since:
-        check_project(access.company, args.project)
+        await _check_readable(access, args.project)
     return answer
 
 
 async def load(access: Access, args: LoadOf) -> Answer[Load]:
     answer = await access.read(LOAD, args)
     if args.project and not answer.value.seats:
-        check_project(access.company, args.project)
+        await _check_readable(access, args.project)
     areas = access.company.projects.values()
     projects = [ProjectView(area.key, area.unit or None, area.lead or None) for area in areas]
     return replace(answer, value=replace(answer.value, projects=projects))
+
+
+async def list_projects(access: Access, args: Arguments) -> Answer[Projects]:
+    """Return the projects of the company file, and those that have left it and had items."""
+    answer = await access.read(PROJECTS, args)
+    found = {one.key: one for one in answer.value.projects}
+    for key, area in access.company.projects.items():
+        counts = (found[key].open, found[key].closed) if key in found else (0, 0)
+        found[key] = ProjectSummary(key, area.unit or None, area.lead or None, *counts)
+    return replace(answer, value=Projects([found[key] for key in sorted(found)]))
 
 
 async def create(access: Access, args: Create) -> Written:
@@ -111,6 +129,14 @@ async def comment(access: Access, args: Comment) -> Written:
 
 async def purge(access: Access, args: Purge) -> Written:
     return await access.write(PURGE_ITEM, args)
+
+
+async def _check_readable(access: Access, key: str) -> None:
+    """A project that has left the company file can still be read."""
+    if key not in access.company.projects:
+        recorded = (await access.read(PROJECTS, Arguments())).value.projects
+        if all(one.key != key for one in recorded):
+            check_project(access.company, key)
 
 
 def _asked(access: Access, name: str) -> str:

@@ -6,9 +6,9 @@ from typing import Final
 
 from crewlet.domains.parts import DomainParts, DomainVerb
 from crewlet.domains.tracker import TRACKER, operations
-from crewlet.domains.tracker.arguments import Comment, Create, Purge, Update
+from crewlet.domains.tracker.arguments import Arguments, Comment, Create, Purge, Update
 from crewlet.domains.tracker.queries import Changes, ItemHistory, ListItems, LoadOf, Show
-from crewlet.domains.tracker.results import Detail, History, Listing, Load
+from crewlet.domains.tracker.results import Detail, History, Listing, Load, Projects
 from crewlet.domains.tracker.tools import TOOLS
 
 VERBS: Final = (
@@ -35,6 +35,14 @@ VERBS: Final = (
         run=operations.load,
         result=Load,
         route="GET /work/load",
+    ),
+    DomainVerb(
+        name="work.projects",
+        about="List the projects with their numbers of items, also archived ones.",
+        args=Arguments,
+        run=operations.list_projects,
+        result=Projects,
+        route="GET /work/projects",
     ),
     DomainVerb(
         name="work.show",

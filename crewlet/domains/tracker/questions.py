@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from crewlet.domains.tracker.arguments import Arguments
 from crewlet.domains.tracker.items import (
     OPEN_STATES,
     Item,
@@ -37,6 +38,8 @@ from crewlet.domains.tracker.results import (
     History,
     Listing,
     Load,
+    Projects,
+    ProjectSummary,
     Related,
     SeatLoad,
     TurnView,
@@ -193,6 +196,22 @@ def _load(tables: Tables, args: LoadOf) -> Load:
     return Load([seats[name] for name in sorted(seats, key=lambda name: (not name, name))])
 
 
+def _projects(tables: Tables, args: Arguments) -> Projects:
+    """The rows do not know the company file, so each project is archived until that names it."""
+    sql = "SELECT project, sum(open), sum(NOT open) FROM item GROUP BY project"
+    counts = {key: (opened, closed) for key, opened, closed in tables.all(sql)}
+    return Projects(
+        [
+            ProjectSummary(key, None, None, *counts.get(key, (0, 0)), archived=True)
+            for (key,) in tables.all("SELECT key FROM project ORDER BY key")
+        ]
+    )
+
+
+def _whole_log(tables: Tables, args: Arguments) -> tuple[str, ...]:
+    return ()
+
+
 def _item_scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
     return paths_of_key(tables, args.key)
 
@@ -214,6 +233,7 @@ SHOW: Final = Question(NAME, "show", Show, Detail, _item_scope, _show, point=Tru
 HISTORY: Final = Question(NAME, "history", ItemHistory, History, _item_scope, _history, point=True)
 CHANGES: Final = Question(NAME, "changes", Changes, History, _project_scope, _changes)
 LOAD: Final = Question(NAME, "load", LoadOf, Load, _project_scope, _load)
+PROJECTS: Final = Question(NAME, "projects", Arguments, Projects, _whole_log, _projects)
 
 QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
     LIST,
@@ -223,4 +243,5 @@ QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
     HISTORY,
     CHANGES,
     LOAD,
+    PROJECTS,
 )

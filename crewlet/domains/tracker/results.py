@@ -150,3 +150,15 @@ class Load(Struct, frozen=True):
 
     seats: list[SeatLoad]
     projects: list[ProjectView] = []
+
+
+class ProjectSummary(ProjectView, frozen=True):
+    """`archived`: it has left the company file."""
+
+    open: int
+    closed: int
+    archived: bool = False
+
+
+class Projects(Struct, frozen=True):
+    projects: list[ProjectSummary]

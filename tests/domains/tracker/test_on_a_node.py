@@ -12,7 +12,7 @@ from crewlet.domains.tracker.arguments import Create
 from crewlet.domains.tracker.operations import create
 from crewlet.errors import StoreUnavailable
 from tests.api.served import client, token
-from tests.statelog.served import on_fleet
+from tests.statelog.served import USING, on_fleet
 from tests.wakes.scene import ROOT, in_scene
 
 
@@ -193,5 +193,22 @@ def test_a_wrong_choice_or_a_bare_list_is_told_what_fits():
             (await node.change(labels=["bug"]), 'labels takes {"add": [...]}'),
         ):
             assert (reply.status_code, way_out in reply.json()["message"]) == (400, True)
+
+    on_fleet(test)
+
+
+def test_a_project_that_left_the_company_is_archived_and_can_still_be_read():
+    async def test(fleet):
+        node = await fleet.start(company=USING.replace("project: ENG", "project: OLD"))
+        await node.file_item(state="done")
+        await node.ask("apply", text=USING)
+        await asyncio.sleep(5)
+        listed = (await node.read("/work/projects")).json()["projects"]
+        shown = [(one["key"], one["open"], one["closed"], one["archived"]) for one in listed]
+        assert shown == [("ENG", 0, 0, False), ("OLD", 0, 1, True)]
+        for path in ("/work", "/work/load"):
+            assert (await node.read(path, project="OLD")).status_code == 200
+            assert (await node.read(path, project="NEW")).json()["error"] == "unknown_project"
+        assert (await node.file_item(project="OLD")).json()["error"] == "unknown_project"
 
     on_fleet(test)
