@@ -66,15 +66,19 @@ class Period:
         until = min(max(self.until, since), (day + 1) * DAY)
         with db:  # one snapshot, because the writer may add rows between the statements
             last = db.execute("SELECT rowid, * FROM spend ORDER BY rowid DESC LIMIT 1").fetchone()
-            old, new = self.days.get(day), Counted(generation, last, since, until)
-            if old == new:
-                return Change(new, [])
-            if old is None or old.last is None:
-                return Change(new, self._all(db, new))
-            row = db.execute("SELECT rowid, * FROM spend WHERE rowid = ?", old.last[:1]).fetchone()
-            if (generation, row) != (old.generation, old.last):
-                return None
-            return Change(new, self._difference(db, old, new))
+            new = Counted(generation, last, since, until)
+            rows = self._rows(db, self.days.get(day), new)
+        return None if rows is None else Change(new, rows)
+
+    def _rows(self, db: apsw.Connection, old: Counted | None, new: Counted) -> list[Any] | None:
+        if old == new:
+            return []
+        if old is None or old.last is None:
+            return self._all(db, new)
+        row = db.execute("SELECT rowid, * FROM spend WHERE rowid = ?", old.last[:1]).fetchone()
+        if (new.generation, row) != (old.generation, old.last):
+            return None
+        return self._difference(db, old, new)
 
     def _all(self, db: apsw.Connection, new: Counted) -> list[Any]:
         if new.last is None:
