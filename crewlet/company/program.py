@@ -77,7 +77,7 @@ PROGRAM: Final = {
         minimum=0.01,
         maximum=10_000,
         example="2",
-        about="USD reserved from the budgets for one run of the program; claude stops there.",
+        about="USD reserved from the budgets for one run of the program, which stops there.",
     ),
     "reserve_tokens": Key(
         shape="integer",
@@ -85,6 +85,6 @@ PROGRAM: Final = {
         minimum=1,
         maximum=1_000_000_000,
         example="100000",
-        about="Tokens reserved from the budgets for one run of the program.",
+        about="Tokens reserved from the budgets at a time while the program runs.",
     ),
 }

@@ -11,7 +11,7 @@ import subprocess
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 import structlog
@@ -134,8 +134,13 @@ class Command:
         self.folder = (folder or Path()).absolute()
         self._on_overdue = on_overdue
 
-    async def run(self, turn: Turn, launch: Launch, timeout_s: float) -> ChildProcess | Outcome:
-        """Return the process after its exit, or the outcome if it did not start or timed out."""
+    async def run(
+        self, turn: Turn, launch: Launch, timeout_s: float, until: asyncio.Future[Any] | None = None
+    ) -> ChildProcess | Outcome:
+        """Return the process after its exit, or the outcome if it did not start or timed out.
+
+        If `until` is done first, the process is ended and returned.
+        """
         lines = Lines(lambda line: _log(turn, "handler_stderr", line=line))
         try:
             child = ChildProcess(launch.max_stdout, lines)
@@ -144,7 +149,7 @@ class Command:
             return self.not_started(error)
         try:
             child.write(launch.stdin)
-            ended = await self._supervise(turn, child, timeout_s)
+            ended = await self._supervise(turn, child, timeout_s, until)
             failed = start_error(launch.argv[0], child.exit_code, lines.last)
             return ended if failed is None else self.not_started(failed)
         except asyncio.CancelledError:
@@ -174,19 +179,22 @@ class Command:
         return Misconfigured(*map(reason_of, problem.cause_and_fix))
 
     async def _supervise(
-        self, turn: Turn, child: ChildProcess, timeout_s: float
+        self, turn: Turn, child: ChildProcess, timeout_s: float, until: asyncio.Future[Any] | None
     ) -> ChildProcess | Outcome:
         stop = asyncio.ensure_future(turn.stopping())
+        if until is not None:
+            until.add_done_callback(lambda _: stop.cancel())
         try:
             exited = await child.exited(bound(timeout_s), stop)
         finally:
             stop.cancel()
+        wanted = until is not None and until.done()
         if not exited:
             await self._end(turn, child)
         await child.finish()
         if not exited:
             turn.checkpoint()  # raises if an operator's stop ended it
-            return timed_out(timeout_s)
+            return child if wanted else timed_out(timeout_s)
         if child.stdout_cut:
             _log(turn, "handler_answer_cut", most=len(child.stdout))
         if child.left_behind:

@@ -5,8 +5,17 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from crewlet.handlers.openai.reply import Usage, count_at
-from crewlet.programs.preset import Invocation, Job, Preset, Report, json_lines, status_in, text_at
+from crewlet.handlers.openai.reply import Json, Usage, count_at
+from crewlet.programs.preset import (
+    Invocation,
+    Job,
+    Preset,
+    Report,
+    Request,
+    json_lines,
+    status_in,
+    text_at,
+)
 
 _TOOLS: Final = "Bash,Edit,Glob,Grep,Read,Write"
 _ALLOWED: Final = {"none": "", "edit": ",Bash(git *)", "shell": ",Bash"}
@@ -67,11 +76,23 @@ def _report(stdout: str, stderr: str) -> Report | None:
     )
 
 
+def _request(line: Json) -> Request | None:
+    if line.get("type") != "assistant":
+        return None
+    kinds = ("input", "output", "cache_read_input", "cache_creation_input")
+    new, output, read, written = (count_at(line, "message", "usage", f"{k}_tokens") for k in kinds)
+    usage = Usage(new + read + written, output, read, written)
+    return Request(text_at(line, "message", "id"), text_at(line, "message", "model"), usage)
+
+
 CLAUDE: Final = Preset(
     key_variable="ANTHROPIC_API_KEY",
     other_keys={"CLAUDE_CODE_OAUTH_TOKEN": "CLAUDE_CODE_OAUTH_TOKEN"},
     invocation=_invocation,
     report=_report,
     transcript=lambda session_id: f".claude/projects/*/*{session_id}.jsonl",
+    all_transcripts=".claude/projects/**/*.jsonl",
+    request=_request,
+    limits_cost=True,
     session_usage=True,
 )

@@ -8,8 +8,17 @@ from typing import Final
 
 from msgspec import structs
 
-from crewlet.handlers.openai.reply import Usage, count_at
-from crewlet.programs.preset import Invocation, Job, Preset, Report, json_lines, status_in, text_at
+from crewlet.handlers.openai.reply import Json, Usage, count_at
+from crewlet.programs.preset import (
+    Invocation,
+    Job,
+    Preset,
+    Report,
+    Request,
+    json_lines,
+    status_in,
+    text_at,
+)
 
 # Codex cannot start its own sandbox inside of crewlet's.
 _SANDBOX: Final = {"none": "read-only", "edit": "workspace-write", "shell": "danger-full-access"}
@@ -74,13 +83,29 @@ def _report(stdout: str, stderr: str) -> Report | None:
             case "item.completed" if text_at(line, "item", "type") == "agent_message":
                 report = structs.replace(report, answer=text_at(line, "item", "text"))
             case "turn.completed":
-                names = ("input_tokens", "output_tokens", "cached_input_tokens")
-                usage = Usage(*(count_at(line, "usage", name) for name in names))
-                report, ended = structs.replace(report, usage=usage), True
+                report, ended = structs.replace(report, usage=_usage(line)), True
             case "turn.failed":
                 error = text_at(line, "error", "message") or "an unnamed error"
                 report, ended = structs.replace(report, error=error, status=status_in(error)), True
     return report if ended else None
+
+
+def _usage(found: object) -> Usage:
+    names = ("input_tokens", "output_tokens", "cached_input_tokens")
+    return Usage(*(count_at(found, "usage", name) for name in names))
+
+
+def _request(line: Json) -> Request | None:
+    if line.get("type") != "token_usage_record":
+        return None
+    record = line.get("payload")
+    request_id = text_at(record, "response_id") or text_at(line, "timestamp")
+    return Request(request_id, text_at(record, "model"), _usage(record))
+
+
+def _started_session(stdout: str) -> str:
+    started = (line for line in json_lines(stdout) if line.get("type") == "thread.started")
+    return text_at(next(started, None), "thread_id")
 
 
 CODEX: Final = Preset(
@@ -89,5 +114,8 @@ CODEX: Final = Preset(
     invocation=_invocation,
     report=_report,
     transcript=lambda session_id: f".codex/sessions/*/*/*/rollout-*{session_id}.jsonl*",
+    all_transcripts=".codex/sessions/*/*/*/rollout-*.jsonl",
+    request=_request,
+    started_session=_started_session,
     session_usage=True,
 )

@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from crewlet.handlers.openai.reply import Json, Usage, count_at
-from crewlet.programs.preset import Invocation, Job, Preset, Report, status_in, text_at
+from crewlet.programs.preset import Invocation, Job, Preset, Report, Request, status_in, text_at
 
 _APPROVAL: Final = {"none": "default", "edit": "auto_edit", "shell": "yolo"}
 
@@ -70,9 +70,20 @@ def _last_object(text: str) -> Json | None:
     return None
 
 
+def _request(line: Json) -> Request | None:
+    if line.get("type") != "gemini":
+        return None
+    names = ("input", "output", "thoughts", "cached")
+    read, output, thoughts, cached = (count_at(line, "tokens", name) for name in names)
+    usage = Usage(read, output + thoughts, cached)
+    return Request(text_at(line, "id"), text_at(line, "model"), usage)
+
+
 GEMINI: Final = Preset(
     key_variable="GEMINI_API_KEY",
     invocation=_invocation,
     report=_report,
     transcript=lambda session_id: f".gemini/tmp/*/chats/session-*{session_id[:8]}.json*",
+    all_transcripts=".gemini/tmp/*/chats/**/*.jsonl",
+    request=_request,
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import sys
@@ -13,6 +14,7 @@ from typing import Final
 from msgspec import Struct, structs
 
 from crewlet.agents.phases import Phase
+from crewlet.company.models import ModelSpec
 from crewlet.company.program import ProgramSpec
 from crewlet.events.phases import Round
 from crewlet.handlers.command import Command, Launch, argv, exit_reason, turn_variables
@@ -21,8 +23,10 @@ from crewlet.handlers.outcomes import TimedOut, timed_out
 from crewlet.handlers.process import ChildProcess
 from crewlet.mcp_server.address import VARIABLE as MCP_SOCKET
 from crewlet.models.prices import priced
+from crewlet.programs.allowance import Allowance, Meter
 from crewlet.programs.preset import Job, Preset, Report
 from crewlet.programs.sessions import ProgramSession
+from crewlet.programs.transcripts import Transcripts
 from crewlet.turn import Outcome, Turn
 from crewlet.turns.context import agents_of, budgets_for
 from crewlet.workspaces import Workspace, sandboxed
@@ -82,44 +86,72 @@ class Launcher:
     ) -> Reported | NoResult | Outcome:
         """Run the program once. Raises BudgetExhausted before it starts.
 
-        A run that is killed reports nothing, so it is charged its whole reservation.
+        A run that times out or is killed is charged at least its whole reservation.
         """
-        spec, budgets, reservation = self.spec, budgets_for(self._turn), None
-        if budgets is not None:
-            reservation = await budgets.reserve(
-                self._turn,
-                tokens=spec.reserve_tokens,
-                usd=spec.max_cost_usd,
-                model=spec.model or spec.name,
-                at_most=True,
-            )
+        transcripts = await asyncio.to_thread(Transcripts, self.preset, self.places.home)
+        meter = Meter(transcripts, self._models())
+        allowance = Allowance(self._turn, self.spec, budgets_for(self._turn))
+        await allowance.reserve()
         spent: Round | None = Round()
         try:
-            max_cost_usd = reservation.usd if reservation else spec.max_cost_usd
             try:
-                launch = self._launch(text, session.id, max_cost_usd, resume=resume)
+                launch = self._launch(text, session.id, allowance.usd, resume=resume)
             except OSError as error:
                 return self._command.not_started(error)
             spent, began = None, time.monotonic()
-            child = await self._command.run(self._turn, launch, self._left_s())
+            child, used_up = await self._run_within(launch, allowance, meter)
             if isinstance(child, TimedOut):
                 return timed_out(self._timeout_s)
             if not isinstance(child, ChildProcess):
                 spent = Round()
                 return child
-            stdout = child.stdout.decode("utf-8", "replace")
-            if (report := self.preset.report(stdout, "\n".join(child.stderr.tail))) is None:
-                spent = None if (child.exit_code or 0) < 0 else Round()
-                return NoResult(f"{spec.name} printed no result; {exit_reason(child)}")
-            spent = await self._round(session.own_share(report, self.preset), began)
+            if (report := self._report(child, allowance, used_up)) is None:
+                if (child.exit_code or 0) >= 0:
+                    spent = await self._round(_at_least(Report(error="no result"), meter), began)
+                    if spent.tokens:
+                        phase.append_round(spent, charged=True)
+                return NoResult(f"{self.spec.name} printed no result; {exit_reason(child)}")
+            own = _at_least(session.own_share(report, self.preset), meter)
+            spent = await self._round(own, began)
             phase.append_round(spent, charged=True)
-            report = structs.replace(report, limited_by_budget=max_cost_usd < spec.max_cost_usd)
-            return Reported(report, session.after(report))
+            return Reported(report, session.after(report, own))
         finally:
-            if budgets is not None and reservation is not None:
-                tokens = reservation.tokens if spent is None else spent.tokens
-                usd = None if spent is None else spent.cost_usd if spent.tokens else 0.0
-                await budgets.settle(reservation, tokens=tokens, usd=usd)
+            if spent is None:
+                tokens = max(allowance.tokens, meter.tokens)
+                await allowance.settle(tokens, max(allowance.usd, meter.known_usd))
+            else:
+                await allowance.settle(spent.tokens, spent.cost_usd if spent.tokens else 0.0)
+
+    async def _run_within(
+        self, launch: Launch, allowance: Allowance, meter: Meter
+    ) -> tuple[ChildProcess | Outcome, str]:
+        """Run the program until it ends or has used up its "money" or "tokens", and say which."""
+        watch = asyncio.create_task(allowance.used_up(meter, money=not self.preset.limits_cost))
+        try:
+            child = await self._command.run(self._turn, launch, self._left_s(), watch)
+            used_up = watch.result() if watch.done() else ""
+        finally:
+            watch.cancel()
+        await meter.update()
+        return child, used_up
+
+    def _report(self, child: ChildProcess, allowance: Allowance, used_up: str) -> Report | None:
+        """Read the result. A run that had its answer when it was stopped keeps it."""
+        stdout, preset = child.stdout.decode("utf-8", "replace"), self.preset
+        report = preset.report(stdout, "\n".join(child.stderr.tail))
+        if used_up and (report is None or report.error or not report.answer):
+            limit = f"{allowance.usd:g} USD" if used_up == "money" else f"{allowance.tokens} tokens"
+            report = Report(
+                session_id=preset.started_session(stdout) if preset.started_session else "",
+                error=f"the run was stopped at {limit}",
+                at_limit=True,
+            )
+        limited = used_up == "tokens" or allowance.usd < self.spec.max_cost_usd
+        return None if report is None else structs.replace(report, limited_by_budget=limited)
+
+    def _models(self) -> Mapping[str, ModelSpec]:
+        agents = agents_of(self._turn)
+        return {} if agents is None else agents.company().models
 
     def _left_s(self) -> float:
         left_s = self._timeout_s - (time.monotonic() - self._began)
@@ -135,9 +167,7 @@ class Launcher:
             ms=(time.monotonic() - began) * 1000,
             stop_reason="error" if report.error else "stop",
         )
-        agents = agents_of(self._turn)
-        models = {} if agents is None else agents.company().models
-        return await priced(made, models)
+        return await priced(made, self._models())
 
     def _launch(self, text: str, session_id: str, max_cost_usd: float, *, resume: bool) -> Launch:
         """Write the program's settings and return how to start it. Raises OSError."""
@@ -178,6 +208,15 @@ class Launcher:
             stdin=text.encode("utf-8", "replace"),
             max_stdout=MAX_STDOUT_BYTES,
         )
+
+
+def _at_least(own: Report, meter: Meter) -> Report:
+    """Use the transcripts' numbers if the program reported less, as it does after an error."""
+    if meter.tokens <= own.usage.input_tokens + own.usage.output_tokens:
+        return own if own.model else structs.replace(own, model=meter.model)
+    costs = [cost for cost in (own.cost_usd, meter.cost_usd) if cost]
+    cost = max(costs, default=meter.cost_usd)
+    return structs.replace(own, model=meter.model, usage=meter.usage, cost_usd=cost)
 
 
 def _replace(path: Path, text: str) -> None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Literal
 
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from crewlet.company.program import ProgramSpec
 from crewlet.handlers.openai.reply import Json, Usage, decoded
@@ -42,8 +42,8 @@ class Invocation(Struct, frozen=True, kw_only=True):
 class Report(Struct, frozen=True, kw_only=True):
     """What a program printed. It failed if `error` is set; `status` is the HTTP status, or 0.
 
-    `at_limit` means that it stopped at `Job.max_cost_usd`, and `limited_by_budget` that a budget
-    had lowered that limit.
+    `at_limit` means that it was stopped at its allowance, and `limited_by_budget` that this was
+    the rest of a budget.
     """
 
     answer: str = ""
@@ -57,6 +57,14 @@ class Report(Struct, frozen=True, kw_only=True):
     limited_by_budget: bool = False
 
 
+class Request(Struct, frozen=True):
+    """A model request in a transcript. A later record with the same `id` replaces it."""
+
+    id: str
+    model: str
+    usage: Usage
+
+
 class Preset(Struct, frozen=True, kw_only=True):
     """One program.
 
@@ -65,6 +73,9 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `report` reads stdout and stderr, and returns None if they hold no result.
     - `transcript` returns the glob pattern of a session's file below the home folder; for an empty
       id, that of all sessions.
+    - `all_transcripts` matches those of sub-agents too, and `request` reads one of their lines.
+    - `started_session` finds the id in the stdout of an unfinished run, if the program chooses it.
+    - `limits_cost`: the program stops at `Job.max_cost_usd` by itself.
     - `session_usage`: tokens are reported for the whole session. Cost always is.
     """
 
@@ -73,7 +84,15 @@ class Preset(Struct, frozen=True, kw_only=True):
     invocation: Callable[[Job], Invocation]
     report: Callable[[str, str], Report | None]
     transcript: Callable[[str], str]
+    all_transcripts: str
+    request: Callable[[Json], Request | None]
+    started_session: Callable[[str], str] | None = None
+    limits_cost: bool = False
     session_usage: bool = False
+
+
+def total_usage(usages: Iterable[Usage]) -> Usage:
+    return Usage(*map(sum, zip(*map(structs.astuple, usages), strict=True)))
 
 
 def json_lines(text: str) -> Iterator[Json]:

@@ -14,7 +14,7 @@ from msgspec import Struct, structs
 from crewlet.agents.log import ConversationLog
 from crewlet.agents.log_state import KEPT_FOR
 from crewlet.handlers.openai.reply import Usage
-from crewlet.programs.preset import Preset, Report
+from crewlet.programs.preset import Preset, Report, total_usage
 
 NOTE: Final = "program_session"
 
@@ -34,12 +34,14 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
     def new(cls) -> ProgramSession:
         return cls(id=str(uuid.uuid4()))
 
-    def after(self, report: Report) -> ProgramSession:
+    def after(self, report: Report, own: Report) -> ProgramSession:
+        """`own` is the run's share. It is added if the program reported no totals."""
+        added = total_usage((self.usage, own.usage))
         return ProgramSession(
             id=report.session_id if _is_id(report.session_id) else self.id,
             read=self.read,
-            usage=report.usage if report.usage.input_tokens else self.usage,
-            cost_usd=report.cost_usd or self.cost_usd,
+            usage=report.usage if report.usage.input_tokens else added,
+            cost_usd=report.cost_usd or round(self.cost_usd + (own.cost_usd or 0.0), 9),
         )
 
     def own_share(self, report: Report, preset: Preset) -> Report:

@@ -5,6 +5,7 @@ It refuses to run unless its network namespace has loopback alone.
 
 import asyncio
 import fcntl
+import json
 import os
 import socket
 import struct
@@ -12,10 +13,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.programs.company import COMMENT, ENV, Company, running
+from tests.programs.company import COMMENT, ENV, Company, running, until
 from tests.programs.vendor_server import INPUT_TOKENS, Status, ToolCall, VendorServer
 
 MODELS = {"claude": "claude-sonnet-4-5", "codex": "gpt-5", "gemini": "gemini-2.5-pro"}
+REQUEST_USD = {"claude": 0.0033, "codex": 0.00145, "gemini": 0.00145}
 SHELL = {
     "claude": lambda line: ToolCall("Bash", {"command": line}),
     "codex": lambda line: ToolCall("exec_command", {"cmd": line}),
@@ -79,6 +81,42 @@ async def commits(folder, handler, model):
         assert "] Mended" in model.requests[-1], "the session was not resumed"
 
 
+async def keeps_to(budget, folder, handler, model):
+    """A program that would go on for ever is stopped in its third request, or in the next one."""
+    folder.mkdir()
+    async with running(
+        Company(folder, handler, workspace={"sandbox": "off"}, budget=budget)
+    ) as acme:
+        model.requests, model.delay_s = [], 3
+        model.script = [ToolCall("board__comments", {"text": str(n)}) for n in range(20)]
+        await acme.comment(7, "never stop")
+        await until(lambda: says(acme, "used up"), WITHIN_S)
+        assert len(model.requests) in (3, 4), len(model.requests)
+        ((_, tokens),) = await acme.spent()
+        assert tokens == 3 * INPUT_TOKENS, tokens
+
+        # With more budget the session goes on, and the stopped run is not charged again.
+        await acme.node.stop()
+        capped = handler | {"max_cost_usd": 0.01}  # less than Claude Code's whole session
+        acme.company = Company(folder, capped, workspace={"sandbox": "off"}).company
+        model.script, model.delay_s = [ToolCall("board__comment", COMMENT[1]), "at last"], 0
+        acme.node = acme._make_node("n1")
+        await acme.node.start()
+        await until(lambda: has_answered(acme), WITHIN_S)
+        (first_usd, _), (second_usd, tokens) = await acme.spent()
+        assert tokens == 2 * INPUT_TOKENS and abs(second_usd / first_usd - 2 / 3) < 0.01
+        assert model.requests[-1].count("board__comments") > 2, "the session was not resumed"
+
+
+async def says(acme, text):
+    return text in json.dumps(await acme.ask("why", handle="dev"))
+
+
+async def has_answered(acme):
+    turns = await acme.recorded("agent_turn_completed")
+    return any(one.value("answer", str, "") == "at last" for one in turns)
+
+
 def main(name, executable, folder):
     start_loopback()
     for variable in [one for one in os.environ if one.lower().endswith("_proxy")]:
@@ -88,6 +126,8 @@ def main(name, executable, folder):
     handler |= {"key": "${DEV_KEY}", "base_url": model.url}
     asyncio.run(converses(Path(folder), handler, model))
     asyncio.run(commits(Path(folder) / "second", handler, model))
+    for n, limit in enumerate(["2500 tokens", f"{2.5 * REQUEST_USD[name]:.6f} USD"]):
+        asyncio.run(keeps_to({"day": limit}, Path(folder) / f"budget{n}", handler, model))
 
 
 if __name__ == "__main__":

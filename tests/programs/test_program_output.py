@@ -74,7 +74,7 @@ def test_codex_answers_with_its_last_message_and_earlier_runs_are_subtracted():
     assert report.answer == "done"
     assert session.own_share(report, PRESETS["codex"]).usage == Usage(1000, 20)
     assert session.own_share(report, PRESETS["gemini"]).usage == Usage(3000, 60)
-    assert session.after(report).id == "ours"
+    assert session.after(report, report).id == "ours"
 
 
 def test_a_run_that_reaches_its_own_limit_is_not_paid_again():

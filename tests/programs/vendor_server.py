@@ -2,6 +2,7 @@
 
 import json
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
 
@@ -31,6 +32,7 @@ class VendorServer(ThreadingHTTPServer):
         self.script = []
         self.requests = []
         self.keys = set()
+        self.delay_s = 0
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def next_step(self, request):
@@ -39,6 +41,7 @@ class VendorServer(ThreadingHTTPServer):
         if not request.get("tools"):
             return "a side request"
         self.requests.append(json.dumps(request))
+        time.sleep(self.delay_s)
         return self.script.pop(0) if self.script else "the script has ended"
 
 
