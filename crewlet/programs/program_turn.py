@@ -73,7 +73,8 @@ class ProgramTurn:
         result = await start(known)
         if known is None or self._tools.outcome() is not None or not _is_unusable(result):
             return result
-        log.warning("program_session_dropped", seat=turn.seat.handle, session=known.id)
+        why = redacted(result.reason) if isinstance(result, NoResult) else "it is too long"
+        log.warning("program_session_dropped", seat=turn.seat.handle, session=known.id, reason=why)
         writes = session.log.writes_text()
         return await start(None)
 

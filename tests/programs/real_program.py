@@ -13,11 +13,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+from crewlet.events.phases import Round
+from crewlet.models.prices import priced
 from tests.programs.company import COMMENT, ENV, Company, running, until
-from tests.programs.vendor_server import INPUT_TOKENS, Status, ToolCall, VendorServer
+from tests.programs.vendor_server import INPUT_TOKENS, OUTPUT_TOKENS, Status, ToolCall, VendorServer
 
 MODELS = {"claude": "claude-sonnet-4-5", "codex": "gpt-5", "gemini": "gemini-2.5-pro"}
-REQUEST_USD = {"claude": 0.0033, "codex": 0.00145, "gemini": 0.00145}
 SHELL = {
     "claude": lambda line: ToolCall("Bash", {"command": line}),
     "codex": lambda line: ToolCall("exec_command", {"cmd": line}),
@@ -105,7 +106,9 @@ async def keeps_to(budget, folder, handler, model):
         await until(lambda: has_answered(acme), WITHIN_S)
         (first_usd, _), (second_usd, tokens) = await acme.spent()
         assert tokens == 2 * INPUT_TOKENS and abs(second_usd / first_usd - 2 / 3) < 0.01
-        assert model.requests[-1].count("board__comments") > 2, "the session was not resumed"
+        assert "never stop" in model.requests[-1]
+        if handler["program"] != "gemini":  # it removes an interrupted run from its session
+            assert model.requests[-1].count("board__comments") > 2, "the session was not resumed"
 
 
 async def says(acme, text):
@@ -126,7 +129,9 @@ def main(name, executable, folder):
     handler |= {"key": "${DEV_KEY}", "base_url": model.url}
     asyncio.run(converses(Path(folder), handler, model))
     asyncio.run(commits(Path(folder) / "second", handler, model))
-    for n, limit in enumerate(["2500 tokens", f"{2.5 * REQUEST_USD[name]:.6f} USD"]):
+    request = Round(model=MODELS[name], input_tokens=INPUT_TOKENS, output_tokens=OUTPUT_TOKENS)
+    usd = 2.5 * asyncio.run(priced(request, {})).cost_usd
+    for n, limit in enumerate(["2500 tokens", f"{usd:.6f} USD"]):
         asyncio.run(keeps_to({"day": limit}, Path(folder) / f"budget{n}", handler, model))
 
 
