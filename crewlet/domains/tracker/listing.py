@@ -8,8 +8,9 @@ import re
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
-from crewlet.domains.tracker.items import OPEN_STATES, PRIORITIES, Item, by_key
+from crewlet.domains.tracker.items import OPEN_STATES, PRIORITIES, Item, by_key, find
 from crewlet.domains.tracker.queries import Filter, start_of
 from crewlet.domains.tracker.results import Listing, OpenQuestion, Summary
 from crewlet.domains.tracker.schema import time_text, token
@@ -49,6 +50,10 @@ def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
         raise _bad_cursor()
     start = int(args.after.partition("/")[2] or 0)
     found = search(args.text, args.project, MAX_MATCHES)
+    if (named := find(tables, args.text.upper())) is not None:
+        # The index has no keys. After the item itself come only those that mention its key.
+        others = (id for id in found.ids if id != named.id and found.matched == "all")
+        found = replace(found, ids=(named.id, *others), matched="all")
     where, values = _where(_conditions(tables, args))
     rows = tables.all(
         "SELECT item.* FROM (SELECT key AS place, value AS found FROM json_each(?))"

@@ -121,3 +121,11 @@ def test_a_retained_record_that_raced_a_move_makes_the_new_project_incomplete(fi
     filled.set("ENG-1", project="OPS")
     filled.append(replace(late, v=2))
     assert not filled.answer(LIST, Filter(project="OPS")).complete
+
+
+def test_a_search_for_a_key_finds_its_item_and_then_its_mentions(board):
+    for title in ("Eng meeting", "Second", "Follow up on ENG-2"):
+        board.new(title)
+    for text, keys in (("eng-2", ["ENG-2", "ENG-3"]), ("ENG-1", ["ENG-1"])):
+        assert [item.key for item in board.ask("search", text=text).items] == keys
+    assert board.ask("search", text="ENG-1", state="done").items == []
