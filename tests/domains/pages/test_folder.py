@@ -8,8 +8,8 @@ import pytest
 
 from crewlet.domains.pages import commands, questions
 from crewlet.domains.pages.folder import page_file, state
+from crewlet.domains.pages.folder.import_export import Export, Import
 from crewlet.domains.pages.folder.state import FolderRefused
-from crewlet.domains.pages.folder.sync import Export, Import
 from crewlet.testing.statelog.domain_tester import TESTER
 from tests.domains.pages.wiki import Wiki
 
