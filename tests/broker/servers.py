@@ -7,9 +7,12 @@ import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import pytest
 from msgspec.structs import replace
 
-from crewlet.broker.jetstream.client import JetStreamBroker
+from actors.ports import Unavailable
+from crewlet.broker.jetstream.client import PROBE_S, JetStreamBroker
+from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.server import files as server_files
 from tests.broker.real import started, until
@@ -37,6 +40,21 @@ async def plain_server(folder: Path, config: str) -> AsyncIterator[Address]:
     finally:
         child.kill()
         await child.wait()
+
+
+def time_out_late_probes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the repeats of a client's JetStream probe time out after 0.1 s.
+
+    On a slow link this happens to the last repeat, which has only milliseconds left.
+    """
+    request = NatsConnection.request
+
+    async def slow(self, subject, body=b"", *, wait_s, headers=None):
+        if subject == "$JS.API.INFO" and wait_s < PROBE_S - 0.1:
+            raise Unavailable("the broker did not answer")
+        return await request(self, subject, body, wait_s=wait_s, headers=headers)
+
+    monkeypatch.setattr(NatsConnection, "request", slow)
 
 
 class Proxy:

@@ -19,7 +19,7 @@ from tests.broker.authority import Authority, needs_openssl
 from tests.broker.cluster import free_ports
 from tests.broker.jwts import Identity, operator_mode
 from tests.broker.real import box, send, shared, until, work
-from tests.broker.servers import JETSTREAM, plain_server
+from tests.broker.servers import JETSTREAM, plain_server, time_out_late_probes
 from tests.broker.test_wire import INFO, Scripted
 
 PAYLOAD = "max_payload: 8650752"
@@ -246,7 +246,7 @@ def test_jetstream_behind_a_leaf_is_reached_by_its_domain(tmp_path, monkeypatch)
         async with plain_server(tmp_path, hub), plain_server(folder, leaf) as address:
             (url,) = address.servers
             await carries_messages(tmp_path, url, domain="hub")
-            monkeypatch.setattr("crewlet.broker.jetstream.client.PROBE_S", 0.3)
+            time_out_late_probes(monkeypatch)
             for keys in ({}, {"domain": "other"}):
                 with pytest.raises(BrokerRefused, match=r"stream\.domain"):
                     await carries_messages(tmp_path, url, **keys)

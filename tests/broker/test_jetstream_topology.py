@@ -19,7 +19,7 @@ from crewlet.broker.settings import ClusterSettings, LeafSettings, StreamSetting
 from crewlet.coordination.store import CLAIMS
 from crewlet.errors import BrokerRefused, ConfigError
 from tests.broker.real import box, connected, serving, shared
-from tests.broker.servers import plain_server
+from tests.broker.servers import plain_server, time_out_late_probes
 
 
 async def _config(client: JetStreamBroker, stream: str) -> dict[str, Any]:
@@ -256,7 +256,7 @@ def test_a_server_with_a_small_payload_is_refused_by_setting_and_number(tmp_path
 def test_a_server_without_jetstream_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("crewlet.broker.jetstream.client.PROBE_S", 0.2)
+    time_out_late_probes(monkeypatch)
 
     async def play() -> None:
         async with plain_server(tmp_path, "max_payload: 8650752") as address:

@@ -29,7 +29,7 @@ from actors.ports import (
     Unavailable,
 )
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.api import NOT_FOR_ACCOUNT, Api, ApiError, as_port_errors
+from crewlet.broker.jetstream.api import NOT_FOR_ACCOUNT, Api, ApiError, as_port_errors, decoded
 from crewlet.broker.jetstream.broadcast import Broadcast
 from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
 from crewlet.broker.jetstream.copies import Copies
@@ -217,13 +217,23 @@ class JetStreamBroker:
 
     async def _account_info(self) -> dict[str, Any]:
         try:
-            return await self._api.call("INFO", wait_s=PROBE_S)
+            return await self._probe()
         except ApiError as error:
             if error.code != NOT_FOR_ACCOUNT:
                 raise
             raise BrokerRefused(
                 "JetStream is not enabled for this user's account: add `jetstream: enabled` to it"
             ) from error
+
+    async def _probe(self) -> dict[str, Any]:
+        try:
+            return await self._api.call("INFO", wait_s=PROBE_S)
+        except NoResponders:
+            raise
+        except Unavailable:
+            # The last repeat may have had only milliseconds left. A timeout would hide that the
+            # server has no JetStream.
+            return decoded((await self._connection.request("$JS.API.INFO", wait_s=PROBE_S)).data)
 
     async def _leave(self) -> None:
         for pull in self._pulls:  # no fetch may bring what cannot be settled any more
