@@ -6,7 +6,6 @@ import asyncio
 import functools
 import os
 import signal
-import socket
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -17,24 +16,13 @@ from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import ClusterSettings, TlsSettings, membership
-from tests.broker.real import send
+from tests.broker.ports import free_ports
+from tests.broker.real import eventually, send, started, until
 
 T = TypeVar("T")
 
 SECRET = "a-secret-that-all-members-share"
 FORMS_S = 60.0
-
-
-def free_ports(number: int) -> list[int]:
-    """Ports that were free a moment ago. Members must know each other's ports before they start."""
-    sockets = [socket.socket() for _ in range(number)]
-    try:
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
-    finally:
-        for one in sockets:
-            one.close()
 
 
 class Cluster:
@@ -54,6 +42,7 @@ class Cluster:
         self.leaf_ports = ports[6:]
         self.leaf_secret = leaf_secret
         self.signed = signed
+        self._killed: set[int] = set()
         self.servers = [self.server(f"node-{at + 1}", at) for at in range(3)]
 
     def server(self, name: str, at: int) -> EmbeddedServer:
@@ -97,6 +86,27 @@ class Cluster:
         pid = self.servers[at].pid
         assert pid is not None
         os.kill(pid, signal.SIGKILL)
+        self._killed.add(pid)
+
+    async def recovered(self) -> None:
+        """Wait until killed servers are back and every stream has a leader and current replicas."""
+        if not self._killed:
+            return
+        await until(
+            lambda: all(one.ready and one.pid not in self._killed for one in self.servers), FORMS_S
+        )
+        async with started(self.client(0)) as client:
+
+            async def current() -> bool:
+                listed = await answered(lambda: client._api.call("STREAM.LIST"))
+                groups = [stream.get("cluster", {}) for stream in listed["streams"]]
+                return not listed.get("missing") and all(
+                    group.get("leader") and all(one["current"] for one in group.get("replicas", ()))
+                    for group in groups
+                )
+
+            await eventually(current, FORMS_S)
+        self._killed.clear()
 
 
 def client_of(server: EmbeddedServer, name: str, *, patience_s: float = FORMS_S) -> JetStreamBroker:

@@ -7,7 +7,7 @@ import contextlib
 import os
 import signal
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 
 import psutil
@@ -74,6 +74,14 @@ async def started(client: JetStreamBroker) -> AsyncIterator[JetStreamBroker]:
         yield client
     finally:
         await client.stop()
+
+
+def files_in(folder: Path) -> Iterator[tuple[Path, int, bytes]]:
+    """Each file with its mode and content. A running server may remove some meanwhile."""
+    for parent, _, found in os.walk(folder):
+        for path in (Path(parent, name) for name in found):
+            with contextlib.suppress(FileNotFoundError):
+                yield path, path.stat().st_mode, path.read_bytes()
 
 
 async def freeze(pid: int) -> None:

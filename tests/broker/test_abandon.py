@@ -57,8 +57,8 @@ def test_an_abandon_drops_verdicts_that_wait_for_a_connection(
 
             await eventually(applied)
             successor = await peer.attach(shared(), 2)
-            back = await peer.fetch(successor, 5, 0.3)
-            assert bodies(back) == ([] if abandons or verdict == Done() else ["a"])
+            back = [] if abandons or verdict == Done() else ["a"]
+            assert bodies(await peer.fetch(successor, 5, 10.0 if back else 0.3)) == back
             if abandons:
                 assert await peer.reclaim(shared()) == 1
                 assert bodies(await peer.fetch(successor, 5, 5.0)) == ["a"]

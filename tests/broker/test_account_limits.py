@@ -177,14 +177,15 @@ def test_the_second_reader_of_a_paused_mailbox_pauses_between_pulls(tmp_path, mo
             await client._api.call(verb, {"pause_until": later})
             await send(client, shared(), "a")
             readers = [await client.attach(shared(), 0) for _ in range(2)]
-            await asyncio.gather(*(client.fetch(one, 10, 0.6) for one in readers))
-            assert sum(one._number for one in readers) < 20
+            while "broker_pull_refused" not in [line["event"] for line in logs]:
+                before = sum(one._number for one in readers)
+                await asyncio.gather(*(client.fetch(one, 10, 0.6) for one in readers))
+                assert sum(one._number for one in readers) - before < 20
             await client._api.call(verb)
             assert bodies(await client.fetch(readers[1], 10, 5.0)) == ["a"]
 
     with capture_logs() as logs:
-        asyncio.run(play())
-    assert "broker_pull_refused" in [line["event"] for line in logs]
+        asyncio.run(asyncio.wait_for(play(), 30))
 
 
 class ShortListing(NatsConnection):

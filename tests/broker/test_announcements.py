@@ -231,6 +231,7 @@ def test_an_expired_pull_is_sent_again(
     runner: asyncio.Runner, real: Real, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(announcements, "_PULL", {"expires": 50_000_000})
+    monkeypatch.setattr(announcements, "SILENT_BEATS", 1000)  # a slow server is not a silent one
 
     async def play() -> None:
         async with scene_on(real) as scene:

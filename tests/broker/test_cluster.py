@@ -29,11 +29,11 @@ from tests.broker.real import (
     box,
     done,
     eventually,
+    files_in,
     freeze,
     send,
     serving,
     shared,
-    until,
 )
 
 MESSAGES = 200
@@ -44,11 +44,18 @@ STOPPED_S = 16.0
 
 
 @pytest.fixture(scope="module")
-def cluster(runner: asyncio.Runner, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def started(runner: asyncio.Runner, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path_factory.mktemp("cluster"))
     runner.run(cluster.start())
     yield cluster
     runner.run(cluster.stop())
+
+
+@pytest.fixture
+def cluster(runner: asyncio.Runner, started: Cluster) -> Cluster:
+    """The module's cluster, once it has recovered from the kills of earlier tests."""
+    runner.run(started.recovered())
+    return started
 
 
 @pytest.mark.certifies(9)
@@ -256,19 +263,14 @@ def test_a_node_without_data_dials_the_members(
 
 
 @pytest.mark.certifies(5, 9)
-def test_the_secret_is_on_no_command_line_and_in_no_file(
-    runner: asyncio.Runner, cluster: Cluster
-) -> None:
-    runner.run(until(lambda: all(server.ready for server in cluster.servers), 30.0))
+def test_the_secret_is_on_no_command_line_and_in_no_file(cluster: Cluster) -> None:
     derived = membership(ClusterSettings(peers=("a:1",), secret=SECRET), "n").route_password
     for server in cluster.servers:
         assert server.pid is not None
         command = " ".join(psutil.Process(server.pid).cmdline())
         assert SECRET not in command and derived not in command
-    for path in cluster.folder.rglob("*"):
-        if path.is_file():
-            held = path.read_bytes()
-            assert SECRET.encode() not in held and derived.encode() not in held, path
+    for path, _, held in files_in(cluster.folder):
+        assert SECRET.encode() not in held and derived.encode() not in held, path
     member = membership(ClusterSettings(peers=("a:1",), secret=SECRET), "n")
     assert SECRET not in repr(member) and SECRET not in repr(member.settings)
 
@@ -297,7 +299,6 @@ def test_a_server_with_a_duplicate_name_is_refused_before_it_starts(
     """This happens when a node file is copied together with its id."""
 
     async def play() -> None:
-        await until(lambda: cluster.servers[0].ready)
         (port,) = free_ports(1)
         settings = ClusterSettings(name="test", port=port, peers=cluster.peers, secret=SECRET)
         namesake = membership(settings, "node-1")

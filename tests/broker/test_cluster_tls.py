@@ -112,11 +112,8 @@ def test_a_leaf_connects_only_to_members_of_its_authority(
 
 
 @needs_openssl
-def test_a_leaf_with_tls_sends_nothing_in_plain_text(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_leaf_with_tls_sends_nothing_in_plain_text(tmp_path: Path) -> None:
     """A server that answers in plain text receives only the start of a TLS handshake."""
-    monkeypatch.setattr(opening, "CLUSTER_S", 1.0)
     received: list[bytes] = []
 
     async def listen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -128,9 +125,11 @@ def test_a_leaf_with_tls_sends_nothing_in_plain_text(
         ca = str(Authority(tmp_path, "ours").ca)
         async with await asyncio.start_server(listen, "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
-            with pytest.raises(Unavailable, match="no connection to a member"):
-                await Hub(tmp_path).leaf("edge", port=port, ca=ca)
-        assert received and all(data[:1] == b"\x16" for data in received), "no handshake"
+            connecting = asyncio.create_task(Hub(tmp_path).leaf("edge", port=port, ca=ca))
+            await until(lambda: any(received))
+            assert connecting.cancel(), "the leaf connected"
+            await asyncio.wait({connecting})
+        assert {data[:1] for data in received if data} == {b"\x16"}, "no handshake"
 
     asyncio.run(asyncio.wait_for(play(), 60))
 

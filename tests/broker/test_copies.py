@@ -73,7 +73,7 @@ def test_a_copy_continues_when_a_kill_has_set_its_source_back(
             await client.ensure(box())
             await client.ensure(AUDIT)
             (state,) = tmp_path.rglob(f"obs/{source}")
-            shutil.copytree(state, saved)
+            shutil.copytree(state, saved, ignore=shutil.ignore_patterns("*.tmp"))
             await send(client, box(), *"abcde")
             last = await client._topology.last_sequence(names.AGENT)
             await client._copies.wait_until_copied(topics.digest(AUDIT), last)

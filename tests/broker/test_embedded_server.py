@@ -24,7 +24,15 @@ from crewlet.broker.server.config import ServerPlan, configuration
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import StreamSettings
 from crewlet.errors import BrokerRefused, NodeRefused
-from tests.broker.real import Real, box, serving, until
+from tests.broker.real import Real, box, files_in, serving, until
+
+_earlier: list[psutil.Process] = []
+
+
+@pytest.fixture(autouse=True)
+def _note_earlier_children() -> None:
+    """For example, multiprocessing's resource tracker runs until the process ends."""
+    _earlier[:] = psutil.Process().children()
 
 
 def _listening(pid: int) -> list[tuple[str, int]]:
@@ -61,11 +69,11 @@ def test_the_secret_is_on_no_command_line_in_no_environment_and_in_no_file(tmp_p
             await client.ensure(box())
             await client.publish(box().topic, b"x", message_id="x")
             await client.stop()
-            files = [path for path in tmp_path.rglob("*") if path.is_file()]
+            files = list(files_in(tmp_path))
             assert files
-            for path in files:
-                assert secret.encode() not in path.read_bytes(), path
-                assert stat.S_IMODE(path.stat().st_mode) & 0o077 == 0, path
+            for path, mode, held in files:
+                assert secret.encode() not in held, path
+                assert mode & 0o077 == 0, path
             assert stat.S_IMODE((tmp_path / server_files.RUN).stat().st_mode) == 0o700
 
     asyncio.run(play())
@@ -242,10 +250,11 @@ def test_a_start_that_is_cancelled_as_it_ends_leaves_no_process(tmp_path: Path) 
 
 
 def _children() -> list[str]:
+    """The running children, without those that earlier tests of this process left."""
     return [
         child.name()
         for child in psutil.Process().children()
-        if child.status() != psutil.STATUS_ZOMBIE
+        if child not in _earlier and child.status() != psutil.STATUS_ZOMBIE
     ]
 
 

@@ -97,7 +97,7 @@ def test_a_full_disk_loses_nothing_and_ends_when_there_is_room(small_disk: Path)
             assert real.server.pid != first
             seen: list[bytes] = []
             attachment = await client.attach(box(), 1)
-            while taken := list(await client.fetch(attachment, 100, 1.0)):
+            while taken := list(await client.fetch(attachment, 100, 1 if b"after" in seen else 10)):
                 seen += [delivery.body[:8] for delivery in taken]
                 await client.settle(done(taken))
             kept = [b"%08d" % number for number in range(stored)]

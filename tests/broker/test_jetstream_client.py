@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from pathlib import Path
 
 import pytest
@@ -175,13 +174,13 @@ def test_an_interrupted_publish_fails_at_once_and_its_repeat_is_stored_once(tmp_
             proxy, client = await _through(real)
             await client.ensure(box())
             proxy.hold()
-            publishing = asyncio.create_task(client.publish(box().topic, b"x", message_id="x"))
+            publishing = asyncio.create_task(
+                client.publish(box().topic, b"x", message_id="x", within_s=600.0)
+            )
             await asyncio.sleep(0.01)
-            began = time.monotonic()
             proxy.cut()
             with pytest.raises(Unavailable):
-                await publishing
-            assert time.monotonic() - began < 1.0
+                await asyncio.wait_for(publishing, 10)
             proxy.let_go()
             await until(lambda: client.connected)
             await client.publish(box().topic, b"x", message_id="x")

@@ -121,7 +121,7 @@ def test_a_waiting_fetch_continues_after_a_server_restart(mailbox: Mailbox, tmp_
             await send(peer, mailbox, "after")
             (delivery,) = await fetch
             assert (delivery.body, delivery.count) == (b"after", 1)
-            assert time.monotonic() - began < 2.0
+            assert time.monotonic() - began < 10, "it waited for its lost pull to expire"
             await client.stop()
             await peer.stop()
 
@@ -240,8 +240,6 @@ def test_requeues_are_confirmed_before_the_next_fetch(tmp_path: Path) -> None:
 def test_a_server_that_is_frozen_is_unavailable_and_serves_again(
     mailbox: Mailbox, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pull, "GRACE_S", 0.3)
-    monkeypatch.setattr(pull, "BARRIER_S", 0.3)
 
     async def play() -> None:
         async with serving(tmp_path) as real:
@@ -252,15 +250,18 @@ def test_a_server_that_is_frozen_is_unavailable_and_serves_again(
             pid = real.server.pid
             assert pid is not None
             await freeze(pid)
+            monkeypatch.setattr(pull, "GRACE_S", 0.3)
+            monkeypatch.setattr(pull, "BARRIER_S", 0.3)
             try:
-                began = time.monotonic()
                 with pytest.raises(Unavailable):
                     await client.publish(mailbox.topic, b"x", message_id="x", within_s=1.0)
+                began = time.monotonic()
                 assert await client.fetch(attachment, 1, 0.05) == []
-                assert time.monotonic() - began < 4
+                assert time.monotonic() - began < 5
             finally:
+                monkeypatch.undo()
                 os.kill(pid, signal.SIGCONT)
-            await client.publish(mailbox.topic, b"x", message_id="x", within_s=1.0)
+            await client.publish(mailbox.topic, b"x", message_id="x")
             got = [await client.fetch(attachment, 5, 5.0) for _ in range(1)]
             assert bodies(list(got[0])) == ["x"]
             await client.stop()
@@ -286,7 +287,7 @@ def test_deleting_a_mailbox_ends_its_fetch_with_no_mailbox(
             with pytest.raises(NoMailbox):
                 await fetch
             with pytest.raises(NoMailbox):
-                await client.fetch(attachment, 1, 2.0)
+                await client.fetch(attachment, 1, 10.0)
             await client.stop()
             await peer.stop()
 

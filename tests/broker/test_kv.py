@@ -17,7 +17,7 @@ from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.store import JetStreamStore
 from crewlet.coordination.store import CHANNELS, CLAIMS, LEDGER, Bucket, Conflict, Entry
 from crewlet.errors import StoreUnavailable
-from tests.broker.real import connected, freeze, serving
+from tests.broker.real import connected, freeze, serving, until
 
 
 class _LossyApi(Api):
@@ -150,8 +150,6 @@ def test_a_list_leaves_no_consumer_behind(tmp_path: Path) -> None:
 def test_a_frozen_server_raises_store_unavailable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kv, "WAIT_S", 0.4)
-    monkeypatch.setattr(kv, "TRY_S", 0.2)
 
     async def play() -> None:
         async with serving(tmp_path) as real:
@@ -160,6 +158,8 @@ def test_a_frozen_server_raises_store_unavailable(
             revision = await client.store.put(LEDGER, "k", b"a")
             assert real.server.pid is not None
             await freeze(real.server.pid)
+            monkeypatch.setattr(kv, "WAIT_S", 0.4)
+            monkeypatch.setattr(kv, "TRY_S", 0.2)
             try:
                 for verb in (
                     client.store.get(LEDGER, "k"),
@@ -170,7 +170,9 @@ def test_a_frozen_server_raises_store_unavailable(
                     with pytest.raises(StoreUnavailable):
                         await verb
             finally:
+                monkeypatch.undo()
                 await real.restart()
+            await until(lambda: client.connected)
             await client.store.put(LEDGER, "k", b"c")
             await client.stop()
 

@@ -20,7 +20,7 @@ from crewlet.broker.jetstream.store import JetStreamStore
 from crewlet.broker.jetstream.streams import ABILITIES
 from crewlet.coordination.store import LEASES, LEDGER, Conflict, Store
 from crewlet.errors import BrokerRefused, StoreUnavailable
-from tests.broker.real import connected, freeze, serving
+from tests.broker.real import connected, freeze, serving, until
 
 Then = Callable[[], Awaitable[object]]
 
@@ -176,8 +176,6 @@ def test_a_hundred_seats_complete_at_once(tmp_path: Path) -> None:
 def test_a_frozen_server_raises_store_unavailable(
     keys: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kv, "WAIT_S", 0.6)
-    monkeypatch.setattr(kv, "TRY_S", 0.2)
 
     async def play() -> None:
         async with serving(tmp_path) as real:
@@ -186,11 +184,15 @@ def test_a_frozen_server_raises_store_unavailable(
             fence = await taken(client.store)
             assert real.server.pid is not None
             await freeze(real.server.pid)
+            monkeypatch.setattr(kv, "WAIT_S", 0.6)
+            monkeypatch.setattr(kv, "TRY_S", 0.2)
             try:
                 with pytest.raises(StoreUnavailable):
                     await client.store.record(LEDGER, rows(keys), fence)
             finally:
+                monkeypatch.undo()
                 await real.restart()
+            await until(lambda: client.connected)
             there = await recorded(client.store)
             assert there in ({}, rows(keys))
             if not there:

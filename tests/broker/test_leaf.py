@@ -20,7 +20,7 @@ from crewlet.broker.server import files as server_files
 from crewlet.coordination.store import LEASES, Conflict
 from tests.broker.cluster import SECRET, answered
 from tests.broker.leaves import LEAF_SECRET, Hub, hub_with
-from tests.broker.real import bodies, box, done, emptied, send, shared, until, work
+from tests.broker.real import bodies, box, done, emptied, files_in, send, shared, until, work
 from tests.broker.servers import Proxy
 
 
@@ -106,11 +106,9 @@ def test_leaf_and_member_listen_on_loopback_and_expose_no_secret(tmp_path: Path)
                     if one.status == psutil.CONN_LISTEN
                 ]
                 assert set(listening) == {"127.0.0.1"}
-            for path in tmp_path.rglob("*"):
-                if path.is_file():
-                    held = path.read_bytes()
-                    assert LEAF_SECRET.encode() not in held, path
-                    assert path.stat().st_mode & 0o077 == 0, path
+            for path, mode, held in files_in(tmp_path):
+                assert LEAF_SECRET.encode() not in held, path
+                assert mode & 0o077 == 0, path
 
     asyncio.run(asyncio.wait_for(play(), 60))
 
@@ -132,8 +130,8 @@ def test_an_abandoned_pull_requeues_what_it_still_receives(tmp_path: Path, fence
             after = await new.attach(mailbox, 2)
             await new.reclaim(mailbox)
             await send(new, mailbox, "a", "b")
-            came = list(await new.fetch(after, 5, 1.5))
-            came += list(await new.fetch(after, 5, 1.0)) if len(came) < 2 else []
+            came = list(await new.fetch(after, 5, 10.0))
+            came += list(await new.fetch(after, 5, 10.0)) if len(came) < 2 else []
             # A requeued message may arrive behind one that went to the new pull directly.
             assert sorted(bodies(came)) == ["a", "b"]
             await leaving

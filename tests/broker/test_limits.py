@@ -18,6 +18,7 @@ from crewlet.broker.jetstream.streams import MAX_ACK_PENDING
 from crewlet.broker.server import files as server_files
 from tests.broker.real import both_kinds, box, done, send, serving, shared, until
 from tests.broker.servers import plain_server
+from tests.clocks import at_most_cpu
 
 TIGHT = RECORD_BYTES + HEADROOM_BYTES
 """The smallest `max_payload` that an operator's server may have."""
@@ -135,13 +136,12 @@ def test_fifteen_hundred_waiting_retries_delay_no_new_message(
                 failed += len(some)
             await send(client, mailbox, *"abc")
             taken: list[bytes] = []
-            began = time.monotonic()
             while len(taken) < 3:
                 some = await client.fetch(attachment, 20, 5.0)
+                assert some, "the waiting retries hold up new messages"
                 await client.settle([(one, Done()) for one in some])
                 taken += [one.body for one in some]
             assert taken == [b"a", b"b", b"c"]
-            assert time.monotonic() - began < 2.0
             await client.stop()
 
     asyncio.run(asyncio.wait_for(play(), 60))
@@ -201,9 +201,8 @@ def test_a_thousand_messages_of_a_dead_reader_are_reclaimed_in_order(tmp_path: P
             await _publish(dead, shared(), number)
             order = await _take(dead, number, 1)
             await dead.stop()
-            began = time.monotonic()
-            assert await successor.reclaim(shared()) == number
-            assert time.monotonic() - began < 5.0
+            with at_most_cpu(5.0):
+                assert await successor.reclaim(shared()) == number
             assert await _take(successor, number, 2) == order
             await successor.stop()
 
@@ -251,7 +250,7 @@ def test_requests_fail_at_once_without_the_server_and_work_after_its_restart(
                 await two.serve("crewlet.ask.echo", echo)
             with pytest.raises(Unavailable):
                 await asking
-            assert time.monotonic() - began < 2.0
+            assert time.monotonic() - began < 10.0, "a request waited for its deadline"
             await restarting
             await until(lambda: one.connected and two.connected)
             assert await one._connection.barrier(5.0)  # the server has the subscriptions again

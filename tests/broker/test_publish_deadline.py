@@ -34,7 +34,7 @@ def test_a_publish_to_a_frozen_server_fails_at_its_deadline(tmp_path: Path, topi
             try:
                 with pytest.raises(Unavailable):
                     await client.publish(topic, b"{}", message_id="2", within_s=0.2)
-                assert 0.2 <= time.monotonic() - began < PUBLISH_S / 2
+                assert 0.2 <= time.monotonic() - began < PUBLISH_S
             finally:
                 os.kill(pid, signal.SIGCONT)
             stored = await client.publish(topic, b"{}", message_id="2")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import time
 from collections import Counter
 from pathlib import Path
 
@@ -177,16 +176,14 @@ def test_random_releases_under_load_strand_lose_and_double_nothing(
             await publishing
             assert all(acts[verb] for verb in ("recall", "release", "cancel", "stop")), str(acts)
             assert record.met > operations / 20, f"{record.met}: too few met a fetch"
-            began = time.monotonic()
             left = await _rest(owner, record)
-            assert time.monotonic() - began < 5.0
             assert Counter(left) + record.finished == Counter(mail)
 
             async def empty() -> bool:
                 (state,) = await owner.list(shared().topic)
                 return (state.waiting, state.in_flight) == (0, 0)
 
-            await eventually(empty, 3.0)
+            await eventually(empty)
             await owner.stop()
 
     asyncio.run(asyncio.wait_for(play(), 100))

@@ -106,7 +106,7 @@ def test_positions_reused_after_a_lost_tail_are_delivered(tmp_path: Path, writte
             try:
                 await owner.ensure(box())
                 attachment = await owner.attach(box(), 1)
-                shutil.copytree(store, synced)
+                shutil.copytree(store, synced, ignore=shutil.ignore_patterns("*.tmp"))
                 await send(owner, box(), "a", "b", "c")
                 lost = list(await owner.fetch(attachment, 5, 5.0))
                 assert bodies(lost) == ["a", "b", "c"]

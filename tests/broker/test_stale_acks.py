@@ -26,7 +26,7 @@ def test_acking_deleted_messages_leaves_the_stored_ones(
             for text in ("worked", "held", "held too", "waits"):
                 await client.publish(shared().topic, text.encode(), message_id=text)
             attachment = await client.attach(shared(), 1)
-            worked, *held = await client.fetch(attachment, 3, 1.0)
+            worked, *held = await client.fetch(attachment, 3, 10.0)
             await client.settle([(worked, Done())])
             await client.release(attachment)
             real_info = client._mailboxes.info
@@ -39,7 +39,7 @@ def test_acking_deleted_messages_leaves_the_stored_ones(
                 patch.setattr(client._mailboxes, "info", one_more)
                 assert await client.reclaim(shared()) == len(held)
             again = await client.attach(shared(), 2)
-            deliveries = await client.fetch(again, 5, 1.0)
+            deliveries = await client.fetch(again, 5, 10.0)
             assert [d.body for d in deliveries] == [b"held", b"held too", b"waits"]
             assert [d.count for d in deliveries] == [2, 2, 1]
 
