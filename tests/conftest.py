@@ -1,8 +1,10 @@
-"""Setup for all tests: signals, the import path, and the plugin of tests/certified."""
+"""Setup for all tests: signals, the import path, seeds, and the plugin of tests/certified."""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import random
 import signal
 import sys
 from collections.abc import Iterator
@@ -10,6 +12,8 @@ from pathlib import Path
 
 import pytest
 import structlog
+from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 # A shell starts background jobs with SIGINT ignored. The nodes that tests start would inherit
 # that, and ignore the SIGINT that a test sends them.
@@ -19,8 +23,23 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 # `pytest` alone does not put the repository's own folder on the path; `python -m pytest` does.
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from crewlet import logs
+from crewlet import logs, redaction
 from tests.certified import plugin
+
+# The settings of each test inherit from this profile. A worker can stall for seconds, so no
+# example has a time limit.
+settings.register_profile(
+    "repeatable",
+    derandomize=True,
+    database=None,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+)
+settings.load_profile("repeatable")
+
+# Hypothesis also draws the literals of all imported modules, even when derandomized. The examples
+# of a test would depend on the tests that its worker ran before. There is no setting for this.
+providers._get_local_constants = lambda: providers._local_constants
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -29,6 +48,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     plugin.configure(config)
+    logs.use_standard_logging()
+    if config.getoption("markexpr") != "long":
+        os.environ.setdefault("PYTHONHASHSEED", "0")  # for the workers and other child processes
 
 
 @pytest.fixture(scope="module")
@@ -39,10 +61,25 @@ def runner() -> Iterator[asyncio.Runner]:
 
 
 @pytest.fixture(autouse=True)
+def _seeded_random(request: pytest.FixtureRequest) -> None:
+    """The product takes the jitter of its retries from the global generator."""
+    random.seed(request.node.nodeid)
+
+
+@pytest.fixture(autouse=True)
 def _logging_of_an_unconfigured_program() -> Iterator[None]:
     """Undo a test's logging setup, which would send the logs of later tests to their stdout."""
     before = structlog.is_configured()
     yield
-    if structlog.is_configured() and not before:
+    if not before:
         structlog.reset_defaults()
         logs.use_standard_logging()
+
+
+@pytest.fixture(autouse=True)
+def _no_secrets_of_other_tests() -> Iterator[None]:
+    """A process hides each secret for life, also where a later test uses it as an ordinary word."""
+    before = set(redaction._registered)
+    yield
+    redaction._registered.intersection_update(before)
+    logs._printed.clear()

@@ -24,6 +24,7 @@ from crewlet.sources import Notification, Skip, parse
 from crewlet.sources.body import RULE
 from crewlet.sources.generic_rule import PATHS, Rule, written
 from crewlet.sources.skip_reasons import PHRASES
+from tests.clocks import at_most_cpu
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 CASES = [
@@ -75,7 +76,7 @@ def outer_post(value: Any) -> Any:
 
 @pytest.mark.certifies(118, 119)
 @pytest.mark.field("C31")
-@settings(max_examples=500, deadline=500)
+@settings(max_examples=500)
 @given(st.data())
 def test_t20_a_mutated_payload_is_read_or_skipped(data: st.DataObject) -> None:
     vendor, _, value = data.draw(st.sampled_from(CASES))
@@ -98,7 +99,7 @@ def test_t20_a_mutated_payload_is_read_or_skipped(data: st.DataObject) -> None:
         assert sources.verify(vendor, sent, content, b"secret") is False
 
 
-@settings(max_examples=150, deadline=500)
+@settings(max_examples=150)
 @given(st.sampled_from(CASES), st.data())
 def test_t20_damaged_bytes_are_read_or_skipped(case: Any, data: st.DataObject) -> None:
     vendor, _, value = case
@@ -217,13 +218,12 @@ def test_t20_a_text_of_megabytes_is_parsed_quickly(vendor: str, piece: str) -> N
         value["data"]["post"]["message"] = text
         value = outer_post(value)
     body = msgspec.json.encode(value)
-    start = time.process_time()
-    for one in parse(vendor, chats.JSON, body):
-        assert_sound(one, vendor)
-    sources.published(vendor, body)
-    sources.published(vendor, text.encode())
-    sources.delivery_key(vendor, chats.JSON, body)
-    assert time.process_time() - start < 1.0
+    with at_most_cpu(1.0):
+        for one in parse(vendor, chats.JSON, body):
+            assert_sound(one, vendor)
+        sources.published(vendor, body)
+        sources.published(vendor, text.encode())
+        sources.delivery_key(vendor, chats.JSON, body)
 
 
 @pytest.mark.long

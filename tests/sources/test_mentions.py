@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from crewlet.sources.mentions import MAX_MENTIONS, added, mentions
+from tests.clocks import at_most_cpu
 
 
 @pytest.mark.parametrize(
@@ -104,10 +103,8 @@ def test_a_login_in_code_or_quotes_is_not_a_mention(login: str, frame: str) -> N
 )  # fmt: skip
 def test_t20_the_worst_texts_are_read_in_bounded_time(piece: str) -> None:
     text = "@z " + piece * (1_000_000 // len(piece))
-    start = time.process_time()
-    mentions(text)
-    assert time.process_time() - start < 1.0
+    with at_most_cpu(1.0):
+        mentions(text)
     ragged = "".join("`" * (n % 400) + "@b " for n in range(1500))
-    start = time.process_time()
-    mentions(ragged)
-    assert time.process_time() - start < 1.0
+    with at_most_cpu(1.0):
+        mentions(ragged)

@@ -14,13 +14,14 @@ from hypothesis import strategies as st
 from oddities import ODD, ODD_VALUES, assert_sound, mutate, places
 
 from crewlet.sources import Notification, parse
+from tests.clocks import at_most_cpu
 
 PAYLOADS = {name: own.body(name) for name in own.own_names()}
 
 
 @pytest.mark.certifies(118, 119)
 @pytest.mark.field("C31")
-@settings(max_examples=400, deadline=500)
+@settings(max_examples=400)
 @given(st.data())
 def test_t20_a_mutated_payload_is_read_or_skipped(data: st.DataObject) -> None:
     name = data.draw(st.sampled_from(sorted(PAYLOADS)))
@@ -35,7 +36,7 @@ def test_t20_a_mutated_payload_is_read_or_skipped(data: st.DataObject) -> None:
         assert_sound(one)
 
 
-@settings(max_examples=200, deadline=500)
+@settings(max_examples=200)
 @given(st.sampled_from(sorted(PAYLOADS)), st.data())
 def test_t20_damaged_bytes_are_read_or_skipped(name: str, data: st.DataObject) -> None:
     body = bytearray(PAYLOADS[name])
@@ -69,9 +70,8 @@ def test_t20_a_6_mib_body_is_parsed_quickly() -> None:
     value["comment"]["body"] = "@a `b` <!-- > \n" * 400_000
     value["issue"]["labels"] = [{"name": f"label {n}"} for n in range(10_000)]
     body = json.dumps(value).encode()
-    start = time.process_time()
-    [read] = parse("github", own.headers("issue_comment"), body)
-    assert time.process_time() - start < 1.0
+    with at_most_cpu(1.0):
+        [read] = parse("github", own.headers("issue_comment"), body)
     assert isinstance(read, Notification)
     assert len(read.metadata["labels"]) == 100
 

@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 from oddities import DROP, ODD, ODD_VALUES, assert_sound, mutate, places
 
 from crewlet.sources import Notification, parse
+from tests.clocks import at_most_cpu
 
 OWN = vendors.own()
 BY_VENDOR = {name: vendors.own(name) for name in vendors.VENDORS}
@@ -27,7 +28,7 @@ FUZZ_SEED = 20_260_302
 
 @pytest.mark.certifies(118, 119)
 @pytest.mark.field("C31")
-@settings(max_examples=500, deadline=500)
+@settings(max_examples=500)
 @given(st.data())
 def test_t20_a_mutated_payload_is_read_or_skipped(data: st.DataObject) -> None:
     source = data.draw(st.sampled_from(OWN))
@@ -41,7 +42,7 @@ def test_t20_a_mutated_payload_is_read_or_skipped(data: st.DataObject) -> None:
         assert_sound(one, source.vendor)
 
 
-@settings(max_examples=150, deadline=500)
+@settings(max_examples=150)
 @given(st.sampled_from(OWN), st.data())
 def test_t20_damaged_bytes_are_read_or_skipped(
     source: vendors.Delivery, data: st.DataObject
@@ -163,10 +164,9 @@ def test_t20_a_body_of_megabytes_is_parsed_quickly(path: str, piece: str) -> Non
     inner[HUGE[path][-1]] = piece * (2_000_000 // len(piece))
     source = vendors.delivery(path)
     body = msgspec.json.encode(value)
-    start = time.process_time()
-    for one in parse(source.vendor, source.headers, body):
-        assert_sound(one, source.vendor)
-    assert time.process_time() - start < 1.0
+    with at_most_cpu(1.0):
+        for one in parse(source.vendor, source.headers, body):
+            assert_sound(one, source.vendor)
 
 
 @pytest.mark.long
