@@ -20,6 +20,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.node.retire import OWNER, SWEEP_S
 from crewlet.revisions.retirement import SeatRecord
 from crewlet.revisions.revision import revision_of
+from crewlet.schedule.scheduler import Scheduler
 from crewlet.turn import Suspend, Turn
 from tests.node.operated import Operated
 from tests.node.revised import DEV, FIRST, OPS, Fleet, Handler, done, text
@@ -32,6 +33,12 @@ WITHOUT = text(DEV)
 
 SLOW: Timing = scaled(ttl_s=3600.0)
 """Long leases: renewals every five seconds would dominate days of virtual time."""
+
+
+@pytest.fixture(autouse=True)
+def _hourly_scheduler(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No company here has a schedule. The scheduler's poll would be 86,400 timers a day."""
+    monkeypatch.setattr(Scheduler, "_wait", lambda *_: asyncio.sleep(HOUR_S))
 
 
 def over_days(
