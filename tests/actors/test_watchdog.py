@@ -15,9 +15,8 @@ from actors.watchdog import Watchdog
 
 async def main():
     dog = Watchdog(0.3)
-    dog.arm()
-    await asyncio.sleep(0.2)
     print("beating", flush=True)
+    dog.arm()
     time.sleep(30)
     print("never", flush=True)
 
@@ -38,10 +37,12 @@ def test_a_running_loop_does_not_trigger_and_disarm_ends_the_thread() -> None:
     calls: list[float] = []
 
     async def main() -> None:
-        dog = Watchdog(0.2, stalled=calls.append)
+        now = 0.0  # advanced by the loop, so that a busy machine does not count as a blocked loop
+        dog = Watchdog(0.2, stalled=calls.append, now=lambda: now)
         dog.arm()
         for _ in range(10):
             await asyncio.sleep(0.05)
+            now += 0.05
         dog.disarm()
         dog.disarm()
         assert "watchdog" not in {thread.name for thread in threading.enumerate()}
@@ -52,12 +53,14 @@ def test_a_running_loop_does_not_trigger_and_disarm_ends_the_thread() -> None:
 
 def test_the_watchdog_ends_when_its_loop_is_closed() -> None:
     calls: list[float] = []
-    dog = Watchdog(0.1, stalled=calls.append)
+    now = 0.0
+    dog = Watchdog(0.1, stalled=calls.append, now=lambda: now)
 
     async def main() -> None:
         dog.arm()
 
     asyncio.run(main())
+    now = 100.0
     watching = dog._thread
     assert watching is not None
     watching.join(timeout=10)
@@ -67,17 +70,17 @@ def test_the_watchdog_ends_when_its_loop_is_closed() -> None:
 def test_a_single_clock_jump_does_not_trigger_the_watchdog() -> None:
     """A process resumed after SIGSTOP sees the same: the first check finds an old heartbeat."""
     calls: list[float] = []
-    jumped = threading.Event()
-    base = [0.0]
+    lags = [100.0, 0.0, 100.0, 0.0]
+
+    def now() -> float:
+        checking = threading.current_thread().name == "watchdog"
+        return lags.pop(0) if checking and lags else 0.0
 
     async def main() -> None:
-        loop = asyncio.get_running_loop()
-        dog = Watchdog(0.5, stalled=calls.append, now=lambda: loop.time() + base[0])
+        dog = Watchdog(0.1, stalled=calls.append, now=now)
         dog.arm()
-        await asyncio.sleep(0.15)
-        base[0] = 100.0
-        jumped.set()
-        await asyncio.sleep(0.5)
+        while lags and not calls:
+            await asyncio.sleep(0.01)
         dog.disarm()
 
     asyncio.run(main())

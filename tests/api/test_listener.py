@@ -18,6 +18,7 @@ from crewlet.node.dashboard_lines import dashboard_lines
 from crewlet.node.foreground import _settings
 from crewlet.web import WebServer
 from tests.api.served import bearer, close_code, listening, on_a_port, token
+from tests.clocks import run_on_idle_time
 
 
 def stream(node, headers):
@@ -91,7 +92,7 @@ def test_the_head_timer_does_not_cut_a_websocket(monkeypatch):
         finally:
             await server.stop()
 
-    asyncio.run(main())
+    run_on_idle_time(main())
 
 
 def test_a_taken_default_port_is_replaced_and_a_chosen_one_is_refused(monkeypatch):

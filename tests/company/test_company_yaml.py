@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from crewlet.company import check_text, parse_company
@@ -17,6 +15,7 @@ from crewlet.company.yaml import (
     Text,
     read_yaml,
 )
+from tests.clocks import at_most_cpu
 
 COMPANY = "name: Octo\nroles:\n  - name: Dev\n"
 
@@ -118,17 +117,15 @@ def test_t29_a_small_file_cannot_unfold_into_a_huge_one() -> None:
     levels = ["a0: &a0 [x, x, x, x, x, x, x, x, x]"]
     for level in range(1, 30):
         levels.append(f"a{level}: &a{level} [" + ", ".join([f"*a{level - 1}"] * 9) + "]")
-    started = time.monotonic()
-    assert any("aliases add more than" in message for message in messages("\n".join(levels)))
-    assert time.monotonic() - started < 2
+    with at_most_cpu(2):
+        assert any("aliases add more than" in message for message in messages("\n".join(levels)))
 
 
 @pytest.mark.parametrize("opening", ["[", "{a: ", "- ", "? "])
 def test_t29_depth_is_bounded_before_anything_recurses(opening: str) -> None:
-    started = time.monotonic()
-    found = messages(opening * (2**20 // len(opening)))
-    assert found and "deeper than 50" in found[0] + "deeper than 50" * (opening == "? ")
-    assert time.monotonic() - started < 10
+    with at_most_cpu(10):
+        found = messages(opening * (2**20 // len(opening)))
+        assert found and "deeper than 50" in found[0] + "deeper than 50" * (opening == "? ")
 
 
 def test_depth_counts_through_aliases() -> None:

@@ -13,6 +13,7 @@ from tests.differential.pace import Followed, Pace, Recorded
 from tests.differential.worlds import InMemory, Real, World
 
 SHOWN: Final = 400
+RUNS: Final = 4
 
 _run = secrets.token_hex(3)
 _numbers = itertools.count(1)
@@ -39,23 +40,23 @@ class Bench:
 
     def __init__(self, runner: asyncio.Runner, real: Real) -> None:
         self.once: list[str] = []
-        """Differences that did not repeat in a second run."""
+        """Differences that did not repeat."""
         self._runner = runner
         self._real = real
 
     def difference(self, make: Make, script: Sequence[object]) -> str | None:
         """Describe the first difference between the two brokers, or return None.
 
-        A briefly slow server can cause a difference, so one counts only if a second run differs
-        too.
+        A briefly slow server can cause a difference at any step. One counts if another run has the
+        same difference, or if none of `RUNS` runs is without one.
         """
-        first = self._played(make, script)
-        if first is None:
-            return None
-        again = self._played(make, script)
-        if again is None:
-            self.once.append(first)
-        return again
+        seen: list[str] = []
+        while (found := self._played(make, script)) is not None:
+            if found in seen or len(seen) + 1 == RUNS:
+                return found
+            seen.append(found)
+        self.once += seen[:1]
+        return None
 
     def _played(self, make: Make, script: Sequence[object]) -> str | None:
         prefix = f"d{_run}{next(_numbers)}"

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import pytest
 
-from actors.delivery import Delivery, Requeue
+from actors.delivery import Delivery, Requeue, Retry
 from crewlet.broker.memory.mailbox import Held, MemoryMailbox
 from tests.differential import port_play
 from tests.differential.differ import Bench
@@ -53,7 +53,7 @@ FAULTS: Final[dict[str, tuple[str, Callable[..., Any], Script]]] = {
     "a retry does not wait": (
         "retry",
         _at_once,
-        PORT["a retry takes what is queued out of the queue"],
+        (*TWO, Fetch(0, 1, 0), say(0, (0, Retry(60.0))), Fetch(0, 2, 0)),
     ),
     "deliveries are not counted on": (
         "_hand_out",

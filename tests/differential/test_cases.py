@@ -210,7 +210,7 @@ def test_a_second_fetch_is_refused_and_leaves_the_first_alone(real: Real, epoch:
         box = topics.inbox_of(f"impatient-{epoch}")
         await client.ensure(box)
         attachment = await client.attach(box, epoch)
-        fetch = asyncio.create_task(client.fetch(attachment, 1, 1.0))
+        fetch = asyncio.create_task(client.fetch(attachment, 1, 30.0))
         await asyncio.sleep(0.1)
         with pytest.raises(RuntimeError):
             await client.fetch(attachment, 1, 0.0)

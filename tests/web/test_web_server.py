@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import time
 
 import pytest
 from web_edge import head, node, signed, until
 
 from crewlet.errors import NodeRefused
 from crewlet.web import Limits, WebServer, make_app
+from tests.clocks import run_on_idle_time
 
 BODY = b'{"action":"opened"}'
 SMALL = Limits(body_bytes=1000, body_s=0.3)
@@ -29,7 +29,7 @@ class TestSizes:
                 writer.close()
                 assert n.edge.accepted == []
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_the_largest_body_is_taken_and_one_byte_more_is_not(self) -> None:
         async def play() -> None:
@@ -38,7 +38,7 @@ class TestSizes:
                 assert (await n.post(body)).status_code == 202
                 assert (await n.post(body + b" ")).status_code == 413
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_chunks_are_counted(self) -> None:
         async def play() -> None:
@@ -55,7 +55,7 @@ class TestSizes:
                 )
                 assert b" 202 " in answer
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_a_body_shorter_than_its_content_length_is_not_published(self) -> None:
         async def play() -> None:
@@ -68,7 +68,7 @@ class TestSizes:
                 assert (await n.post(BODY)).status_code == 202
                 assert len(n.edge.accepted) == 1
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_a_body_longer_than_its_content_length_is_truncated(self) -> None:
         async def play() -> None:
@@ -77,7 +77,7 @@ class TestSizes:
                 answer = await n.raw(start + BODY)
                 assert b" 401 " in answer.split(b"\r\n")[0] and n.edge.accepted == []
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_broken_chunks_publish_nothing(self) -> None:
         async def play() -> None:
@@ -85,7 +85,7 @@ class TestSizes:
                 answer = await n.raw(head(BODY, "transfer-encoding: chunked") + b"zz\r\n" + BODY)
                 assert b" 400 " in answer.split(b"\r\n")[0] and n.edge.accepted == []
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     @pytest.mark.parametrize(
         ("data", "status"),
@@ -105,7 +105,7 @@ class TestSizes:
                 assert answer.split(b" ")[1] == status and b'{"error":' in answer
                 assert (await n.client.get("/health")).status_code == 200
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
 
 class TestSlowClients:
@@ -117,9 +117,9 @@ class TestSlowClients:
                 slow = [await n.connect() for _ in range(200)]
                 for _, writer in slow:
                     writer.write(b"POST /webhooks/github HTTP/1.1\r\nhost: a\r\n")
-                started = time.monotonic()
+                started = asyncio.get_running_loop().time()
                 assert (await n.post(BODY)).status_code == 202
-                assert time.monotonic() - started < 0.5
+                assert asyncio.get_running_loop().time() - started < 0.5
 
                 async def trickle(writer: asyncio.StreamWriter) -> None:
                     while True:
@@ -136,7 +136,7 @@ class TestSlowClients:
                 for _, writer in slow:
                     writer.close()
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_a_second_head_is_bounded_like_the_first(self) -> None:
         async def play() -> None:
@@ -145,15 +145,15 @@ class TestSlowClients:
                 writer.write(b"GET /health HTTP/1.1\r\nhost: a\r\n\r\n")
                 assert b" 200 " in await reader.readline()
                 writer.write(b"GET /hea")
-                started = time.monotonic()
+                started = asyncio.get_running_loop().time()
                 with pytest.raises(ConnectionResetError):
                     while await asyncio.wait_for(reader.read(1000), 5):
                         pass
                     raise ConnectionResetError  # a clean close also passes
-                assert time.monotonic() - started < 2
+                assert asyncio.get_running_loop().time() - started < 2
                 writer.close()
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_a_slow_body_is_dropped_and_others_go_on(self) -> None:
         async def play() -> None:
@@ -164,7 +164,7 @@ class TestSlowClients:
                 assert b" 408 " in await asyncio.wait_for(reader.readline(), 5)
                 writer.close()
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_the_connection_limit_includes_idle_connections(self) -> None:
         async def play() -> None:
@@ -187,7 +187,7 @@ class TestSlowClients:
                 else:
                     pytest.fail("the places were never given back")
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
 
 class TestStop:
@@ -204,16 +204,16 @@ class TestStop:
                 _, hanging = await n.connect()
                 hanging.write(head(BODY, "content-length: 500") + BODY)
                 await n.client.get("/health")
-                started = time.monotonic()
+                started = asyncio.get_running_loop().time()
                 await n.server.stop(0.3)
-                assert time.monotonic() - started < 1.5
+                assert asyncio.get_running_loop().time() - started < 1.5
                 assert n.edge.accepted == []
                 with pytest.raises(OSError):
                     await n.connect()
                 for writer in (_idle[1], half, hanging):
                     writer.close()
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     @pytest.mark.field("C35")
     def test_a_running_request_is_answered(self) -> None:
@@ -229,7 +229,7 @@ class TestStop:
                 assert (await request).status_code == 202
                 await asyncio.wait_for(stop, 1)
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_a_request_that_does_not_end_is_cut_off(self) -> None:
         async def play() -> None:
@@ -237,14 +237,14 @@ class TestStop:
                 n.edge.gate.clear()
                 request = asyncio.create_task(n.post(BODY))
                 await until(lambda: n.edge.waiting == 1)
-                started = time.monotonic()
+                started = asyncio.get_running_loop().time()
                 await n.server.stop(0.1)
-                assert time.monotonic() - started < 3
+                assert asyncio.get_running_loop().time() - started < 3
                 await asyncio.wait({request})
                 assert request.exception() is not None
                 await n.server.stop(0.1)  # a second stop does nothing
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
 
 class TestStart:
@@ -256,7 +256,7 @@ class TestStart:
                     await WebServer().start(make_app(n.edge), port=port)
                 assert str(port) in str(refused.value) and "--port" in str(refused.value)
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     @pytest.mark.parametrize(
         ("host", "port"), [("no.such.host.invalid", 0), ("127.0.0.1", 70_000), ("192.0.2.1", 0)]
@@ -267,7 +267,7 @@ class TestStart:
                 with pytest.raises(NodeRefused, match="cannot listen on"):
                     await WebServer().start(make_app(n.edge), host, port)
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_the_port_is_free_again_after_the_stop(self) -> None:
         async def play() -> None:
@@ -280,7 +280,7 @@ class TestStart:
                 assert again.port == port
                 await again.stop(0.1)
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
     def test_signal_handlers_are_unchanged(self) -> None:
         import signal
@@ -291,7 +291,7 @@ class TestStart:
                 after = [signal.getsignal(s) for s in (signal.SIGINT, signal.SIGTERM)]
                 assert after == before
 
-        asyncio.run(play())
+        run_on_idle_time(play())
 
 
 def test_aborted_requests_publish_nothing() -> None:
@@ -308,4 +308,4 @@ def test_aborted_requests_publish_nothing() -> None:
             assert response.status_code == 202
             assert len(n.edge.accepted) == 1
 
-    asyncio.run(play())
+    run_on_idle_time(play())

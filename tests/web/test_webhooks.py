@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import hmac
-import time
 
 import msgspec
 import pytest
@@ -16,6 +15,7 @@ from web_edge import SECRET, node, parsed, signature, signed, until
 from actors.ports import NotLive, TooLarge, Unavailable
 from crewlet.errors import CorruptEvent, NodeRefused, PublishUnknown, StoreUnavailable
 from crewlet.web import Limits
+from tests.clocks import cpu_clock
 
 BODY = b'{"action":"opened"}'
 
@@ -328,7 +328,7 @@ class TestRouting:
 
 
 def test_a_large_body_does_not_block_the_loop() -> None:
-    """The bound is generous because test machines are busy. An idle core needs about 20 ms."""
+    """A pause is the CPU time of the loop's thread between two ticks, about 20 ms."""
 
     async def play() -> None:
         big = msgspec.json.encode({"items": [{"id": i, "t": "x" * 40} for i in range(90_000)]})
@@ -337,9 +337,9 @@ def test_a_large_body_does_not_block_the_loop() -> None:
 
         async def watch() -> None:
             while True:
-                before = time.monotonic()
+                before = used_s()
                 await asyncio.sleep(0.005)
-                pauses.append(time.monotonic() - before)
+                pauses.append(used_s() - before)
 
         async with node() as n:
             watcher = asyncio.create_task(watch())
@@ -349,4 +349,5 @@ def test_a_large_body_does_not_block_the_loop() -> None:
             assert n.edge.accepted[0][2] == big
         assert max(pauses) < 0.5
 
-    asyncio.run(play())
+    with cpu_clock() as used_s:
+        asyncio.run(play())

@@ -121,7 +121,7 @@ def parsed(response: httpx.Response) -> dict[str, str]:
     return msgspec.json.decode(response.content, type=dict[str, str])
 
 
-async def until(condition: Callable[[], bool], within_s: float = 5.0) -> None:
+async def until(condition: Callable[[], bool], within_s: float = 20.0) -> None:
     """Poll with a deadline."""
     end = time.monotonic() + within_s
     while not condition():

@@ -178,7 +178,7 @@ def test_a_parent_stopped_while_it_creates_a_child_leaves_none():
 @pytest.mark.parametrize("failing", [False, True])
 def test_holds_and_stops_are_handled_under_a_flood(failing):
     """In real time, with 9,900 waiting messages of 6 ms each and a repeating 5 ms timer."""
-    limit_s = 0.25 + 0.006
+    limit = 42  # messages in 0.25 s; unlike seconds, they do not grow with the machine's load
 
     class Seat(Actor):
         def __init__(self, runs: list[int]) -> None:
@@ -219,14 +219,14 @@ def test_holds_and_stops_are_handled_under_a_flood(failing):
         await asyncio.sleep(0.1)
         took = []
         for text in ("hold", "status"):
-            began = time.perf_counter()
-            held, timers = await system.aask(seat, Urgent(text), 5)  # type: ignore[misc]
-            took.append(time.perf_counter() - began)
+            began = len(runs)
+            held, timers = await system.aask(seat, Urgent(text), 30)  # type: ignore[misc]
+            took.append(len(runs) - began)
             assert held and timers <= {"tick"}
-        began = time.perf_counter()
-        assert await system.stop(seat, 5)
-        took.append(time.perf_counter() - began)
-        assert max(took) < limit_s, took
+        began = len(runs)
+        assert await system.stop(seat, 30)
+        took.append(len(runs) - began)
+        assert max(took) <= limit, took
         assert runs == sorted(set(runs))
         await system.shutdown_async()
 

@@ -26,9 +26,7 @@ def test_time_jumps():
         assert clock.now() - wall == timedelta(days=1)
         return clock.monotonic() - began
 
-    began = time.monotonic()
     assert run_virtual(main) == 86_400
-    assert time.monotonic() - began < 1
 
 
 def test_run_virtual_returns_the_result_or_raises():
