@@ -9,7 +9,7 @@ import os
 import sys
 from typing import NoReturn
 
-from crewlet.cli.early_signals import obey_early
+from crewlet.cli.early_signals import obey_early, stop_was_asked
 from crewlet.mcp_server.address import VARIABLE as MCP_SOCKET
 
 LINUX_ONLY = "crewlet: only Linux is supported; on macOS or Windows use a container, a VM or WSL 2"
@@ -25,9 +25,16 @@ def main() -> NoReturn:
         from crewlet.cli.mcp_pipe import pipe
 
         sys.exit(pipe(path))
-    from crewlet.cli.app import run
+    try:
+        from crewlet.cli.app import run
 
-    sys.exit(run(sys.argv[1:]))
+        sys.exit(stopped if (stopped := stop_was_asked()) is not None else run(sys.argv[1:]))
+    except Exception:
+        # An import may turn the handler's SystemExit into another error. Python 3.11 does so for
+        # a signal that arrives while it creates an enum.
+        if (stopped := stop_was_asked()) is None:
+            raise
+        sys.exit(stopped)
 
 
 def _is_linux() -> bool:

@@ -28,6 +28,22 @@ from crewlet.cli.entry import main
 main()
 """
 
+# An import hook that raises SIGTERM in `__set_name__`, whose exceptions Python 3.11 wraps.
+WRAPPED_STOP = """
+import signal, sys
+module = sys.argv.pop(1)
+class Member:
+    def __set_name__(self, owner, name):
+        signal.raise_signal(signal.SIGTERM)
+class Hook:
+    def find_spec(self, name, path=None, target=None):
+        if name == module:
+            type("Owner", (), {"member": Member()})
+sys.meta_path.insert(0, Hook())
+from crewlet.cli.entry import main
+main()
+"""
+
 # `up` with a fake node that installs its own signal handlers, as the real one does.
 OWN_HANDLERS = """
 import sys, types, signal
@@ -63,6 +79,13 @@ def test_a_stop_during_the_imports_is_obeyed(number: signal.Signals, code: int):
         assert process.wait(10) == code
         assert process.stderr is not None
         assert process.stderr.read() == b""
+
+
+@pytest.mark.parametrize("module", ["crewlet.cli.app", "crewlet.node"])
+def test_a_stop_while_an_import_creates_a_class_is_obeyed(module: str):
+    with start(WRAPPED_STOP, module, "up") as process:
+        assert process.communicate(timeout=60) == (b"", b"")
+    assert process.returncode == 0
 
 
 def _may_unshare() -> bool:
