@@ -28,6 +28,10 @@ FULL: Final = {1: 5, 1000: 3}
 QUICK: Final = {2: 1}
 """Hand-overs for each number of seats."""
 
+SPARE_ROUNDS: Final = 20
+"""Run only while there is no figure. A round gives none if this process was so slow that it heard
+of each release after the seat was attached again."""
+
 
 def run(*, quick: bool) -> Report:
     report = Report("handoff")
@@ -41,7 +45,9 @@ async def measure(report: Report, seats: int, rounds: int) -> None:
     async with _pair(seats) as (leaving, staying, rows):
         await leaving.start()
         await until(lambda: len(leaving.established) == seats, MOVED_S)
-        for _ in range(rounds):
+        for done in range(rounds + SPARE_ROUNDS):
+            if gaps and done >= rounds:
+                break
             await staying.start()
             gaps += await _hand_over(leaving, staying, rows, seats)
             leaving, staying = staying, leaving
