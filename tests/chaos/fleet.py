@@ -42,6 +42,10 @@ EXPECT = "Nats-Expected-Last-Subject-Sequence"
 
 TTL_S = 3.0
 
+STEADY_TTL_S = 12.0
+STEADY = f"{{ttl_s: {STEADY_TTL_S}, renew_s: 1, margin_s: 0.5}}"
+"""A lease for tests in which none may expire: it outlasts the stalls of a busy machine."""
+
 COMPANY = """\
 name: Company X
 handler: {python: "chaos_recorder:work", timeout_s: 60}

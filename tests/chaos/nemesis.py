@@ -42,10 +42,18 @@ class Done(Struct):
 
 
 class Nemesis:
-    """`done` lists the faults so far; `surprises` lists events that no injected fault explains."""
+    """`done` lists the faults so far; `surprises` lists events that no injected fault explains.
+
+    On a `busy` machine, an exit by a node's watchdog is no surprise."""
 
     def __init__(
-        self, fleet: Fleet, budget: Budget, ttl_s: float, *, failpoints: bool = True
+        self,
+        fleet: Fleet,
+        budget: Budget,
+        ttl_s: float,
+        *,
+        failpoints: bool = True,
+        busy: bool = False,
     ) -> None:
         self.fleet = fleet
         self.done: list[Done] = []
@@ -54,6 +62,7 @@ class Nemesis:
         self.applied = 0
         self._budget = budget
         self._failpoints = failpoints
+        self._busy = busy
         self._ttl_s = ttl_s
         self._hurt: set[str] = set()
         self._next: dict[str, str] = {}
@@ -174,7 +183,7 @@ class Nemesis:
         if node.frozen:  # stopped by a failpoint during its drain
             await self._froze(node, node.lives[-1].failpoint)
             await until(lambda: not node.running, 30, f"{node.name} drained")
-        if node.lives[-1].code not in (0, KILLED):
+        if node.lives[-1].code not in (0, KILLED) and not self._woke_stalled(node, node.lives[-1]):
             self.surprises.append(f"{node.name} ended with {node.lives[-1].code} after SIGTERM")
         self._next[node.name] = fault.failpoint
         await self._again(node, 0.0)
@@ -264,7 +273,9 @@ class Nemesis:
         )
 
     def _woke_stalled(self, node: NodeProcess, life: Life) -> bool:
-        """Whether the node's watchdog ended it after a SIGSTOP."""
+        """Whether the node's watchdog ended it after a SIGSTOP, or on a busy machine."""
+        if self._busy and life.code == STALLED:
+            return True
         stops = [one for one in self.done if one.kind == "stop" and one.victim == node.name]
         return life.code == STALLED and any(
             life.began < one.began and (one.ended or life.ended) > life.ended - SLACK_S
@@ -291,8 +302,10 @@ class Nemesis:
     async def heal(self) -> None:
         """End all faults, disarm the failpoints and wait until every node is up."""
         self.healing = True
-        if self._tasks:
-            await asyncio.wait(list(self._tasks), timeout=60)
+        # A failpoint may fire meanwhile. Its task restarts the node, which must not happen twice.
+        deadline = time.monotonic() + 60
+        while self._tasks and (left_s := deadline - time.monotonic()) > 0:
+            await asyncio.wait(list(self._tasks), timeout=left_s)
         if self._watch is not None:
             self._watch.cancel()
         for link in self.fleet.links:

@@ -10,7 +10,7 @@ from actors.admin import CallFailed, NoAnswer, NotRunning
 from tests.end_to_end.commands import node_file
 from tests.end_to_end.harness import Company, Running, until
 
-LEASE = "lease: {ttl_s: 4, renew_s: 1, margin_s: 0.5}\n"
+LEASE = "lease: {ttl_s: 5, renew_s: 1, margin_s: 0.5}\n"
 
 WITHIN_S = 60.0
 
@@ -62,6 +62,12 @@ class Pair:
             with contextlib.suppress(NotRunning, NoAnswer, CallFailed):
                 return node.call(verb, **args)
         return []
+
+    def idle(self) -> bool:
+        """Restart the dead nodes, and return whether no inbox has a message left."""
+        self.revive()
+        rows = self.call("seats")
+        return bool(rows) and all(row["waiting"] == row["in_flight"] == 0 for row in rows)
 
     def events(self, kind: str) -> list[dict[str, Any]]:
         return self.call("events", last=5000, type=kind)

@@ -26,7 +26,8 @@ PUBLISHERS = 8
 
 class Wanted(Struct, frozen=True, kw_only=True):
     """The settings of a run. It ends when all faults are injected and `messages` are sent, or after
-    `minutes`. `missing` lists requested faults that this machine cannot inject."""
+    `minutes`. `missing` lists requested faults that this machine cannot inject. `busy` says
+    that other work shares the machine and may stall a node."""
 
     seed: int = 1
     minutes: float = 10.0
@@ -39,6 +40,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     pace: float = 1.0
     failpoints: bool = True
     disks: bool = False
+    busy: bool = False
     missing: tuple[str, ...] = ()
     budget: Budget = field(default_factory=Budget)
 
@@ -97,7 +99,9 @@ async def play(wanted: Wanted, folder: Path, say: Say = lambda _: None) -> Outco
     async with fleet:
         await fleet.boot()
         say(f"{wanted.nodes} nodes share the seats after {time.monotonic() - began:.1f} s")
-        nemesis = Nemesis(fleet, wanted.budget, TTL_S, failpoints=wanted.failpoints)
+        nemesis = Nemesis(
+            fleet, wanted.budget, TTL_S, failpoints=wanted.failpoints, busy=wanted.busy
+        )
         deadline = began + wanted.minutes * 60
         load = Load(fleet, wanted, lambda: nemesis.healing, deadline)
         telling = asyncio.create_task(_tell(fleet, nemesis, say))

@@ -81,7 +81,7 @@ def _play(folder: Path, place: str) -> None:
                 time.sleep(0.1)
             pair.revive()
             until(lambda: _over(pair), WITHIN_S, why="dev has read it, and the channel is closed")
-            time.sleep(2.0)  # leaves time for a duplicate to appear
+            until(pair.idle, WITHIN_S, why="no message is left that could cause a duplicate")
             _judge(pair)
         finally:
             pair.end()

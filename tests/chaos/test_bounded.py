@@ -13,26 +13,28 @@ from tests.chaos.namespaces import Namespaces
 from tests.chaos.plan import Budget
 from tests.chaos.report import table
 from tests.chaos.run import Wanted, play
+from tests.end_to_end.harness import TIMED
 
 SMALL = Wanted(
     seed=3,
-    minutes=0.9,
-    messages=1500,
+    minutes=2.5,  # only a limit: the run ends with its last fault
+    messages=600,
     seats=9,
     budget=Budget(kill=6, stop=3, cut=3, broker_kill=1, move=2, roll=1),
 )
 
 
-@pytest.mark.timeout(240)
-def test_nothing_is_lost_doubled_or_done_under_a_stale_fence(tmp_path: Path) -> None:
-    outcome = asyncio.run(play(SMALL, tmp_path))
+@pytest.mark.timeout(360)
+@TIMED
+def test_nothing_is_lost_doubled_or_done_under_a_stale_fence(tmp_path: Path, timed: bool) -> None:
+    outcome = asyncio.run(play(msgspec.structs.replace(SMALL, busy=not timed), tmp_path))
     print(table(outcome))
     assert not outcome.wrong, table(outcome)
     assert outcome.verdicts.sent > 300
     counts = {kind: sum(where.values()) for kind, where in outcome.faults.items()}
     assert counts["kill"] >= 3 and counts["stop"] >= 2 and counts["cut"] >= 2, counts
-    # A takeover normally takes at most TTL + 1 s. Here faults overlap and the machine may be busy.
-    assert outcome.crash.get("p50", 0.0) < 2 * TTL_S + 2
+    # A takeover normally takes at most TTL + 1 s. Here faults overlap.
+    assert not timed or outcome.crash.get("p50", 0.0) < 2 * TTL_S + 2
 
 
 REPLICATED = Wanted(

@@ -133,8 +133,7 @@ def test_a_kill_once_a_run_is_open_begins_it_once(tmp_path: Path) -> None:
         with contextlib.suppress(NoAnswer, CallFailed):
             both.nodes[0].send("dev", "suspend r1")
         until(lambda: both.dead, WITHIN_S, why="a node dies with the row open")
-        until(lambda: _runs(both), WITHIN_S, why="the run is there")
-        (run,) = _runs(both)
+        (run,) = until(lambda: _runs(both), WITHIN_S, why="the run is there")
         assert (run["handle"], run["run_id"]) == ("dev", "r1")
         until(lambda: _completed(both), WITHIN_S, why="its end is said")
         until(lambda: _skipped(both), WITHIN_S, why="its trigger is worked, and not begun anew")
@@ -149,8 +148,10 @@ def _runs(both: Pair) -> list[dict[str, Any]]:
 
 
 def _completed(both: Pair) -> list[dict[str, Any]]:
+    both.revive()
     return both.call("run.complete", handle="dev", run_id="r1", text="done")
 
 
 def _skipped(both: Pair) -> list[dict[str, Any]]:
+    both.revive()
     return both.events("turn_trigger_skipped")

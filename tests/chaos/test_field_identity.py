@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import signal
 import time
 from pathlib import Path
 
 import pytest
 
 from tests.chaos.checks import judge
-from tests.chaos.fleet import TTL_S, Fleet
+from tests.chaos.fleet import STEADY, TTL_S, Fleet
 from tests.chaos.processes import NodeProcess, until
+from tests.end_to_end.harness import TIMED
 
 REFUSED = 3
 
@@ -24,7 +26,7 @@ def _double(fleet: Fleet, node: NodeProcess, folder: str) -> NodeProcess:
     double = NodeProcess(
         node.name, fleet.folder / folder, fleet.folder / "company.yaml", fleet.links[0].urls
     )
-    double.configure()
+    double.configure(lease=STEADY)
     return double
 
 
@@ -39,15 +41,18 @@ async def _refused(double: NodeProcess) -> str:
 
 
 async def _play_doubles(folder: Path) -> None:
-    async with Fleet(folder, nodes=2, seats=4) as fleet:
+    async with Fleet(folder, nodes=2, seats=4, lease=STEADY) as fleet:
         await fleet.boot()
         first = fleet.nodes[0]
         load = asyncio.create_task(_steady(fleet, 60))
         said = await _refused(_double(fleet, first, "double"))
         assert "must not share a node id" in said and "n1" in said
+        first.signal(signal.SIGSTOP)  # so that no file vanishes during the copy
+        await until(lambda: first.frozen, 30, "it is stopped")
         shutil.copytree(
             first.data, fleet.folder / "clone" / "data", ignore=lambda d, names: _sockets(d, names)
         )
+        first.signal(signal.SIGCONT)
         assert "must not share a node id" in await _refused(_double(fleet, first, "clone"))
         same = _double(fleet, first, "same")
         same.data = first.data
@@ -89,7 +94,7 @@ async def _play_comeback(folder: Path, *, others: bool) -> float:
         again = await until(lambda: fleet.turns()[1:], 30, "it runs again")
         said = "".join(one.log.read_text(errors="replace") for one in fleet.nodes)
         assert again[0].keys == ("long",) and again[0].attempt == 2, said[-4000:]
-        epochs = [row.epoch for row in fleet.recorded.seat_rows if row.seat == seat]
+        epochs = [r.epoch for r in fleet.recorded.seat_rows if r.seat == seat and not r.released]
         assert epochs == sorted(set(epochs)), "taken anew, never renewed"
         return float(again[0].began - killed)
 
@@ -99,7 +104,10 @@ async def _play_comeback(folder: Path, *, others: bool) -> float:
     "others",
     [pytest.param(False, id="alone", marks=pytest.mark.long), pytest.param(True, id="in a fleet")],
 )
-def test_a_killed_node_that_is_back_at_once_goes_on(tmp_path: Path, others: bool) -> None:
+@TIMED
+def test_a_killed_node_that_is_back_at_once_goes_on(
+    tmp_path: Path, others: bool, timed: bool
+) -> None:
     began = time.monotonic()
     took_s = asyncio.run(_play_comeback(tmp_path, others=others))
-    assert took_s < TTL_S + 1, f"{took_s:.1f} s of {time.monotonic() - began:.1f}"
+    assert not timed or took_s < TTL_S + 1, f"{took_s:.1f} s of {time.monotonic() - began:.1f}"

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.checks import LeaseRow, judge, ownerless
-from tests.chaos.fleet import Fleet
+from tests.chaos.fleet import STEADY, STEADY_TTL_S, Fleet
 from tests.chaos.processes import NodeProcess, until
+from tests.end_to_end.harness import TIMED
 
 MOST_MOVES = 4
 WITHOUT_OWNER_S = 1.0
@@ -67,8 +68,8 @@ def _taken_while_leaving(fleet: Fleet) -> list[LeaseRow]:
     ]
 
 
-async def _roll(folder: Path, *, ready: bool, comes_back: bool = True) -> None:
-    async with Fleet(folder, seats=12) as fleet:
+async def _roll(folder: Path, *, ready: bool, comes_back: bool = True, timed: bool = True) -> None:
+    async with Fleet(folder, seats=12, lease="" if timed else STEADY) as fleet:
         await fleet.boot()
         began, first = fleet.owners(), len(fleet.recorded.seat_rows)
         load = Steady(fleet, (100, 600))
@@ -90,12 +91,16 @@ async def _roll(folder: Path, *, ready: bool, comes_back: bool = True) -> None:
         assert max(moves.values()) <= MOST_MOVES + (0 if ready else 2), moves
         assert not _taken_while_leaving(fleet)
         gaps = sorted(ownerless(fleet.recorded.seat_rows[first:]))
-        assert gaps and gaps[-1] < WITHOUT_OWNER_S + (0 if ready else 1), gaps[-5:]
+        most_s = WITHOUT_OWNER_S + (0 if ready else 1) if timed else STEADY_TTL_S
+        assert gaps and gaps[-1] < most_s, gaps[-5:]
 
 
 @pytest.mark.field("C34")
-def test_a_rolling_restart_moves_seats_once_a_stop_and_once_back(tmp_path: Path) -> None:
-    asyncio.run(_roll(tmp_path, ready=True))
+@TIMED
+def test_a_rolling_restart_moves_seats_once_a_stop_and_once_back(
+    tmp_path: Path, timed: bool
+) -> None:
+    asyncio.run(_roll(tmp_path, ready=True, timed=timed))
 
 
 @pytest.mark.long
@@ -112,7 +117,7 @@ def test_a_roll_in_which_one_node_never_comes_back(tmp_path: Path) -> None:
 
 
 async def _stop_at_any_moment(folder: Path, rounds: int, *, far: bool) -> None:
-    async with Fleet(folder, nodes=2, seats=4) as fleet:
+    async with Fleet(folder, nodes=2, seats=4, lease=STEADY) as fleet:
         await fleet.boot()
         if far:
             for link in fleet.links:

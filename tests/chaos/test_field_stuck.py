@@ -4,26 +4,27 @@ off or stops."""
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.chaos.checks import Turn, judge
-from tests.chaos.fleet import Fleet
+from tests.chaos.fleet import STEADY, Fleet
 from tests.chaos.processes import NodeProcess, until
 
 WITHIN_S = 30.0
-DRAIN_S = 3.0
+DRAIN_S = 1.5
 
 
 class Stuck(Fleet):
     """Two nodes. `hold_on` makes one of them run a handler that continues after its timeout."""
 
-    def __init__(self, folder: Path) -> None:
-        super().__init__(folder, nodes=2, seats=2)
+    def __init__(self, folder: Path, lease: str) -> None:
+        super().__init__(folder, nodes=2, seats=2, lease=lease)
 
     def company_text(self, number: int = 0) -> str:
-        return super().company_text(number).replace("timeout_s: 60", "timeout_s: 0.5")
+        return super().company_text(number).replace("timeout_s: 60", "timeout_s: 2")
 
     async def boot(self) -> None:
         for node in self.nodes:
@@ -57,7 +58,7 @@ class Stuck(Fleet):
 
 
 async def _cut_off(folder: Path) -> None:
-    async with Stuck(folder) as fleet:
+    async with Stuck(folder, "{ttl_s: 6, renew_s: 1, margin_s: 0.5}") as fleet:
         await fleet.boot()
         node, other, seat = await fleet.hold_on()
         link = fleet.links[fleet.nodes.index(node)]
@@ -68,7 +69,9 @@ async def _cut_off(folder: Path) -> None:
         link.set("open")
         await until(fleet.settled, WITHIN_S, "the node is back, and has its share")
         if fleet.owners()[seat] != node.name:
-            await other.call("seat.move", handle=seat, node=node.name)
+            # A move is refused while placement is moving the seat.
+            move = partial(other.call, "seat.move", handle=seat, node=node.name)
+            await until(lambda: fleet.owners()[seat] == node.name or move(), WITHIN_S, "a move")
             await until(lambda: fleet.owners()[seat] == node.name, WITHIN_S, "it has it again")
         # The seat's next turn waits for the handler that still runs, and `why` names that turn.
         await fleet.send(seat, "C", 0)
@@ -91,7 +94,7 @@ def test_a_handler_that_outlives_its_lease_completes_nothing(tmp_path: Path) -> 
 
 
 async def _stopped(folder: Path) -> None:
-    async with Stuck(folder) as fleet:
+    async with Stuck(folder, STEADY) as fleet:
         await fleet.boot()
         node, other, seat = await fleet.hold_on()
         stuck = fleet.of("A")[0].turn

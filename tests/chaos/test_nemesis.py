@@ -10,6 +10,7 @@ import pytest
 from tests.chaos.fleet import TTL_S, Fleet
 from tests.chaos.nemesis import Nemesis
 from tests.chaos.plan import Budget, Fault
+from tests.chaos.processes import until
 
 
 @pytest.mark.timeout(120)
@@ -21,10 +22,13 @@ def test_a_node_that_is_stopped_in_the_middle_of_its_drain_goes_on_and_leaves(
 
     async def main() -> Nemesis:
         async with Fleet(tmp_path, nodes=2, seats=4) as fleet:
-            fleet.nodes[0].start("before_release:1=stop")
-            fleet.nodes[1].start()
-            for node in fleet.nodes:
+            # The armed node joins second, so it has seats and releases none before its drain.
+            for node, failpoint in zip(
+                fleet.nodes[::-1], ("", "before_release:1=stop"), strict=True
+            ):
+                node.start(failpoint)
                 await node.up()
+                await until(fleet.settled, 30, "the shares are even")
             nemesis = Nemesis(fleet, Budget(roll=1), TTL_S, failpoints=False)
             await nemesis.play([roll], lambda: True)
             return nemesis

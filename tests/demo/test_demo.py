@@ -88,7 +88,8 @@ def test_the_story_waits_for_a_person_and_goes_on_after_a_no(tmp_path, monkeypat
         assert [one["by"] for one in item["comments"]] == ["dev"]
         (page,) = await ask("state.read", verb="page.show", args={"page": "eng/Supported screens"})
         assert "320 px" in page["body"]
-        assert len([line for line in lines if "#13 is merged" in line]) == 1
+        await printed("#13 is merged")
+        assert not [line for line in lines if "#13 is merged" in line]
 
     async def main():
         settings, broker = NodeSettings(api=ApiSettings(port=0)), MemoryBroker().client("one")

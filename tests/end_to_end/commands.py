@@ -18,7 +18,7 @@ CREWLET = (sys.executable, "-m", "crewlet")
 
 
 def crewlet(
-    data: Path, *args: str, env: Mapping[str, str] | None = None, within_s: float = 20.0
+    data: Path, *args: str, env: Mapping[str, str] | None = None, within_s: float = 60.0
 ) -> subprocess.CompletedProcess[str]:
     """Run one command against the node of a data folder, as a shell would."""
     return subprocess.run(
@@ -33,7 +33,7 @@ def crewlet(
 
 
 def shell(
-    data: Path, script: str, env: Mapping[str, str] | None = None, within_s: float = 20.0
+    data: Path, script: str, env: Mapping[str, str] | None = None, within_s: float = 60.0
 ) -> subprocess.CompletedProcess[bytes]:
     """Run a bash script in which `crewlet` runs the code under test."""
     function = f'crewlet() {{ "{sys.executable}" -m crewlet "$@"; }}\n'
@@ -66,6 +66,13 @@ def servers_below(data: Path) -> list[psutil.Process]:
         except (psutil.Error, OSError):
             continue
     return found
+
+
+def has_ended(process: psutil.Process) -> bool:
+    try:
+        return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:  # reaped between the two calls
+        return True
 
 
 def broker_of(pid: int) -> psutil.Process:

@@ -21,10 +21,18 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
 
 SECRET = "only for tests"
 UP_WITHIN_S = 30.0
+
+TIMED = pytest.mark.parametrize(
+    "timed", [pytest.param(False, id="untimed"), pytest.param(True, marks=pytest.mark.long)]
+)
+"""Runs a test once more in `make long`, where it may also check how long something took. The quick
+suite shares its cores, so any process can stall there for seconds."""
 
 COMPANY = """
 name: Company T
@@ -58,6 +66,8 @@ write("start")
 text = turn["events"][0]["body"]
 if text.startswith("sleep "):
     time.sleep(float(text.split()[1]))
+while text == "wait" and not os.path.exists(sys.argv[1] + ".go"):
+    time.sleep(0.02)
 if text.startswith("fail"):
     sys.exit("told to fail")
 write("end")
@@ -65,7 +75,7 @@ print("done: " + text[:40])
 """
 
 
-def until(what: Callable[[], Any], within_s: float = 20.0, *, why: str = "") -> Any:
+def until(what: Callable[[], Any], within_s: float = 40.0, *, why: str = "") -> Any:
     """Poll `what` and return its first true value. Fails at the deadline."""
     deadline = time.monotonic() + within_s
     while True:
@@ -73,6 +83,12 @@ def until(what: Callable[[], Any], within_s: float = 20.0, *, why: str = "") -> 
             return value
         assert time.monotonic() < deadline, f"not within {within_s} s: {why or what}"
         time.sleep(0.02)
+
+
+def json_lines(path: Path) -> list[dict[str, Any]]:
+    """The complete lines of a file that another process may be appending to."""
+    data = path.read_bytes() if path.exists() else b""
+    return [json.loads(line) for line in data.split(b"\n")[:-1]]
 
 
 class Company:
@@ -90,10 +106,12 @@ class Company:
         self.file.write_text(text % {k: json.dumps(str(v)) for k, v in places.items()})
 
     def lines(self, kind: str = "end", seat: str = "") -> list[dict[str, Any]]:
-        if not self.record.exists():
-            return []
-        rows = [json.loads(line) for line in self.record.read_text().splitlines()]
+        rows = json_lines(self.record)
         return [r for r in rows if r["kind"] == kind and (not seat or r["seat"] == seat)]
+
+    def end_waits(self) -> None:
+        """Let the turns end whose text is `wait`."""
+        Path(f"{self.record}.go").touch()
 
     def start(self, *args: str, env: Mapping[str, str] | None = None, wait: bool = True) -> Running:
         command = [sys.executable, "-m", "crewlet", "up", str(self.file)]
@@ -177,8 +195,16 @@ class Running:
     def events(self, kind: str = "*", last: int = 5000) -> list[dict[str, Any]]:
         return self.call("events", last=last, type=kind)
 
-    def idle(self, within_s: float = 30.0) -> None:
-        """Wait until no agent seat and no routing mailbox has a message waiting or in flight."""
+    def routed(self, count: int) -> None:
+        """Wait until this many webhooks have been routed to their inboxes."""
+        until(lambda: len(self.events("inbound_delivery")) == count, why=f"{count} are routed")
+
+    def draining(self) -> None:
+        until(lambda: (self.try_status() or {}).get("state") == "draining", why="it drains")
+
+    def idle(self, within_s: float = 40.0) -> None:
+        """Wait until no inbox has a message waiting or in flight. An accepted webhook is in no
+        inbox until it is `routed`."""
 
         def quiet() -> bool:
             seats = [row for row in self.call("seats") if row["kind"] == "agent"]
@@ -190,7 +216,7 @@ class Running:
         self.process.kill()
         self.process.wait(10)
 
-    def stop(self, number: int = signal.SIGTERM, within_s: float = 15.0) -> int:
+    def stop(self, number: int = signal.SIGTERM, within_s: float = 25.0) -> int:
         self.process.send_signal(number)
         return self.process.wait(within_s)
 

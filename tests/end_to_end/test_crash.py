@@ -8,6 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.end_to_end.commands import has_ended
 from tests.end_to_end.harness import Company, comment, issue, until
 
 
@@ -31,15 +32,12 @@ def test_a_node_killed_in_a_turn_runs_it_again_at_once(tmp_path: Path) -> None:
         # The turn restarts at once, without waiting for the 30-minute ack window.
         started = until(
             lambda: [r for r in company.lines("start", "dev") if r["text"] == "sleep 30"][1:],
-            within_s=10,
             why="the interrupted turn runs again",
         )
         assert started[0]["attempt"] == 2, "the count rides on the message"
         ends = [row["events"] for row in company.lines("end")]
         assert ends.count([finished]) == 1
-        assert waiting in {
-            e for row in company.lines("start") for e in row["events"]
-        } or again.call("seats")
+        assert waiting in {row["event_id"] for row in again.call("inbox.peek", handle="dev")}
     finally:
         again.kill()
 
@@ -88,13 +86,14 @@ def _broker_round(company: Company, number: int) -> None:
         ]
         assert set(statuses) <= {202, 503}
         sent.append(until(lambda: _try_send(node, f"after {number}"), why="publishing works again"))
+        accepted = {f"github:octo/site#{100 + n}" for n, got in enumerate(statuses) if got == 202}
+        until(
+            lambda: accepted <= {row["key"] for row in company.lines("end", "dev")},
+            why="each accepted webhook is worked",
+        )
         node.idle()
         ended = {e for row in company.lines("end") for e in row["events"]}
         assert set(sent) <= ended
-        texts = [row["key"] for row in company.lines("end", "dev") if row["key"]]
-        for n, status in enumerate(statuses):
-            if status == 202:
-                assert f"github:octo/site#{100 + n}" in texts
 
 
 def _try_send(node: object, text: str) -> str:
@@ -123,7 +122,7 @@ def test_no_broker_outlives_a_killed_node(tmp_path: Path) -> None:
     broker = _broker_of(node.process.pid)
     assert node.post("issues", issue(1)) == 202
     node.kill()
-    until(lambda: not broker.is_running() or broker.status() == psutil.STATUS_ZOMBIE)
+    until(lambda: has_ended(broker))
     # The socket file may be left behind; the next start replaces it.
     with company.running() as again:
         assert again.try_status()

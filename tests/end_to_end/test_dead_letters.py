@@ -47,10 +47,10 @@ async def _spent(url: str, tasks: list[Event]) -> None:
         for task in tasks:
             await broker.publish(inbox.topic, encode(task), message_id=task.id)
         attachment = await broker.attach(inbox, 1)
-        last = 0
-        while last < MAX_DELIVERIES - 1:
-            deliveries = await broker.fetch(attachment, len(tasks), 5)
-            last = max(delivery.count or 0 for delivery in deliveries)
+        for _ in range(MAX_DELIVERIES - 1):
+            deliveries = []
+            while missing := len(tasks) - len(deliveries):  # a fetch may return fewer
+                deliveries += await broker.fetch(attachment, missing, 5)
             await broker.settle([(delivery, Requeue()) for delivery in deliveries])
         await broker.release(attachment)
     finally:
@@ -77,7 +77,8 @@ def test_a_dead_letter_from_its_failure_to_its_replay(tmp_path: Path, url: str) 
     asyncio.run(_spent(url, [task]))
     settings = node_file(company, f"stream: {{type: nats, url: '{url}'}}\n")
     with company.running(*settings) as node:
-        (row,) = until(lambda: _json(company, "dlq", "list"), why="the last failure buries it")
+        until(lambda: node.call("dlq.list"), why="the last failure buries it")
+        (row,) = _json(company, "dlq", "list")
         assert len(company.lines("start")) == 1, "one delivery was left"
         assert company.lines("start")[0]["attempt"] == MAX_DELIVERIES
         assert row["handle"] == "dev" and row["event_id"] == task.id
@@ -121,7 +122,7 @@ def test_those_of_one_trigger_run_again_and_what_is_given_up_then_is_refused_by_
     asyncio.run(_spent(url, tasks))
     settings = node_file(company, f"stream: {{type: nats, url: '{url}'}}\n")
     with company.running(*settings) as node:
-        until(lambda: len(_json(company, "dlq", "list")) == 2, why="both are buried")
+        until(lambda: len(node.call("dlq.list")) == 2, why="both are buried")
         dry = _json(company, "dlq", "replay", "--all", "--dry-run")
         assert [row["replayed"] for row in dry] == [False, False]
         assert len(_json(company, "dlq", "list")) == 2

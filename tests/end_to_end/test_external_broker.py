@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.end_to_end.commands import crewlet, nats_server, node_file, servers_below
-from tests.end_to_end.harness import SECRET, Company, Running, comment, until
+from tests.end_to_end.harness import SECRET, TIMED, Company, Running, comment, until
 
 T_SECRET = {"T_SECRET": SECRET}
 
@@ -31,11 +31,15 @@ def _company(folder: Path) -> Company:
     return Company(folder)
 
 
-LEASE = "lease: {ttl_s: 4, renew_s: 1, margin_s: 0.5}\n"
+TTL_S = 6
+LEASE = f"lease: {{ttl_s: {TTL_S}, renew_s: 1, margin_s: 0.5}}\n"
 
 
 @pytest.mark.certifies(3, 8, 42, 272)
-def test_two_nodes_share_the_seats_and_one_takes_over_when_the_other_dies(tmp_path: Path) -> None:
+@TIMED
+def test_two_nodes_share_the_seats_and_one_takes_over_when_the_other_dies(
+    tmp_path: Path, timed: bool
+) -> None:
     first, second = _company(tmp_path / "first"), _company(tmp_path / "second")
     second.file, second.record = first.file, first.record  # one company, on two hosts
     with nats_server(tmp_path / "server") as url:
@@ -51,7 +55,8 @@ def test_two_nodes_share_the_seats_and_one_takes_over_when_the_other_dies(tmp_pa
             node.kill()
             began = time.monotonic()
             until(lambda: len(_runs_of(first, kept)) == 2, why="it runs again")
-            assert time.monotonic() - began < 4 + 1 + 1, "TTL, a second, and the poll of a test"
+            if timed:
+                assert time.monotonic() - began < TTL_S + 2, "TTL, a second, and the test's poll"
             assert [row["attempt"] for row in _runs_of(first, kept)] == [1, 2]
         finally:
             node.kill()
@@ -89,7 +94,7 @@ def test_a_server_with_too_small_a_payload_limit_is_refused(tmp_path: Path) -> N
     with nats_server(tmp_path / "server", max_payload=2**20) as url:
         settings = node_file(company, _on(url, "one"))
         up = ("up", str(company.file), *settings, "--port", "0")
-        refused = crewlet(company.data, *up, env=T_SECRET, within_s=30)
+        refused = crewlet(company.data, *up, env=T_SECRET)
     assert refused.returncode == 3
     assert "max_payload" in refused.stderr and str(2**20) in refused.stderr
     assert "Traceback" not in refused.stderr and refused.stdout == ""
@@ -102,7 +107,7 @@ def test_an_unreachable_server_gives_a_short_error(tmp_path: Path) -> None:
         taken.bind(("127.0.0.1", 0))  # reserved but not listening, so connections are refused
         settings = node_file(company, _on(f"nats://127.0.0.1:{taken.getsockname()[1]}", "one"))
         up = ("up", str(company.file), *settings, "--port", "0")
-        refused = crewlet(company.data, *up, env=T_SECRET, within_s=30)
+        refused = crewlet(company.data, *up, env=T_SECRET)
     assert refused.returncode == 1
     assert "could be reached" in refused.stderr
     assert "Traceback" not in refused.stderr
@@ -113,7 +118,7 @@ def test_a_second_process_on_a_data_folder_is_refused(tmp_path: Path) -> None:
     company = Company(tmp_path)
     with company.running() as node:
         up = ("up", str(company.file), "--data", str(company.data), "--port", "0")
-        refused = crewlet(company.data, *up, env=T_SECRET, within_s=5)
+        refused = crewlet(company.data, *up, env=T_SECRET)
         assert refused.returncode == 3
         assert f"pid {node.process.pid}" in refused.stderr and str(company.data) in refused.stderr
         node.send("dev", "undisturbed")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections import Counter
 from pathlib import Path
@@ -10,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from tests.end_to_end.harness import Company, Running, until
+from tests.end_to_end.harness import Company, Running, json_lines, until
 
 QUICK = """
-import asyncio, json, time
+import asyncio, json, os, signal, time
 from pathlib import Path
 FOLDER = Path(__file__).parent
 async def work(turn):
@@ -22,6 +21,8 @@ async def work(turn):
     line = {"at": time.monotonic(), "events": [event.id for event in turn.events]}
     with open(FOLDER / "worked", "a") as file:
         file.write(json.dumps(line) + "\\n")
+    if turn.text == "stop":
+        os.kill(os.getpid(), signal.SIGTERM)
     await asyncio.sleep(0.001)
 """
 
@@ -41,8 +42,7 @@ class Quick(Company):
 
     def worked(self) -> list[dict[str, Any]]:
         """The start time and events of each turn."""
-        path = self.folder / "worked"
-        return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+        return json_lines(self.folder / "worked")
 
     def ids(self) -> Counter[str]:
         return Counter(event for row in self.worked() for event in row["events"])
@@ -63,20 +63,17 @@ def _owed(node: Running) -> int:
 @pytest.mark.field("C47")
 @pytest.mark.certifies(72)
 def test_a_backlog_does_not_delay_a_drain(tmp_path: Path) -> None:
-    """Hundreds of short turns wait for one seat; a drain takes effect between two of them."""
+    """Many short turns wait for one seat. The tenth asks for the drain, so that the delay is
+    counted in turns and not in seconds."""
     company = Quick(tmp_path)
     node = company.start()
     try:
-        sent = [node.send("dev", f"message {n}") for n in range(300)]
+        sent = [node.send("dev", "stop" if n == 10 else f"message {n}") for n in range(1, 101)]
         (tmp_path / "go").touch()
-        until(lambda: len(company.worked()) > 10, why="it flows")
-        node.call("drain")
-        began = time.monotonic()
-        assert node.process.wait(10) == 0
-        assert time.monotonic() - began < 2
+        assert node.process.wait(25) == 0
     finally:
         node.end()
-    assert len(company.worked()) < len(sent), "it did not wait for all of them"
+    assert len(company.worked()) in (10, 11), "the next turn may have been on its way"
     with company.running() as again:
         again.idle()
     assert company.ids() == Counter(sent), "each once, in both lives"

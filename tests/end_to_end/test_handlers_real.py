@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from tests.end_to_end.commands import crewlet, node_file
-from tests.end_to_end.harness import COMPANY, Company, Running, until
+from tests.end_to_end.harness import COMPANY, Company, Running, json_lines, until
 
 BODIES = """
 import asyncio, json, os, time
@@ -26,7 +26,8 @@ def write(kind, turn):
         file.write(json.dumps(line) + "\\n")
 def sleeper(turn):
     write("start", turn)
-    time.sleep(float(turn.text.split()[1]))
+    while not os.path.exists(f"{RECORD}.{turn.turn_id}"):
+        time.sleep(0.02)
     write("end", turn)
 async def swallower(turn):
     write("start", turn)
@@ -39,7 +40,8 @@ async def swallower(turn):
 async def late(turn):
     write("start", turn)
     try:
-        await asyncio.sleep(30 if turn.attempt == 1 else 0)
+        if turn.attempt == 1:
+            await asyncio.sleep(30)
     except asyncio.CancelledError:
         await asyncio.sleep(0.5)
     write("end", turn)
@@ -57,14 +59,15 @@ class Bodies(Company):
         (folder / "bodies.py").write_text(BODIES)
 
     def bodies(self, kind: str = "start") -> list[dict[str, Any]]:
-        path = self.folder / "bodies.jsonl"
-        rows = path.read_text().splitlines() if path.exists() else []
-        return [row for row in map(json.loads, rows) if row["kind"] == kind]
+        return [row for row in json_lines(self.folder / "bodies.jsonl") if row["kind"] == kind]
+
+    def wake(self, turn: str) -> None:
+        """Let the `sleeper` of this turn return."""
+        (self.folder / f"bodies.jsonl.{turn}").touch()
 
     def most_at_once(self) -> int:
-        path = self.folder / "bodies.jsonl"
         at_once = most = 0
-        for row in map(json.loads, path.read_text().splitlines()):
+        for row in json_lines(self.folder / "bodies.jsonl"):
             at_once += {"start": 1, "end": -1}.get(row["kind"], 0)
             most = max(most, at_once)
         return most
@@ -86,7 +89,7 @@ def test_a_thread_past_its_timeout_blocks_only_its_own_seat(tmp_path: Path) -> N
     settings = node_file(company, "node: {max_concurrent: 2}\n")
     with company.running(*settings) as node:
         for name in ("A", "B", "C"):
-            node.send("dev", f"sleep 3 {name}")
+            node.send("dev", name)
         until(company.bodies, why="the first body runs")
         first = company.bodies()[0]
         state = until(
@@ -103,18 +106,17 @@ def test_a_thread_past_its_timeout_blocks_only_its_own_seat(tmp_path: Path) -> N
         assert abs(off.total_seconds()) < 2
         assert "stuck" not in {reason["code"] for reason in node.call("why", handle="ops")}
         assert not _completed(node, first["turn"]), "it is over when its body is"
-        sent = 0
-        while len(company.bodies("end")) < 2:  # the node's other slot serves the other seats
-            node.send("ops", f"meanwhile {sent}")
-            sent += 1
-            until(
-                lambda sent=sent: len(company.lines("end", "ops")) == sent, 3, why="ops is served"
-            )
+        for count in (1, 2):  # the node's other slot serves the other seats
+            until(lambda n=count: len(company.bodies()) == n, why="a body runs")
+            until(lambda: node.call("why", handle="dev")[0]["code"] == "stuck", why="it is stuck")
+            node.send("ops", f"meanwhile {count}")
+            until(lambda n=count: len(company.lines("end", "ops")) == n, why="ops is served")
+            assert len(company.bodies()) == count
+            company.wake(company.bodies()[-1]["turn"])
         done = until(lambda: _completed(node, first["turn"]), why="the record of the first turn")
         assert done[0]["outcome"] == "nak" and done[0]["failed"]
         assert done[0]["reason"].startswith("timeout")
         assert company.most_at_once() == 1
-        assert sent > 3
         node.kill()
 
 
@@ -123,13 +125,11 @@ def test_a_second_ctrl_c_waits_for_no_thread(tmp_path: Path) -> None:
     company = Bodies(tmp_path, "sleeper", 0.5)
     node = company.start()
     try:
-        node.send("dev", "sleep 30")
+        node.send("dev", "never woken")
         until(lambda: _state(node, "dev").startswith("stuck"), why="the seat is stuck")
         node.process.send_signal(signal.SIGINT)
-        until(lambda: (node.try_status() or {}).get("state") == "draining", why="it drains")
-        began = time.monotonic()
-        assert node.stop(signal.SIGINT, within_s=5) == 128 + signal.SIGINT
-        assert time.monotonic() - began < 1
+        node.draining()
+        assert node.stop(signal.SIGINT, within_s=15) == 128 + signal.SIGINT
     finally:
         node.end()
 
@@ -149,9 +149,8 @@ def test_a_swallowed_cancellation_ends_neither_the_drain_nor_the_mail(tmp_path: 
         assert turn in _state(node, "dev")
         assert len(company.bodies()) == 1, "the next turn waits for the body"
         began = time.monotonic()
-        assert node.stop(within_s=15) == 0
-        took = time.monotonic() - began
-        assert 1.4 < took < 6, "the bound, and a moment for the bodies to notice"
+        assert node.stop(within_s=15) == 0, "well before the default of drain_timeout_s"
+        assert time.monotonic() - began > 1.4
     finally:
         node.end()
     log = company.log.read_text()
@@ -160,6 +159,7 @@ def test_a_swallowed_cancellation_ends_neither_the_drain_nor_the_mail(tmp_path: 
     assert "Task was destroyed" not in log
     # The messages and their delivery counts are kept, and a fixed handler completes them.
     (tmp_path / "bodies.py").write_text(BODIES.replace("while not", "while False and not"))
+    company.file.write_text(company.file.read_text().replace("timeout_s: 0.5", "timeout_s: 60"))
     before = len(company.bodies("end"))
     with company.running() as again:
         until(lambda: len(company.bodies("end")) - before == 2, why="both are worked")

@@ -22,7 +22,7 @@ ENV = {
     "CREWLET_LEAF_SECRET": LEAF_SECRET,
 }
 
-REST = "  sync: interval\nlease: {{ttl_s: 4, renew_s: 1, margin_s: 0.5}}\nnode: {{id: {name}}}\n"
+REST = "  sync: interval\nlease: {{ttl_s: 6, renew_s: 1, margin_s: 0.5}}\nnode: {{id: {name}}}\n"
 MEMBER = (
     "stream:\n  cluster: {{port: {port}, leaf_port: {leaves}, peers: ['127.0.0.1:{port}']}}\n"
 ) + REST
@@ -72,10 +72,12 @@ def test_a_leaf_claims_works_hands_off_and_outlives_both_servers(tmp_path: Path)
         until(lambda: _worked(home, first), why="the leaf works what came in at the member")
         assert not list(away.data.rglob("jetstream")), "it keeps streams"
 
+        member.idle()  # a turn whose completion is not stored yet may rightly run again
         broker_of(leaf.process.pid).kill()
         second = _sent(leaf, mine, "its server was killed")
         until(lambda: _worked(home, second), 40, why="it goes on with another server of its own")
 
+        member.idle()
         broker_of(member.process.pid).kill()
         third = _sent(leaf, mine, "the member's server was killed")
         until(lambda: _worked(home, third), 40, why="it goes on with the member's next server")
@@ -123,7 +125,7 @@ def test_the_member_runs_the_messages_in_flight_of_a_dead_leaf(tmp_path: Path) -
 
         until(starts, why="a long turn runs at the leaf")
         leaf.kill()
-        until(lambda: starts() == [1, 2], 15, why="it runs again, at the member")
+        until(lambda: starts() == [1, 2], why="it runs again, at the member")
     finally:
         leaf.kill()
         member.kill()

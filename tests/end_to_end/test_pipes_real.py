@@ -77,12 +77,13 @@ def test_a_follower_ends_with_its_reader(node: Running) -> None:
 def test_a_slow_reader_of_much_gets_every_byte(node: Running) -> None:
     data = node.company.data
     command = "crewlet events --last 1000 -o jsonl"
+    whole = shell(data, f"{command} > {data}/file; cat {data}/file")
     run = shell(data, f'{command} | (read -r first; echo "$first"; sleep 0.3; cat)')
     assert len(run.stdout) > 3 * 65536
     rows = [json.loads(line) for line in run.stdout.splitlines()]
     assert len([row for row in rows if row["type"] == "agent_turn_completed"]) >= 1
-    whole = shell(data, f"{command} > {data}/file; cat {data}/file")
-    assert whole.stdout == run.stdout
+    assert len(whole.stdout) > 3 * 65536
+    assert run.stdout.startswith(whole.stdout), "the node may have recorded more since"
 
 
 def test_closed_output_is_no_traceback(node: Running) -> None:

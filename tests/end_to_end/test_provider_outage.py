@@ -65,6 +65,7 @@ def test_an_outage_of_a_real_endpoint_is_waited_out(tmp_path: Path) -> None:
             sent = [node.send(seat, f"task {n}") for n in range(4) for seat in ("dev", "ops", "qa")]
             held = until(lambda: [r for r in node.call("seats") if "provider" in r["state"]], 30)
             assert "no capacity" in held[0]["state"]
+            until(lambda: len(node.events("llm_unavailable")) == 3, why="each seat has met it")
             first = node.call("why", handle=held[0]["handle"])[0]
             assert first["code"] == "provider" and "next try" in first["text"]
             models.models = status(429, "slower", retry_after="2")

@@ -74,7 +74,7 @@ def test_a_revision_applied_on_one_node_reaches_both(tmp_path: Path) -> None:
         again = two.company.start(*settings)
         try:
             assert [row["handle"] for row in again.call("seats")].count("doc") == 1
-            assert "revision 2 is active" in two.company.log.read_text()
+            until(lambda: "revision 2 is active" in two.company.log.read_text(), why="it says so")
         finally:
             again.end()
 

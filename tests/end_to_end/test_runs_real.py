@@ -47,7 +47,9 @@ def run_row(node: Running) -> dict[str, Any]:
 
 
 def stands(node: Running, state: str) -> None:
-    until(lambda: run_row(node)["state"] == state, why=f"the run is {state}")
+    until(
+        lambda: [row["state"] for row in node.call("run.ls")] == [state], why=f"the run is {state}"
+    )
 
 
 @pytest.mark.certifies(17, 137, 138)
@@ -56,9 +58,11 @@ def test_a_run_outlives_its_node_and_is_completed_from_the_command_line(tmp_path
     node = company.start()
     asked = node.send("dev", "please build it")
     stands(node, "running")
+    node.idle()  # the run is stored before its turn is recorded and acknowledged
     node.send("dev", "waits")
     node.kill()
     with company.running() as again:
+        until(lambda: again.call("why", handle="dev")[0]["code"] == "run", why="it has the seat")
         assert run_row(again)["holds"]
         why = crewlet(company.data, "why", "dev", "-o", "json")
         assert json.loads(why.stdout)[0]["code"] == "run"
@@ -95,9 +99,10 @@ def test_a_comment_answers_the_question_of_a_run(tmp_path: Path) -> None:
         assert node.post("issue_comment", comment(7, "and a changelog")) == 202
         failed = crewlet(company.data, "run", "fail", "dev", "build 1", "no such branch")
         assert failed.returncode == 0, failed.stderr
-        until(lambda: len(company.lines("end", "dev")) > 1, why="the seat goes on")
+        node.routed(3)
+        until(lambda: any("no such branch" in turn for turn in company.texts()), why="the failure")
         node.idle()
         texts = [text for turn in company.texts() for text in turn]
-        assert "no such branch" in texts and any("and a changelog" in text for text in texts)
+        assert any("and a changelog" in text for text in texts)
         assert not any("main, of course" in text for text in texts), "it was the run's"
         assert len(node.events("sandbox_run_answered")) == 1

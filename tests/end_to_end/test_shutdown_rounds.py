@@ -56,6 +56,7 @@ def _rounds(company: Company, count: int, seed: int) -> None:
 
 @pytest.mark.field("C37")
 @pytest.mark.certifies(72, 89, 162)
+@pytest.mark.timeout(240)
 def test_stops_at_random_moments_lose_and_repeat_nothing(tmp_path: Path) -> None:
     _rounds(Company(tmp_path), 6, seed=37)
 
@@ -76,6 +77,7 @@ def test_a_stop_in_the_moment_in_which_a_turn_ends(tmp_path: Path) -> None:
         node = company.start()
         try:
             sent = [node.send(seat, "sleep 0.3") for seat in ("dev", "ops")]
+            until(lambda n=number: len(company.lines("start")) == 2 * n + 2, why="both run")
             until(lambda number=number: len(company.lines("end")) > 2 * number, why="one ends")
             assert node.stop() == 0
         finally:
@@ -96,9 +98,11 @@ from crewlet.company import parse_company
 
 COMPANY = "name: E\\nroles:\\n  - {name: Dev, handle: dev}\\n  - {name: Ops, handle: ops}\\n"
 data, how = sys.argv[1:]
+leaving = asyncio.Event()
 
 async def turn(given: Turn) -> str:
     print(json.dumps(["start", given.events[0].id, given.attempt]), flush=True)
+    await leaving.wait()
     await asyncio.sleep(float(given.text))
     print(json.dumps(["end", given.events[0].id, given.attempt]), flush=True)
     return "done"
@@ -119,6 +123,7 @@ async def block():
     company = parse_company(COMPANY)
     async with Node(company, turn=turn, data=data, web=False) as node:
         if how == "look":
+            leaving.set()
             quiet = 0
             while quiet < 10:
                 quiet = 0 if node.turns.all_running() else quiet + 1
@@ -128,6 +133,7 @@ async def block():
             print(json.dumps(["sent", (await node.send(seat, "0.4")).event.id, 0]), flush=True)
         while len(node.turns.all_running()) < 2:
             await asyncio.sleep(0.01)
+        leaving.set()
         if how == "exception":
             raise OfTheirOwn
         if how == "return":

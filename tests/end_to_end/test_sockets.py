@@ -6,6 +6,7 @@ import json
 import os
 import re
 import stat
+from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -71,7 +72,8 @@ def test_the_brokers_credentials_are_not_exposed(tmp_path: Path) -> None:
         assert folder.is_relative_to(company.data)
         assert not (folder / "run" / "nats.conf").exists(), "it has been read, and is gone"
         for path in company.data.rglob("*"):
-            assert not path.is_file() or not TOKEN.search(path.read_bytes()), path
+            with suppress(FileNotFoundError):  # a temporary file of the running node
+                assert not path.is_file() or not TOKEN.search(path.read_bytes()), path
     assert not TOKEN.search(company.log.read_bytes())
 
 

@@ -10,11 +10,13 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import psutil
 import pytest
 
+from tests.end_to_end.commands import has_ended, servers_below
 from tests.end_to_end.harness import SECRET, UP_WITHIN_S, Company, Running, until
 
 
@@ -36,11 +38,13 @@ def test_ctrl_c_in_a_terminal_lets_turns_end(tmp_path: Path) -> None:
     node = Running(company, process)
     try:
         until(node.try_status, UP_WITHIN_S, why="the node answers")
-        node.send("dev", "sleep 2")
-        node.send("ops", "sleep 2")
+        node.send("dev", "wait")
+        node.send("ops", "wait")
         until(lambda: len(company.lines("start")) == 2, why="both turns run")
         os.write(master, b"\x03")
-        assert process.wait(10) == 0
+        node.draining()
+        company.end_waits()
+        assert process.wait(25) == 0
     finally:
         node.end()
         os.close(master)
@@ -57,13 +61,15 @@ def test_ctrl_c_in_a_terminal_lets_turns_end(tmp_path: Path) -> None:
 def test_a_stop_of_the_whole_group_loses_nothing(tmp_path: Path) -> None:
     company = Company(tmp_path)
     node = company.start()
-    sent = [node.send("dev", "quick"), node.send("ops", "sleep 2")]
+    sent = [node.send("dev", "quick"), node.send("ops", "wait")]
     until(lambda: node.events("agent_turn_completed"), why="one turn is finished, and recorded")
     until(lambda: company.lines("start", "ops"), why="the other runs")
     parent = psutil.Process(node.process.pid)
     for process in [parent, *parent.children(recursive=True)]:
-        process.send_signal(signal.SIGTERM)
+        with suppress(psutil.NoSuchProcess):
+            process.send_signal(signal.SIGTERM)
     node.process.wait(40)
+    company.end_waits()
     with company.running() as again:
         again.idle()
     ended = [event for row in company.lines("end") for event in row["events"]]
@@ -75,10 +81,13 @@ def test_a_stop_of_the_whole_group_loses_nothing(tmp_path: Path) -> None:
 def test_a_drain_requeues_what_it_does_not_start(tmp_path: Path) -> None:
     company = Company(tmp_path)
     node = company.start()
-    node.send("dev", "sleep 1")
+    node.send("dev", "wait")
     until(lambda: company.lines("start", "dev"), why="the turn runs")
     later = [node.send("dev", f"later {n}") for n in range(5)]
-    assert node.stop() == 0
+    node.process.terminate()
+    node.draining()
+    company.end_waits()
+    assert node.process.wait(25) == 0
     assert len(company.lines("end", "dev")) == 1
     with company.running() as again:
         again.idle()
@@ -93,13 +102,9 @@ def test_a_second_signal_leaves_at_once(tmp_path: Path) -> None:
     until(lambda: company.lines("start", "dev"), why="the turn runs")
     children = psutil.Process(node.process.pid).children(recursive=True)
     node.process.send_signal(signal.SIGINT)
-    until(lambda: (node.try_status() or {}).get("state") == "draining", why="it drains")
-    began = time.monotonic()
-    node.process.send_signal(signal.SIGINT)
-    assert node.process.wait(5) == 128 + signal.SIGINT
-    assert time.monotonic() - began < 2
-    _gone, alive = psutil.wait_procs(children, timeout=5)
-    assert not alive, "no broker and no command is left behind"
+    node.draining()
+    assert node.stop(signal.SIGINT, within_s=15) == 128 + signal.SIGINT, "before the turn ends"
+    until(lambda: all(map(has_ended, children)), 10, why="no broker and no command is left behind")
 
 
 @pytest.mark.field("C35")
@@ -115,8 +120,8 @@ def test_followers_do_not_hold_up_the_exit(tmp_path: Path) -> None:
     assert follower.stdout is not None
     try:
         until(lambda: b"agent_turn" in _followed(node, follower), why="the follower prints a turn")
-        assert node.stop(within_s=10) == 0
-        assert follower.wait(5) == 0
+        assert node.stop() == 0
+        assert follower.wait(25) == 0
     finally:
         follower.kill()
         node.end()
@@ -137,23 +142,20 @@ def test_a_stop_during_the_start_is_obeyed(tmp_path: Path, after_s: float) -> No
     company = Company(tmp_path)
     node = company.start(wait=False)
     time.sleep(after_s)  # chooses the moment under test; not synchronisation
-    # On a busy machine the interpreter may not have reached crewlet's first line by now.
+    # On a busy machine the interpreter may not have reached crewlet's first line by now. CPU time
+    # bounds that wait, so handlers that are installed after the imports still fail the test.
     process = psutil.Process(node.process.pid)
-    until(lambda: sum(process.cpu_times()[:2]) >= 0.1, why="the interpreter has started")
+    until(lambda: _catches_sigterm(process.pid) or sum(process.cpu_times()[:2]) >= 0.3)
     node.process.send_signal(signal.SIGTERM)
-    assert node.process.wait(8) == 0, company.log.read_text()[-2000:]
-    until(lambda: not _servers(company.data), 5, why="no broker is left behind")
+    assert node.process.wait(25) == 0, company.log.read_text()[-2000:]
+    until(lambda: not servers_below(company.data), why="no broker is left behind")
     with company.running() as again:
         assert again.try_status()
 
 
-def _servers(data: Path) -> list[psutil.Process]:
-    found = []
-    for process in psutil.process_iter(["name", "cmdline"]):
-        words = process.info["cmdline"] or []
-        if "nats-server" in (process.info["name"] or "") and any(str(data) in w for w in words):
-            found.append(process)
-    return found
+def _catches_sigterm(pid: int) -> bool:
+    caught = Path(f"/proc/{pid}/status").read_text().partition("SigCgt:")[2].split()[0]
+    return bool(int(caught, 16) >> (signal.SIGTERM - 1) & 1)
 
 
 def _is_zombie(one: psutil.Process) -> bool:

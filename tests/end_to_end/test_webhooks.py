@@ -47,8 +47,8 @@ def test_only_addressed_seats_get_a_turn_and_each_gets_one(tmp_path: Path) -> No
         assert node.post("issues", issue(3)) == 202  # addresses no seat
         assert node.post("issue_comment", comment(4, "@octo-boss what do you say?")) == 202
         until(lambda: len(company.lines("end")) == 2, why="two seats are woken")
+        node.routed(4)
         node.idle()
-        until(lambda: len(node.events("inbound_delivery")) == 4, why="all four are routed")
         woken = Counter((row["seat"], row["key"]) for row in company.lines("start"))
         assert woken == {
             ("dev", "github:octo/site#1"): 1,
@@ -63,10 +63,12 @@ def test_a_burst_on_one_conversation_is_one_more_turn(tmp_path: Path) -> None:
     company = Company(tmp_path)
     with company.running() as node:
         node.post("issue_comment", comment(1, "@octo-dev first"))
-        node.send("dev", "sleep 1.5")
-        until(lambda: _texts(company, "start", "sleep 1.5"), why="the seat is busy")
+        node.send("dev", "wait")
+        until(lambda: _texts(company, "start", "wait"), why="the seat is busy")
         for n in range(10):
             assert node.post("issue_comment", comment(7, f"@octo-dev number {n}")) == 202
+        node.routed(11)
+        company.end_waits()
         node.idle()
         turns = [row for row in company.lines("start", "dev") if row["key"].endswith("#7")]
         assert len(turns) <= 2, "a burst costs at most two turns"
@@ -132,7 +134,7 @@ def test_outside_logins_match_in_any_case(tmp_path: Path) -> None:
         bot = comment(5, "I did it", sender="ops-bot[bot]")
         assert node.post("issue_comment", bot) == 202
         until(lambda: len(company.lines("end")) == 3, why="three wakes")
-        until(lambda: len(node.events("inbound_delivery")) == 5, why="all are routed")
+        node.routed(5)
         node.idle()
         woken = sorted((row["seat"], row["key"]) for row in company.lines("start"))
         assert woken == [
@@ -164,7 +166,7 @@ def test_odd_but_legal_deliveries_are_taken_and_recorded(tmp_path: Path) -> None
         assert node.post("issues", issue(3), secret="another") == 401
         assert node.post("issues", None, body=b"{nonsense") == 400
         until(lambda: company.lines("end", "dev"), why="the unknown sender's mention counts")
-        until(lambda: len(node.events("inbound_delivery")) == len(odd), why="one record each")
+        node.routed(len(odd))
         node.idle()
         assert len(company.lines("start")) == 1
 

@@ -10,6 +10,7 @@ from tests.upgrade.deployment import CURRENT
 from tests.upgrade.formats import FORMATS
 
 
+@pytest.mark.timeout(240)
 @pytest.mark.parametrize("killed", [False, True], ids=["stopped", "killed"])
 @pytest.mark.parametrize("stored", FORMATS, ids=str)
 def test_a_released_data_folder_opens_whole(stored, killed, code_of, tmp_path, cleanup):
@@ -20,11 +21,11 @@ def test_a_released_data_folder_opens_whole(stored, killed, code_of, tmp_path, c
     old_turns = len(new.lines("start"))
     node = new.up()
 
-    check_listings(built)
-    check_stopped_seats(built)
+    check_listings(built, node)
+    check_stopped_seats(built, node)
 
     for seat in ("ledger", "retry", "paused"):
-        new.cli("seat", "resume", seat)
+        node.call("seat.resume", handle=seat)
     new.cli("run", "complete", "runner", "build-1", "green")
     (letter,) = built.listings["dlq", "list"]
     assert new.cli("dlq", "replay", letter["id"])[0]["replayed"]
@@ -38,23 +39,27 @@ def test_a_released_data_folder_opens_whole(stored, killed, code_of, tmp_path, c
     check_turns(new, killed)
 
 
-def check_listings(built):
+def check_listings(built, node):
     """Runs, dead letters, schedules and revisions keep every field that the old node showed."""
     for words, before in built.listings.items():
-        after = built.deployment.cli(*words)
+        after = node.call(".".join(words))
         assert len(after) == len(before) == (2 if words[0] == "revision" else 1), words
         for old_row, new_row in zip(before, after, strict=True):
             assert {key: new_row[key] for key in old_row} == old_row, words
     assert built.deployment.cli("status")["revision"] == 2
 
 
-def check_stopped_seats(built):
+def check_stopped_seats(built, node):
     """Pauses and the run still stop their seats, whose mail waits in its order."""
-    new = built.deployment
-    states = {row["handle"]: row["state"] for row in new.cli("seats")}
+
+    def state(seat):
+        return next(row["state"] for row in node.call("seats") if row["handle"] == seat)
+
     for seat, waiting in built.mail.items():
-        assert ("run" if seat == "runner" else "paused") in states[seat]
-        assert waiting and [row["event_id"] for row in new.cli("inbox", "peek", seat)] == waiting
+        word = "run" if seat == "runner" else "paused"
+        until(lambda seat=seat, word=word: word in state(seat), why=f"{seat} shows {word}")
+        rows = node.call("inbox.peek", handle=seat)
+        assert waiting and [row["event_id"] for row in rows] == waiting
 
 
 def check_turns(new, killed):

@@ -35,7 +35,7 @@ def url(tmp_path, cleanup):
 def settings(deployment, url):
     """The node is named after its folder."""
     stream = f"stream: {{type: nats, url: '{url}'}}\n"
-    lease = "lease: {ttl_s: 8, renew_s: 1}\n"
+    lease = "lease: {ttl_s: 12, renew_s: 1}\n"
     return node_file(deployment, f"{stream}{lease}node: {{id: {deployment.folder.name}}}\n")
 
 
