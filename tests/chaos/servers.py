@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import signal
-import socket
 import subprocess
 from pathlib import Path
 
 from crewlet.broker.server import files as server_files
+from tests.broker.ports import free_ports
 from tests.chaos.disks import Disk
 from tests.chaos.namespaces import Namespaces
 
@@ -119,7 +118,7 @@ def make_servers(folder: Path, count: int, networks: Namespaces | None) -> list[
         clients, routes = [CLIENTS] * count, [ROUTES] * count
     else:
         hosts = [LOOPBACK] * count
-        ports = [free_port() for _ in range(2 * count)]
+        ports = free_ports(2 * count)
         clients, routes = ports[:count], ports[count:]
     all_routes = ", ".join(f'"nats://{h}:{p}"' for h, p in zip(hosts, routes, strict=True))
     return [
@@ -133,9 +132,3 @@ def make_servers(folder: Path, count: int, networks: Namespaces | None) -> list[
         )
         for n in range(count)
     ]
-
-
-def free_port() -> int:
-    with contextlib.closing(socket.socket()) as one:
-        one.bind((LOOPBACK, 0))
-        return int(one.getsockname()[1])
