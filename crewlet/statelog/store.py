@@ -7,7 +7,7 @@ import contextlib
 import os
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor, ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -18,6 +18,7 @@ from crewlet import sqlite
 from crewlet.statelog import schema
 from crewlet.statelog.domain import Domain, Rejected
 from crewlet.statelog.schema import Checkpoint, Reading, UnusableFile
+from crewlet.statelog.writer_thread import WriterThread
 
 T = TypeVar("T")
 
@@ -65,10 +66,10 @@ class Store:
         self._idle: list[apsw.Connection] = []
         self._lent = 0
         self._returned = threading.Condition()
-        self._writer: ThreadPoolExecutor | None = None
+        self._writer: WriterThread | None = None
         self._readers: ThreadPoolExecutor | None = None
         if threads and isinstance(place, Path):
-            self._writer = ThreadPoolExecutor(1, f"{domain.name}-writer")
+            self._writer = WriterThread(f"{domain.name}-writer")
             self._readers = ThreadPoolExecutor(READERS, f"{domain.name}-reader")
 
     async def open(self) -> None:
@@ -263,7 +264,7 @@ def _in_transaction(tables: Reading, job: Callable[[Reading], T]) -> T:
             db.execute("ROLLBACK")
 
 
-async def _run(pool: ThreadPoolExecutor | None, job: Callable[[], T]) -> T:
+async def _run(pool: Executor | None, job: Callable[[], T]) -> T:
     if pool is None:
         return job()
     return await asyncio.get_running_loop().run_in_executor(pool, job)
