@@ -145,6 +145,8 @@ class Applier:
 
     async def wait_for(self, mark: Mark, within_s: float) -> bool:
         """Whether the copy reaches a position in time. Ends early if it no longer can."""
+        if self.reached >= mark:
+            return True
         await self._waiters.until(lambda: self.reached >= mark or self._is_blocked(), within_s)
         return self.reached >= mark
 
@@ -155,6 +157,8 @@ class Applier:
         def ready() -> bool:
             return self.progress.following and self.reached[1] >= min(last, self.own_last)
 
+        if ready():
+            return True
         await self._waiters.until(lambda: ready() or self._is_blocked(), within_s)
         return ready()
 

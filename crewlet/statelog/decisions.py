@@ -6,7 +6,7 @@ import hashlib
 from typing import Any, Final, NoReturn
 
 import msgspec
-from msgspec import Raw, Struct
+from msgspec import UNSET, Raw, Struct
 
 from crewlet import topics
 from crewlet.statelog import envelope, own_records, schema, scope, verdicts
@@ -62,12 +62,11 @@ class NoChange(Struct, frozen=True):
 
 def operation(command: Command[Any], args: Any, by: Author, op_id: str) -> Operation:
     # Defaults are left out, so that a build that adds an argument computes the same digest.
-    fields, defaults = args.__struct_fields__, args.__struct_defaults__
-    default_of = dict(zip(reversed(fields), reversed(defaults), strict=False))
+    names, defaults = args.__struct_fields__, args.__struct_defaults__
+    required = (UNSET,) * (len(names) - len(defaults))
+    fields = zip(names, msgspec.structs.astuple(args), required + defaults, strict=True)
     given = {
-        name: value
-        for name, value in zip(fields, msgspec.structs.astuple(args), strict=True)
-        if value is not msgspec.UNSET and (name not in default_of or value != default_of[name])
+        name: value for name, value, default in fields if value != default and value is not UNSET
     }
     digest = hashlib.blake2b(_ENCODER.encode((command.name, given)), digest_size=8)
     return Operation(command, args, by, op_id, digest.hexdigest())

@@ -9,6 +9,7 @@ from typing import Final
 import apsw
 import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from crewlet import topics
 from crewlet.broker.logs import LogEntry
@@ -134,6 +135,8 @@ class Fold:
         self._at_us = start.at_us
         self._retained = start.retained
         self._evictions = schema.evictions(self._tables)
+        self._gated = False
+        """Whether a record has evicted or readmitted a node, or opened a generation."""
         self._on_log: dict[str, Mark] = {}
         self._touched: dict[str, Mark] = {}
 
@@ -168,13 +171,17 @@ class Fold:
 
     def finish(self) -> Batch:
         for table, marks in (("log_subjects", self._on_log), ("log_touched", self._touched)):
-            rows = [(key, *mark) for key, mark in marks.items()]
-            self._db.executemany(f"INSERT INTO {table}{_RAISE_MARK}", rows)
+            if rows := [(key, *mark) for key, mark in marks.items()]:
+                self._db.executemany(f"INSERT INTO {table}{_RAISE_MARK}", rows)
         self._tables.execute(
             "UPDATE log_checkpoint SET generation = ?, seq = ?, at_us = ?, retained = ?",
             (*self._mark, self._at_us, self._retained),
         )
-        self._batch.checkpoint = schema.checkpoint(self._tables)
+        start = self._batch.checkpoint
+        if self._gated or self._retained or start.retained or self._mark[0] != start.generation:
+            self._batch.checkpoint = schema.checkpoint(self._tables)
+        else:
+            self._batch.checkpoint = replace(start, seq=self._mark[1], at_us=self._at_us)
         return self._batch
 
     def _judge(self, entry: LogEntry, mark: Mark, *, again: bool) -> Mark | None:
@@ -335,6 +342,7 @@ class Fold:
             )
 
     def _open_or_close_gate(self, body: Eviction | Generation, mark: Mark) -> None:
+        self._gated = True
         if isinstance(body, Eviction):
             self._tables.execute(
                 "INSERT INTO log_evictions VALUES (?, ?, ?, ?)", (*mark, body.node, body.evicted)

@@ -46,18 +46,18 @@ def derived_op_id(at: datetime, *parts: object, step: str = "") -> str:
 
 def parse(op_id: str) -> OperationId:
     """Raises ValueError for a text that is no operation id."""
-    found, at_us = _ID.fullmatch(op_id), time_of(op_id)
-    if found is None or at_us is None:
+    found = _ID.fullmatch(op_id)
+    if found is None:
         raise ValueError(
             f"{op_id[:120]!r} is not an operation id: use the `op_id` of an earlier answer, or a "
             "new UUID of version 7 in lower case"
         )
-    return OperationId(found[1], found[2] or "", at_us)
+    return OperationId(found[1], found[2] or "", _time(op_id))
 
 
 def time_of(op_id: str) -> int | None:
     """The id's time in microseconds since 1970; None if the text is no operation id."""
-    return int(op_id[:8] + op_id[9:13], 16) * 1000 if _ID.fullmatch(op_id) else None
+    return _time(op_id) if _ID.fullmatch(op_id) else None
 
 
 def age(op_id: str, now: datetime) -> timedelta:
@@ -68,6 +68,10 @@ def lowest_since(at_us: int) -> str:
     """A text that sorts after the ids before a time, and before all others."""
     digits = f"{max(0, at_us) // 1000:012x}"
     return f"{digits[:8]}-{digits[8:]}"
+
+
+def _time(op_id: str) -> int:
+    return int(op_id[:8] + op_id[9:13], 16) * 1000
 
 
 def _spelled(at: datetime, bits: int, step: str) -> str:

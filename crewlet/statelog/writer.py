@@ -49,8 +49,11 @@ class _Locks:
         lock = self._locks.get(path) or self._locks.setdefault(path, asyncio.Lock())
         self._users[path] = self._users.get(path, 0) + 1
         stack.callback(self._leave, path)
-        async with asyncio.timeout(within_s if self._users[path] > 1 else None):
+        if self._users[path] == 1:
             await lock.acquire()
+        else:
+            async with asyncio.timeout(within_s):
+                await lock.acquire()
         stack.callback(lock.release)
 
     def _leave(self, path: str) -> None:
@@ -114,9 +117,8 @@ class Writer:
 
     async def _wait_until_ready(self) -> None:
         self._check_fit()
-        ready = await self._applier.wait_for_own_writes(reads.WAIT_S)
-        self._check_fit()
-        if not ready:
+        if not await self._applier.wait_for_own_writes(reads.WAIT_S):
+            self._check_fit()
             health = self._applier.health()
             mine = f"its own write, record {self._applier.own_last}, is not applied yet"
             apart = f"it does not follow the log: {health.problem or 'not connected'}"

@@ -329,6 +329,17 @@ def test_a_copy_that_retained_records_ends_with_the_same_rows_once_upgraded():
     assert retained > 400
 
 
+@pytest.mark.parametrize("build", [REGISTERS, OLD_REGISTERS], ids=["new", "old"])
+def test_a_batch_reports_the_checkpoint_that_is_in_the_file(build):
+    for seed in range(5):
+        copy = DomainTester(build)
+        for entry in random_log(Random(seed)).log:
+            batch = fold.apply_batch(copy.db, build, [entry])
+            assert batch.checkpoint == schema.checkpoint(copy.tables), (seed, entry.seq)
+        batch = fold.apply_retained(copy.db, REGISTERS)
+        assert batch.checkpoint == schema.checkpoint(copy.tables), seed
+
+
 def test_a_file_runs_the_statements_that_a_later_build_has_added(copy):
     copy.write(SET, Amount("a"))
     added = (*REGISTERS.schema, "ALTER TABLE register ADD COLUMN note TEXT")
