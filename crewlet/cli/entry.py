@@ -5,6 +5,7 @@ Keep this module's imports light, because they run before the signal handlers ex
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 from typing import NoReturn
@@ -21,6 +22,8 @@ def main() -> NoReturn:
     keep_descriptors()
     if not _is_linux():
         sys.exit(LINUX_ONLY)
+    # Imports make many objects that stay. At the default of 700, each is scanned three times.
+    gc.set_threshold(200_000)
     if sys.argv[1:] == ["mcp"] and (path := os.environ.get(MCP_SOCKET)):
         from crewlet.cli.mcp_pipe import pipe
 
