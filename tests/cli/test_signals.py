@@ -17,12 +17,13 @@ pytestmark = pytest.mark.field("C44")
 
 # An import hook that reports the import of the commands and then blocks.
 SLOW_IMPORT = """
-import sys, types, importlib.abc, importlib.machinery, threading
+import sys, types, importlib.abc, importlib.machinery, time
 class Slow(importlib.abc.MetaPathFinder):
     def find_spec(self, name, path=None, target=None):
         if name == "crewlet.cli.app":
             print("importing", flush=True)
-            threading.Event().wait()
+            while True:
+                time.sleep(0.01)
 sys.meta_path.insert(0, Slow())
 from crewlet.cli.entry import main
 main()
@@ -46,13 +47,15 @@ main()
 
 # `up` with a fake node that installs its own signal handlers, as the real one does.
 OWN_HANDLERS = """
-import sys, types, signal
+import sys, types, signal, time
 def run_foreground(company, node, data, port, quiet, **named):
     asked = []
     signal.signal(signal.SIGTERM, lambda *_: asked.append(1))
     print("running", flush=True)
-    while len(asked) < 2:
-        signal.pause()
+    for number in (1, 2):
+        while len(asked) < number:
+            time.sleep(0.01)  # signal.pause() misses a signal that comes just before it
+        print("asked", flush=True)
     return 0
 module = types.ModuleType("crewlet.node")
 module.run_foreground = run_foreground
@@ -117,9 +120,9 @@ def test_up_hands_the_signals_to_the_node():
         assert process.stdout is not None
         assert process.stdout.readline() == b"running\n"
         process.send_signal(signal.SIGTERM)
-        with pytest.raises(subprocess.TimeoutExpired):
-            process.wait(0.3)
+        assert process.stdout.readline() == b"asked\n"
         process.send_signal(signal.SIGTERM)
+        assert process.stdout.readline() == b"asked\n"
         assert process.wait(10) == 0
 
 
