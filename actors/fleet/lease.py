@@ -17,6 +17,7 @@ from actors.delivery import Fence
 from actors.ports import BrokerError
 
 __all__ = [
+    "ERA",
     "NODE",
     "SEAT",
     "WORKER",
@@ -29,12 +30,22 @@ __all__ = [
     "LeaseWatch",
     "SeatLease",
     "Session",
+    "era_of",
     "lease_resource",
 ]
 
 NODE: Final = "node:"
 SEAT: Final = "seat:"
 WORKER: Final = "worker:"
+
+ERA: Final = 2**44
+"""A client whose store went back in time adds this to all revisions from then on, so that they keep
+rising. Each client counts its own eras: only `revision % ERA` means the same on all nodes."""
+
+
+def era_of(revision: int) -> int:
+    """Return how often the store had gone back in time when this client saw the revision."""
+    return revision // ERA
 
 
 def lease_resource(name: str) -> str:
@@ -95,7 +106,8 @@ class LeaseStore(Protocol):
         """Call `heard` with all existing rows in revision order, and then with each new one.
 
         Returns after the existing rows. After a gap, all rows are reported again: a revision may
-        come twice, but an older one never follows a newer one.
+        come twice, but an older one never follows a newer one. If the store went back in time,
+        its rows are reported in the next `ERA`, and the lost ones without an owner.
         """
 
 

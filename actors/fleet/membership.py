@@ -48,6 +48,7 @@ class Membership:
             spec,
             self.handoffs,
             self.session,
+            self.leases,
             name=REBALANCE,
             supervision=TOGETHER,
         )

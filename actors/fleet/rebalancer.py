@@ -34,12 +34,14 @@ from actors.fleet.session import (
     SessionEnded,
     SessionRenewed,
     SessionUnconfirmed,
+    StoreRewound,
 )
 from actors.fleet.spec import LEAVING, FleetSpec, Placeable
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.pacing import DrainPacer
 from actors.machines.placement import Demand, GiveUp, Member, Moves, may_work
 from actors.machines.protocol import without_claims
+from actors.machines.rewinds import Rewinds
 from actors.ports import BrokerError
 from actors.system import Actor, Address, EffectEnded, handles
 
@@ -113,12 +115,16 @@ class Rebalancer(Actor):
 
     _tree_kind = "PlacementSupervisor"  # released value of `kind` in `crewlet tree`
 
-    def __init__(self, spec: FleetSpec, seats: Address, session: Session) -> None:
+    def __init__(
+        self, spec: FleetSpec, seats: Address, session: Session, keeper: Address | None = None
+    ) -> None:
         super().__init__()
         self._spec = spec
         self._seats = seats
         self._session = session
+        self._keeper = keeper
         self._view = spec.cache or LeaseCache(spec.timing)
+        self._rewinds = Rewinds(spec.node, spec.timing, self._view)
         self._placement = PlacementView(spec, self._view)
         self._watch: LeaseWatch | None = None
         self._seen = False
@@ -161,6 +167,8 @@ class Rebalancer(Actor):
     @handles(_RowSeen)
     def on_row(self, heard: _RowSeen, sender: Address) -> None:
         now, lease = self.clock.monotonic(), heard.lease
+        if self._rewinds.begins_era(lease, now):
+            self._on_rewound()
         before = self._view.session(lease.node) if lease.resource.startswith(NODE) else None
         if not self._view.saw(lease, now):
             return
@@ -171,6 +179,12 @@ class Rebalancer(Actor):
             self._note_for_pacer(lease, now)
         if not self._take_reserved(lease, now) and self._needs_pass(lease, now):
             self._soon(self._left_alone_s(lease, now))
+
+    def _on_rewound(self) -> None:
+        if self._keeper is not None:
+            self.tell(self._keeper, StoreRewound(self._rewinds.era))
+        self._spec.tell("store_rewound", {})
+        self._soon(0.0)
 
     def _needs_pass(self, lease: Lease, now: float) -> bool:
         """True if the row calls for a pass. An acquired seat does not, and no seat does on a
@@ -331,6 +345,8 @@ class Rebalancer(Actor):
         self._last_pass, self._due = now, float("inf")
         if now < self._take_from < float("inf"):  # the wait after joining has not ended yet
             self._soon(self._take_from - now)
+        if now < self._rewinds.take_from:
+            self._soon(self._rewinds.take_from - now)
         if self._seen and self._session.valid_until > now:
             self._pass(now)
         elif self._leaving:
@@ -417,10 +433,10 @@ class Rebalancer(Actor):
             return False
         resource = lease_resource(handle)
         row = self._view.row(resource)
-        if self._backoff.outrun(resource, row):
+        if now < self._rewinds.take_from or self._backoff.outrun(resource, row):
             return False
         self._working[handle] = self._acquiring[handle] = None
-        self.tell(self._seats, AcquireSeat(handle, row))
+        self.tell(self._seats, AcquireSeat(handle, self._rewinds.continued(row)))
         return True
 
     def _give_up(self, wanted: ReleaseSeat) -> None:

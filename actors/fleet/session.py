@@ -36,6 +36,12 @@ class LeaveSession(Struct, frozen=True):
     """End the session, after all seats were released. Answered by `SessionLeft`."""
 
 
+class StoreRewound(Struct, frozen=True):
+    """The store went back in time. A session that began before this era must end."""
+
+    era: int
+
+
 class SessionLeft(Struct, frozen=True):
     """The session is over, whether or not the store recorded that."""
 
@@ -111,6 +117,10 @@ class SessionKeeper(Actor):
             self._left()
         else:
             self._step(machine.Leave())
+
+    @handles(StoreRewound, urgent=True)
+    def on_rewound(self, rewound: StoreRewound, sender: Address) -> None:
+        self._step(machine.Rewound(rewound.era))
 
     @handles(_Wake, urgent=True)
     def on_wake(self, _: _Wake, sender: Address) -> None:

@@ -34,7 +34,7 @@ released, and this node tries again after a TTL."""
 
 FleetListener = Callable[[str, Mapping[str, object]], None]
 """Called with what happened to the fleet as this node sees it: `seats_unplaceable`,
-`seat_established`, `seat_released`, `seat_lost`, `seat_undead`, `node_died`."""
+`seat_established`, `seat_released`, `seat_lost`, `seat_undead`, `node_died`, `store_rewound`."""
 
 
 def _silent(event: str, about: Mapping[str, object]) -> None:

@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from actors.fleet.lease import NODE, Lease
+from actors.fleet.lease import NODE, Lease, era_of
 from actors.machines.timing import TTL, Timing, patience_s
 
 AGAIN_S: Final = 0.5
@@ -23,6 +23,7 @@ AGAIN_S: Final = 0.5
 
 LOST: Final = "the session's row was changed or deleted"
 LAPSED: Final = "no renewal was applied in time"
+REWOUND: Final = "the broker went back in time"
 
 
 class State(Enum):
@@ -69,6 +70,12 @@ class Unanswered(Struct, frozen=True):
     """The store did not answer, so the result of the read or write is unknown."""
 
 
+class Rewound(Struct, frozen=True):
+    """The store went back in time, and this era began."""
+
+    era: int
+
+
 class Woken(Struct, frozen=True):
     """The time of the last `Wake` has come."""
 
@@ -77,7 +84,7 @@ class Leave(Struct, frozen=True):
     """Release the session. The node holds no seats any more."""
 
 
-Input: TypeAlias = Begin | About | Looked | Written | Refused | Unanswered | Woken | Leave
+Input: TypeAlias = Begin | About | Looked | Written | Refused | Unanswered | Rewound | Woken | Leave
 
 # -- effects ------------------------------------------------------------------------------
 
@@ -185,6 +192,9 @@ class SessionMachine:
             case Unanswered():
                 self._busy = False
                 self._next = now + AGAIN_S
+            case Rewound(era=era):
+                if self.state is State.HELD and self._predates(era):
+                    self._end(REWOUND, now)
             case Leave():
                 self._leaving = True
             case Woken():
@@ -207,7 +217,7 @@ class SessionMachine:
         elif lease is None or lease.released or lease.owner == self._owner or self._dead(lease):
             self._take(lease)
         elif self._seen is None or self._seen[0] != lease.revision:
-            if self._seen is not None:
+            if self._seen is not None and era_of(self._seen[0]) == era_of(lease.revision):
                 self._do(Taken(lease))
             self._seen = (lease.revision, now)
             self._next = now + AGAIN_S
@@ -220,8 +230,12 @@ class SessionMachine:
         """Check the row after a refused write.
 
         The conflict may be an earlier write of this session whose reply was lost. Then only the
-        revision is adopted, and the validity is not extended.
+        revision is adopted, and the validity is not extended. A row of a later era is not adopted:
+        the seats' rows went back with it.
         """
+        if self.state is State.HELD and lease and self._predates(era_of(lease.revision)):
+            self._end(REWOUND, now)
+            return
         ours = (
             lease is not None
             and not lease.released
@@ -235,6 +249,9 @@ class SessionMachine:
             self._end(LOST, now)
         else:
             self._left()
+
+    def _predates(self, era: int) -> bool:
+        return self._lease is not None and era_of(self._lease.revision) < era
 
     def _dead(self, lease: Lease) -> bool:
         return bool(self._seal) and lease.about.get("seal") == self._seal

@@ -278,7 +278,9 @@ def _node_spec(
         {"channels": shared.a2a.sweep.run, "retirement": retirement.run},
         of_logs={"wakes": logs.wakes.singleton.run, "trim": logs.retention.trim},
     )
-    listener = FleetListener(core, shared.takeover, shared.pause_watch, options.on_id_taken)
+    listener = FleetListener(
+        core, shared.takeover, shared.pause_watch, options.on_id_taken, shared.reconcile.on_rewound
+    )
     builder = FleetSpecBuilder(core, turns.seat_factory, singletons)
     is_ingress = core.has_role("ingress")
     return NodeSpec(

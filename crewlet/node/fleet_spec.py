@@ -90,11 +90,13 @@ class FleetListener:
         takeover: RouterTakeover,
         pause_watch: PauseWatch,
         on_id_taken: Callable[[], None],
+        on_rewound: Callable[[], None],
     ) -> None:
         self._core = core
         self._takeover = takeover
         self._pause_watch = pause_watch
         self._on_id_taken = on_id_taken
+        self._on_rewound = on_rewound
 
     def on_event(self, event: str, about: Mapping[str, object]) -> None:
         """Runs inside an actor, so it must not block or raise."""
@@ -104,6 +106,8 @@ class FleetListener:
                 self._on_id_taken()
             case "node_died" if not self._core.alone:
                 self._takeover.node_died(str(about["node"]))
+            case "store_rewound":
+                self._on_rewound()
             case "seat_established":
                 self._core.turns.seat_arrived(str(about["handle"]))
                 self._pause_watch.established(str(about["handle"]))

@@ -98,6 +98,7 @@ class RevisionReconciler:
         self._listeners: list[Follow] = []
         self._applying: Company | None = None
         self._to_lift: dict[str, float] = {}
+        self._rewinds = self._repaired = 0
         self._lock = asyncio.Lock()
         self._nudged = asyncio.Event()
         self._random = random.Random(node_id)  # noqa: S311 - jitter, not a secret
@@ -212,6 +213,12 @@ class RevisionReconciler:
             self._task.cancel()
             await asyncio.wait([self._task])
 
+    def on_rewound(self) -> None:
+        """The broker went back in time: the next check creates again what it has lost."""
+        self._rewinds += 1
+        self._current.status = self._current.status.afresh()
+        self._nudged.set()
+
     def _on_event(self, topic: str, event: Event) -> None:
         if event.type == types.CONFIG_REVISION_ACTIVATED:
             if event.value("revision", int, 0) == 0:  # the active text was applied again: retry
@@ -240,11 +247,25 @@ class RevisionReconciler:
                 active = await self.revisions.active()
                 if active is not None and self._current.status.tries_now(active.revision):
                     await self._adopt(active.revision)
+                if self._repaired < self._rewinds:
+                    await self._repair(active)
             except (StoreUnavailable, BrokerError) as error:
                 log.warning("revision_check_failed", error=str(error))
             await self._lift()
 
     look = check  # released name
+
+    async def _repair(self, active: Active | None) -> None:
+        """Write what the start of a node writes: a first revision, the roster and the inboxes."""
+        rewinds, company = self._rewinds, self._current.company
+        if active is None and company.source_text:
+            if not await self._activate_file(company, None):
+                self._nudged.set()  # another node came first, perhaps with another revision
+                return
+            self._runtime().company_changed(self._current.facts())
+        await self.roster.register(seat.handle for seat in company.agents())
+        await ensure_mailboxes(self._broker, first_mailboxes(company))
+        self._repaired = rewinds
 
     async def _adopt(self, active: Revision) -> None:
         """Switch to a revision, or refuse it.

@@ -7,7 +7,8 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from crewlet.coordination.store import CONFIG, Entry, Store, update_row
+from actors.fleet.lease import ERA
+from crewlet.coordination.store import CONFIG, LEASES, Entry, Store, lease_key, update_row
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.statelog.position import NEVER, Mark
 
@@ -34,22 +35,38 @@ async def read_cursor(store: Store, domain: str) -> Mark:
 
 
 class Cursor:
-    """The cursor of one log, for one holder of the lease."""
+    """The cursor of one log, for one holder of the lease. `fence` is the revision of that lease,
+    and `resource` its name."""
 
-    def __init__(self, store: Store, domain: str, fence: int) -> None:
+    def __init__(self, store: Store, domain: str, fence: int, resource: str = "") -> None:
         self._store = store
         self._key = _key(domain)
-        self._fence = fence
+        self._revision = fence
+        self._fence = fence % ERA
+        self._resource = resource
         self._known: Entry | None = None
 
     async def advance(self, through: Mark = NEVER) -> Mark:
         """Move the cursor forward, shut out earlier holders, and return where it stands.
 
         Raises Superseded and StoreUnavailable."""
+        try:
+            return await self._advance(through, self._fence)
+        except Superseded:
+            fence = _decoded(await self._store.get(CONFIG, self._key)).fence
+            if not await self._holds_lease():
+                raise
+        # There is no later holder, so the fence is one that a restored broker has lost.
+        return await self._advance(through, fence)
 
+    async def _holds_lease(self) -> bool:
+        lease = await self._store.get(LEASES, lease_key(self._resource)) if self._resource else None
+        return lease is not None and lease.revision == self._revision
+
+    async def _advance(self, through: Mark, highest_fence: int) -> Mark:
         def change(entry: Entry | None) -> tuple[_Row, bool]:
             row = _decoded(entry)
-            if row.fence > self._fence:
+            if row.fence > highest_fence:
                 raise Superseded("another node publishes the wakes")
             new = _Row(max(row.through, through), self._fence)
             return new, new != row

@@ -83,7 +83,8 @@ class WakeFeed:
         """Publish after each commit until cancelled, or until a later holder has the cursor."""
         while True:
             try:
-                await self._follow(lease, Cursor(self._store, self.name, lease.fence.revision))
+                cursor = Cursor(self._store, self.name, lease.fence.revision, lease.fence.resource)
+                await self._follow(lease, cursor)
             except Superseded:
                 return
             except (BrokerError, CrewletError) as error:

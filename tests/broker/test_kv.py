@@ -70,7 +70,7 @@ def test_a_write_that_was_overwritten_before_its_answer_is_undecided(tmp_path: P
             # Within the stream's duplicate window of two minutes, a repeat is answered as a
             # duplicate. After that window its result is unknown.
             await client.store.put(LEDGER, "k", b"theirs")
-            store = client.store
+            store = client._store.current
             assert isinstance(store, JetStreamStore)
             with pytest.raises(StoreUnavailable):
                 await store._ours(LEDGER, "k", "an id that was overwritten", True)

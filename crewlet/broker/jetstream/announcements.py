@@ -86,7 +86,7 @@ class Announcements:
         self._replacing: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._connection.on_down.append(self._replace)
-        self._connection.on_up.append(self._on_reconnect)
+        self._connection.on_up.append(self.restart)
 
     @property
     def live(self) -> bool:
@@ -111,7 +111,8 @@ class Announcements:
         if self._replacing is not None and self._connection.connected:
             await asyncio.wait({self._replacing}, timeout=wait_s)
 
-    def _on_reconnect(self) -> None:
+    def restart(self) -> None:
+        """Prepare and create a new consumer at once."""
         # An earlier try is in its backoff, or was prepared for the server as it was before.
         self._cancel_replacing()
         self._replace()

@@ -16,7 +16,7 @@ import msgspec
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
-from crewlet.broker.jetstream.subscription import read_headers
+from crewlet.broker.jetstream.subscription import NatsMessage, read_headers
 
 WAIT_S: Final = 5.0
 """The deadline of a call: longer than a step-down of a leader (0.5 s), shorter than a lease."""
@@ -108,9 +108,7 @@ class Api:
         while True:
             left_s = max(0.001, deadline - time.monotonic())
             try:
-                answer = await self._connection.request(
-                    subject, body, wait_s=left_s, headers=headers
-                )
+                answer = await self._request(subject, body, left_s, headers)
                 return decoded(answer.data)
             except (NoResponders, ApiError) as error:
                 if isinstance(error, ApiError) and error.code not in _NO_LEADER:
@@ -123,6 +121,17 @@ class Api:
                         f"the broker cannot serve this request now: {error}"
                     ) from error
                 await asyncio.sleep(pause_s)
+
+    async def _request(
+        self, subject: str, body: bytes, wait_s: float, headers: Mapping[str, str] | None
+    ) -> NatsMessage:
+        return await self._connection.request(subject, body, wait_s=wait_s, headers=headers)
+
+    def on_delivery(self, stream: str, sequence: int, receipt: str) -> None:
+        """Called by a watch for each message. `rewind.CheckedApi` uses this and `on_gap`."""
+
+    def on_gap(self, stream: str) -> None:
+        """Called by a watch before it replaces a consumer that may have missed something."""
 
     async def pages(
         self, verb: str, field: str, body: Mapping[str, Any] | None = None

@@ -41,6 +41,7 @@ from crewlet.broker.jetstream.publish import DurablePublisher
 from crewlet.broker.jetstream.pull import EXPIRY_S, SHARED_EXPIRY_S, Pull, Pulls
 from crewlet.broker.jetstream.reconnect import LeaderChanges, ReconnectRecovery
 from crewlet.broker.jetstream.requests import RequestReply
+from crewlet.broker.jetstream.rewind import RewindDetector
 from crewlet.broker.jetstream.seat_cleanup import MAX_PENDING, SeatCleanup
 from crewlet.broker.jetstream.seat_listing import list_seats, peek_seat
 from crewlet.broker.jetstream.seat_stream import SeatStream
@@ -53,6 +54,7 @@ from crewlet.broker.jetstream.streams import Topology
 from crewlet.broker.port import Answer, DeadLetter, Listen, Subscription, Waiting
 from crewlet.broker.settings import EVENT_RETENTION_HOURS
 from crewlet.broker.subjects import is_seat_mailbox, namespace_of
+from crewlet.coordination.monotonic import MonotonicStore
 from crewlet.coordination.protocol import DEFAULT_TTL_S, refuse_older_nodes
 from crewlet.coordination.store import BUCKETS, Store
 from crewlet.errors import BrokerRefused
@@ -132,7 +134,11 @@ class JetStreamBroker:
         self._dead_letters = DeadLetters(self._api, self._history)
         self._settler = Settler(self._connection, self._dead_letters)
         self._mailboxes = Mailboxes(self._connection, self._api, self._topology)
-        self._store = JetStreamStore(self._api, self._topology.ensure_bucket)
+        self._rewinds = RewindDetector(
+            self._api, self._repair, lambda api: self._store.rewound(self._store_on(api))
+        )
+        self._store: MonotonicStore = MonotonicStore(self._store_on(self._rewinds.api))
+        self._attached: set[Mailbox] = set()  # shared ones, which `_repair` creates again
         self.logs = JetStreamLogs(self._api, self._topology)
         self._requests = RequestReply(self._connection)
         self._exclusive = exclusive
@@ -144,6 +150,7 @@ class JetStreamBroker:
         self._seats = SeatStream(self._api, self._history, self._dead_letters, self._copies)
         self._leased = self._seats.leased
         self._cleanup = SeatCleanup(self._seats)
+        self._seats.checked = self._rewinds.wait
         self._seats.on_unowned = self._cleanup.unowned
         self._seats.on_reset = lambda: self._cleanup.reset(self._recovery.in_flight())
         self._posting = DurablePublisher(self._api, self._topology, self._seats)
@@ -199,6 +206,7 @@ class JetStreamBroker:
             await wait_for_cluster(self._provision, self._patience_s)
         except BaseException as error:
             self._seats.close()
+            self._rewinds.close()
             await self._connection.close()
             if isinstance(error, NoResponders):
                 raise _no_jetstream(self._connection.domain) from error
@@ -214,6 +222,21 @@ class JetStreamBroker:
             for bucket in buckets:
                 await self._topology.ensure_bucket(bucket)
             await self._seats.start()
+
+    def _store_on(self, api: Api) -> JetStreamStore:
+        return JetStreamStore(api, self._topology.ensure_bucket)
+
+    async def _repair(self) -> None:
+        """Forget what a restored broker has lost, and create what it lacks."""
+        self._seats.reload()
+        self._topology.forget_all()
+        await self._topology.provision()
+        for mailbox in sorted(self._attached):  # first: a topic without one keeps no message
+            if not is_seat_mailbox(mailbox):  # the reload of the seats' stream needs those
+                self._recovery.forget(mailbox)
+            await self.ensure(mailbox)
+        for bucket in (*BUCKETS, names.ATTEMPTS_BUCKET):
+            await self._topology.ensure_bucket(bucket)
 
     async def _account_info(self) -> dict[str, Any]:
         try:
@@ -246,7 +269,9 @@ class JetStreamBroker:
         self._seats.close()
         self._pulls.clear()
         self.logs.end()
+        self._store.end()
         await self._requests.end()
+        self._rewinds.close()
         await self._connection.close()  # fails every request that still waits
         await asyncio.gather(*leaving, return_exceptions=True)
 
@@ -283,6 +308,7 @@ class JetStreamBroker:
             budget=self._pulls.budget,
         )
         self._pulls.add(pull)
+        self._attached.add(mailbox)
         self._recovery.attached(pull)
         return pull
 
@@ -453,6 +479,7 @@ class JetStreamBroker:
             return []
 
     async def delete(self, mailbox: Mailbox) -> bool:
+        self._attached.discard(mailbox)
         with as_port_errors():
             if names.is_copy(mailbox):
                 existed = await self._copies.delete(mailbox)

@@ -254,6 +254,12 @@ class NatsConnection:
         if client is not None and not client.is_connected:
             take_back_all(client, f"PUB {subjects}".encode())
 
+    def forget_writes(self, subjects: str) -> None:
+        """`forget_all` for messages with headers, such as the writes to a bucket."""
+        client = self._client
+        if client is not None and not client.is_connected:
+            take_back_all(client, f"HPUB {addressed(subjects, self.domain)}".encode())
+
     def forget_verdicts(self, stream: str, consumer: str) -> None:
         """Withdraw all waiting verdicts on the deliveries of a consumer."""
         client = self._client

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -62,6 +62,7 @@ class SeatStream:
 
     `on_unowned(topic, position)` is called for a message on a topic without a seat's mailbox.
     `on_reset()` is called when the index is loaded, after which old positions mean nothing.
+    `checked(wait_s)` returns when the client has checked whether the broker went back in time.
     """
 
     def __init__(
@@ -71,6 +72,7 @@ class SeatStream:
         self.announcements = Announcements(api, self._on_announced, self._prepare)
         self.on_unowned: Callable[[str, int], None] = lambda topic, position: None
         self.on_reset: Callable[[], None] = lambda: None
+        self.checked: Callable[[float], Awaitable[None]] = lambda wait_s: asyncio.sleep(0)
         self._api = api
         self._connection = api.connection
         self._history = history
@@ -81,7 +83,7 @@ class SeatStream:
         self._created = ""
         self._seen = _START  # the highest position read or listed, and a time when it was stored
         self._replicated = False
-        self._missing = False
+        self._missing = self._rewound = False
         self._latest: dict[str, int] = {}
         self._owned: set[str] = set()  # topics on which the seat's own mailbox exists
         self._copied: dict[str, set[str]] = {}  # digests of the other groups' mailboxes, by topic
@@ -95,6 +97,11 @@ class SeatStream:
         self.leased.close()
         self._created = ""
 
+    def reload(self) -> None:
+        """Load the index again, because the broker went back in time."""
+        self._missing = self._rewound = True
+        self.announcements.restart()
+
     # -- the index ----------------------------------------------------------------------
 
     async def _prepare(self, wait_s: float) -> None:
@@ -107,12 +114,12 @@ class SeatStream:
             self._missing |= error.code == STREAM_MISSING
             raise
         self._replicated = info["config"]["num_replicas"] > 1
-        same = info["created"] == self._created
+        same = info["created"] == self._created and not self._rewound
         if not same or (
             not self._replicated and await self._lost_writes(known, info["state"]["last_seq"])
         ):
             await self._load_index(info["created"])
-        self._missing = False
+        self._missing = self._rewound = False
 
     async def _lost_writes(self, known: int, last: int) -> bool:
         """Whether a position that this client knows is gone, or names a newer message now."""
@@ -317,6 +324,8 @@ class SeatStream:
         highest = max((removal.through, *removal.single))
         for digest in await self._copies_of(topic, highest):
             await self._copies.wait_until_copied(digest, highest)
+        self._check_index()
+        await self.checked(WAIT_S)  # after a rewind, the positions name other messages
         self._check_index()
         if removal.through:
             await self._purge(topic, removal.through)

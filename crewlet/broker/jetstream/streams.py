@@ -161,6 +161,11 @@ class Topology:
         self._made.discard(stream)
         self._widened.discard(stream)
 
+    def forget_all(self) -> None:
+        """`forget` of every stream."""
+        self._made.clear()
+        self._widened.clear()
+
     async def ensure(self, config: Config) -> Config:
         """Create or compare one stream; returns the configuration that it has."""
         name = config["name"]

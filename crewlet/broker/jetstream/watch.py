@@ -114,7 +114,9 @@ class JetStreamWatch:
             self._task.cancel()
             await asyncio.wait({self._task})
         if self._connection.connected:
-            with contextlib.suppress(ApiError, NotLive, Unavailable, TimeoutError):
+            with contextlib.suppress(
+                ApiError, NotLive, StoreUnavailable, Unavailable, TimeoutError
+            ):
                 async with asyncio.timeout(CLOSE_S):
                     await self._clear()
 
@@ -124,6 +126,8 @@ class JetStreamWatch:
         """Replace the consumer, which may have missed something."""
         if not self._open:
             return
+        if self._pass is not None:
+            self._api.on_gap(self._pass.stream)
         self._leave()
         if self._task is None or self._task.done():
             self._task = asyncio.create_task(self._establish())
@@ -210,6 +214,7 @@ class JetStreamWatch:
             self._again()
         else:
             one.seen = receipt.turn
+            self._api.on_delivery(one.stream, receipt.sequence, message.reply)
             self._hear(one, message, receipt.sequence)
             self._check_caught_up(one)
 

@@ -179,9 +179,6 @@ class Faults:
         await until(
             lambda: self._seen.answers["write log_truncated"] > before, WAIT_S, "log_truncated"
         )
-        for node in running:  # as the guide says: they remember leases that the broker has lost
-            await fleet.take_down(node)
-            await fleet.bring_up(node)
         await self._in_state(running, "wrong_stream")
         for log in LOGS:
             await self._re_anchor(log, running)

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import shutil
 from collections import Counter
 from pathlib import Path
 from typing import Any
 
 from tests.chaos.fleet import Fleet
 from tests.chaos.processes import NodeProcess, until
+from tests.chaos.snapshots import copy_stores, replace_stores
 
 LOGS = ("tracker", "pages")
 PEOPLE = tuple(f"p{n}" for n in range(1, 7))
@@ -176,27 +176,13 @@ class LogFleet(Fleet):
     # -- the servers' files -----------------------------------------------------------
 
     async def copy_broker(self) -> None:
-        """Copy the stores of all servers at one moment, as a snapshot of their disks would."""
         self._tailed = [tail.last for tail in self._tails]
-        for server in self.servers:
-            server.freeze()
-        try:
-            await asyncio.sleep(0.2)  # a system call that has begun still ends
-            for server in self.servers:
-                store = server.folder / "store"
-                await asyncio.to_thread(shutil.copytree, store, store.with_name("copy"))
-        finally:
-            for server in self.servers:
-                server.thaw()
+        await copy_stores(self.servers)
 
     async def restore_broker(self) -> None:
         for tail, last in zip(self._tails, self._tailed, strict=True):
             await tail.stop()
             tail.last = last
-        await asyncio.gather(*(server.kill() for server in self.servers))
-        for server in self.servers:
-            (server.folder / "store").rename(server.folder / "lost")
-            (server.folder / "copy").rename(server.folder / "store")
-        await asyncio.gather(*(server.start() for server in self.servers))
+        await replace_stores(self.servers)
         for tail in self._tails:
             tail.start()

@@ -1,0 +1,233 @@
+"""Notices that the broker went back in time: it was restored from an older copy, or replaced.
+
+The evidence is the stream of the leases, to which every node writes every few seconds. The client
+remembers the newest messages that it has seen there and looks for them again after each reconnect.
+Until then the coordination store sends nothing, so no write reaches a history that it was not
+meant for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections.abc import Awaitable, Callable, Mapping
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+import structlog
+
+from actors.ports import NotLive, Unavailable
+from crewlet.broker.jetstream import names, receipts
+from crewlet.broker.jetstream.api import STREAM_MISSING, WAIT_S, Api, ApiError
+from crewlet.broker.jetstream.batch_write import TTL
+from crewlet.broker.jetstream.pull import ID_HEADER
+from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.coordination.store import OWNERSHIP
+from crewlet.errors import StoreUnavailable
+
+STREAM: Final = names.bucket(OWNERSHIP)
+SUBJECTS: Final = names.keys_in(OWNERSHIP).removesuffix(">")
+
+PROBE: Final = f"{SUBJECTS}probe"
+"""A subject of the stream that is in no bucket. A write to it shows where the stream ends."""
+
+ASK_S: Final = 1.0
+"""Deadline of one request of a check. A request that is lost in an election is repeated soon."""
+
+AGAIN_S: Final = (0.02, 0.1)
+REFUSED_S: Final = 5.0
+
+log = structlog.get_logger(__name__)
+
+
+class Seen:
+    """The newest messages that a client knows in the stream: one by its time, one by its id."""
+
+    def __init__(self) -> None:
+        self.delivered = 0
+        self.receipt = ""
+        self.written = 0
+        self.write_id = ""
+
+    @property
+    def last(self) -> int:
+        return max(self.delivered, self.written)
+
+
+async def is_lost(api: Api, seen: Seen) -> bool:
+    """Whether the stream has lost what was `seen`. Raises Unavailable, NotLive or ApiError."""
+    try:
+        info = await api.call(f"STREAM.INFO.{STREAM}", wait_s=ASK_S)
+    except ApiError as error:
+        if error.code == STREAM_MISSING:
+            return True
+        raise
+    if info["state"]["last_seq"] < seen.last:
+        # A deposed leader may report an old end too, but it cannot acknowledge a write.
+        stored = await api.ask(PROBE, b"", headers={TTL: "60"}, wait_s=ASK_S)
+        if stored["seq"] <= seen.last:
+            return True
+    # Other nodes may have used the lost sequences again.
+    if seen.written > seen.delivered:
+        found = await api.message(STREAM, {"seq": seen.written}, ASK_S)
+        if found is not None and found.headers.get(ID_HEADER, "") != seen.write_id:
+            return True
+    if not seen.delivered:
+        return False
+    return await _is_reused(api, seen.delivered, receipts.stored_at(seen.receipt))
+
+
+async def _is_reused(api: Api, sequence: int, at: datetime) -> bool:
+    """Whether the sequence was given to a later message than the one stored `at`."""
+    if (found := await api.message(STREAM, {"seq": sequence}, ASK_S)) is not None:
+        return found.at != at
+    after = (at + timedelta(microseconds=1)).isoformat()
+    newer = await api.message(STREAM, {"start_time": after, "next_by_subj": ">"}, ASK_S)
+    return newer is not None and newer.sequence <= sequence
+
+
+class RewindDetector:
+    """Checks the stream whenever it may have changed, and holds the store's requests meanwhile.
+
+    After a rewind it awaits `repair()` until that succeeds, and then calls `begin_era(api)` with
+    the API that the store must use from then on."""
+
+    def __init__(
+        self,
+        api: Api,
+        repair: Callable[[], Awaitable[None]],
+        begin_era: Callable[[CheckedApi], None],
+    ) -> None:
+        self._plain = api
+        self._connection = api.connection
+        self._repair = repair
+        self._begin_era = begin_era
+        self._doubts = 0
+        self._checking: asyncio.Task[None] | None = None
+        self._up = asyncio.Event()
+        self.api = CheckedApi(self, api)
+        self._connection.on_down.append(self._went_down)
+        self._connection.on_up.append(self._came_up)
+
+    @property
+    def trusted(self) -> bool:
+        """Whether positions and revisions that the client knows still name the same messages."""
+        return self._checking is None
+
+    def doubt(self) -> None:
+        """Check the stream before the store's next request."""
+        self._doubts += 1
+        if self._checking is None and (self.api.seen.last or self.api.outdated):
+            self._checking = asyncio.create_task(self._check())
+
+    def close(self) -> None:
+        """End a running check. The client may be started again on another broker."""
+        if self._checking is not None:
+            self._checking.cancel()
+            self._checking = None
+        self.api.seen, self.api.outdated = Seen(), False
+
+    async def wait(self, wait_s: float) -> None:
+        """Return when no check is due. Raises Unavailable after `wait_s`, or NotLive."""
+        self._connection.check_live()
+        if not self._connection.connected:  # `on_down` comes a moment later
+            self.doubt()
+        deadline = asyncio.get_running_loop().time() + wait_s
+        while self._checking is not None:
+            left_s = deadline - asyncio.get_running_loop().time()
+            if left_s <= 0:
+                raise Unavailable(f"the broker did not answer within {wait_s:.1f} s")
+            await asyncio.wait({self._checking}, timeout=left_s)
+
+    def _went_down(self) -> None:
+        self.doubt()
+        if not self.trusted:  # a buffered write would be sent before the check
+            self._connection.forget_writes(SUBJECTS)
+
+    def _came_up(self) -> None:
+        self.doubt()
+        self._up.set()
+
+    async def _check(self) -> None:
+        with contextlib.suppress(NotLive):
+            while True:
+                self._up.clear()
+                if await self._try():
+                    break
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(random.uniform(*AGAIN_S)):  # noqa: S311
+                        await self._up.wait()
+        self._checking = None
+
+    async def _try(self) -> bool:
+        """True if the store may go on."""
+        self._connection.check_live()
+        doubts, api = self._doubts, self.api
+        if not self._connection.connected:
+            return False
+        try:
+            api.outdated = api.outdated or await is_lost(self._plain, api.seen)
+            if api.outdated:
+                await self._repair()
+                log.error("broker_went_back", was_at=api.seen.last)
+                self.api = CheckedApi(self, self._plain)
+                self._begin_era(self.api)
+        except (ApiError, Unavailable) as error:
+            log.debug("broker_not_checked", error=str(error))
+            return False
+        except NotLive:
+            raise
+        except Exception as error:  # such as a restored stream with another configuration
+            log.error("broker_check_failed", error=repr(error))
+            await asyncio.sleep(REFUSED_S)
+            return False
+        return doubts == self._doubts
+
+
+class CheckedApi(Api):
+    """The store's requests between two rewinds. Raises StoreUnavailable once it is `outdated`."""
+
+    def __init__(self, detector: RewindDetector, api: Api) -> None:
+        super().__init__(api.connection)
+        self._detector = detector
+        self.seen = Seen()
+        self.outdated = False
+
+    def on_delivery(self, stream: str, sequence: int, receipt: str) -> None:
+        seen = self.seen
+        if stream == STREAM and sequence > seen.delivered:
+            seen.delivered, seen.receipt = sequence, receipt
+
+    def on_gap(self, stream: str) -> None:
+        if stream == STREAM:  # one stream can be restored on a server that keeps running
+            self._detector.doubt()
+
+    async def ask(
+        self,
+        subject: str,
+        body: bytes,
+        *,
+        headers: Mapping[str, str] | None = None,
+        wait_s: float = WAIT_S,
+    ) -> dict[str, Any]:
+        seen, before = self.seen, self.seen.last
+        answer = await super().ask(subject, body, headers=headers, wait_s=wait_s)
+        if subject.startswith(SUBJECTS) and not answer.get("duplicate"):
+            if answer["seq"] <= before:
+                self._detector.doubt()
+            elif answer["seq"] > seen.written:
+                seen.written, seen.write_id = answer["seq"], (headers or {}).get(ID_HEADER, "")
+        return answer
+
+    async def _request(
+        self, subject: str, body: bytes, wait_s: float, headers: Mapping[str, str] | None
+    ) -> NatsMessage:
+        if not (self._detector.trusted and self._connection.connected):
+            loop = asyncio.get_running_loop()
+            deadline = loop.time() + wait_s
+            await self._detector.wait(wait_s)
+            wait_s = max(0.001, deadline - loop.time())
+        if self.outdated:
+            raise StoreUnavailable("the broker went back in time during this request; try again")
+        return await super()._request(subject, body, wait_s, headers)

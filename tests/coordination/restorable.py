@@ -1,0 +1,40 @@
+"""Takes the in-memory store back in time, as the restore of a backup would."""
+
+from crewlet.broker.memory.store import MemoryStore, Shelves
+from crewlet.coordination.monotonic import MonotonicStore
+
+
+def copy_of(shelves):
+    copy = Shelves()
+    for name, shelf in shelves._shelves.items():
+        log = next(log for log, counter in shelves._logs.items() if counter is shelf.revisions)
+        counter = copy._logs.setdefault(log, type(shelf.revisions)(shelf.revisions.last))
+        copy._shelves[name] = type(shelf)(shelf.age_s, counter, [], dict(shelf._entries))
+    return copy
+
+
+def store_on(shelves):
+    return MemoryStore(shelves, lambda: True)
+
+
+class Restorable:
+    """The store of several clients. After `restore`, each is cut off until it `notices`."""
+
+    def __init__(self):
+        self.shelves = Shelves()
+        self.clients = {}
+
+    def client(self, name):
+        self.clients[name] = MonotonicStore(store_on(self.shelves))
+        return self.clients[name]
+
+    def backup(self):
+        return copy_of(self.shelves)
+
+    def restore(self, backup):
+        self.shelves.down = True
+        self.shelves = backup
+
+    def notices(self, *names):
+        for name in names:
+            self.clients[name].rewound(store_on(self.shelves))
