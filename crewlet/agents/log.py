@@ -136,8 +136,12 @@ class ConversationLog:
 
     async def write(self, row: Row) -> int:
         """Append a row and return its position."""
-        # Shielded, because a cancelled write may still be stored and would then take a position.
-        return await asyncio.shield(self._write(row))
+        # A task, because a cancelled write may still be stored and would then take a position.
+        writing = asyncio.create_task(self._write(row))
+        # If the caller is cancelled, the error is kept in `failure` and asyncio need not log it.
+        writing.add_done_callback(lambda task: task.cancelled() or task.exception())
+        await asyncio.wait({writing})
+        return writing.result()
 
     async def _write(self, row: Row) -> int:
         async with self._lock:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 
 import pytest
@@ -177,6 +178,23 @@ async def test_a_cancelled_write_does_not_break_the_log(seat):
     write.cancel()
     await log.append(said("two"))
     assert (await seat.open("a")).log.messages == log.messages and len(log.messages) == 3
+
+
+@on_seat
+async def test_a_write_that_is_fenced_after_its_turn_was_cancelled_logs_no_traceback(seat):
+    log, logged = (await seat.open("a")).log, []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: logged.append(context))
+    await seat.take_over()
+    async with log._lock:
+        write = asyncio.ensure_future(log.append(said("one")))
+        await asyncio.sleep(1)
+        write.cancel()
+        await asyncio.sleep(1)
+    await asyncio.sleep(1)
+    assert isinstance(log.failure, Fenced)
+    del log, write
+    gc.collect()
+    assert logged == []
 
 
 @pytest.mark.long
