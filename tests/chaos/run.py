@@ -121,9 +121,11 @@ async def play(wanted: Wanted, folder: Path, say: Say = lambda _: None) -> Outco
             for line in await stuck(fleet):
                 say(line)
         took_s = time.monotonic() - began
-        outcome = _outcome(wanted, fleet, nemesis, healed, settled, took_s, revisions, undeleted)
         say("comparing the record with the broker's events")
-        outcome.record = await check_record(fleet)
+        record = await check_record(fleet)
+        # Last, because judging a long run blocks the loop until the server drops this client.
+        outcome = _outcome(wanted, fleet, nemesis, healed, settled, took_s, revisions, undeleted)
+        outcome.record = record
         return outcome
 
 
