@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import random
 import signal
@@ -58,6 +59,13 @@ def runner() -> Iterator[asyncio.Runner]:
     """One loop for a module: an embedded server belongs to the loop that started it."""
     with asyncio.Runner() as runner:
         yield runner
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _short_garbage_collections() -> None:
+    """Keep older objects out of collections, which would stall a test that runs in real time."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(autouse=True)
