@@ -24,7 +24,7 @@ class Size:
     records: int
 
 
-FULL: Final = Size(servers=(1, 3), rounds=Rounds(count=5, span_s=0.1), wakes=60, records=1_000_000)
+FULL: Final = Size(servers=(1, 3), rounds=Rounds(count=7, span_s=0.3), wakes=60, records=1_000_000)
 QUICK: Final = Size(servers=(1,), rounds=Rounds(count=1, span_s=0.005), wakes=2, records=500)
 
 
