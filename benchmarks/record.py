@@ -25,7 +25,7 @@ from benchmarks.rounds import compare, in_turns
 from crewlet import Node, Turn
 from crewlet.events import Event, Trace, encode, types
 from crewlet.events.ids import new_id
-from crewlet.record.days import DayFiles
+from crewlet.record.day_files import DayFiles
 from crewlet.record.rows import Filter
 from crewlet.record.schema import COLUMNS
 from crewlet.record.store import EventStore

@@ -21,7 +21,7 @@ from crewlet.history.coverage import Member
 from crewlet.history.local import LocalHistory
 from crewlet.history.reader import FleetHistory
 from crewlet.history.scatter import Scatter
-from crewlet.record.days import DayFiles
+from crewlet.record.day_files import DayFiles
 from crewlet.record.rows import Filter, Key, micros
 from crewlet.record.schema import DAY, HOUR, MINUTE, TABLES
 from crewlet.record.store import EventStore

@@ -19,7 +19,7 @@ from crewlet.api.guard import Login, error_response, guarded, json_body
 from crewlet.api.openapi import document
 from crewlet.api.origins import Origins
 from crewlet.api.refusals import unauthorized
-from crewlet.api.session import serve_session
+from crewlet.api.session_endpoint import serve_session
 from crewlet.api.sockets import Sockets, Stream
 from crewlet.api.static import serve_file
 from crewlet.api.table import ENDPOINTS, Endpoint

@@ -10,7 +10,7 @@ import msgspec
 
 from actors.admin.protocol import AnyVerb
 from crewlet.api.domains import IF_MATCH
-from crewlet.api.session import LoginCode, Session
+from crewlet.api.session_endpoint import LoginCode, Session
 from crewlet.api.table import ENDPOINTS, Endpoint, Error, Rows
 from crewlet.domains.calls import OP_ID, OP_ID_SCHEMA
 from crewlet.domains.replies import ReadFacts, WriteFacts

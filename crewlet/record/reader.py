@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from crewlet.events import types
 from crewlet.record.conditions import LATEST, Conditions, conditions_of, span_of
-from crewlet.record.days import FAILURES, DayFiles
+from crewlet.record.day_files import FAILURES, DayFiles
 from crewlet.record.rows import (
     Bucket,
     EventRow,

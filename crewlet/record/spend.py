@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 import apsw
 
-from crewlet.record.days import day_name
+from crewlet.record.day_files import day_name
 from crewlet.record.rows import NANO, Sum
 from crewlet.record.schema import DAY, SUMS
 

@@ -18,7 +18,7 @@ from actors.ports import Clock
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode, encode, types
 from crewlet.record.backlog import Backlog
-from crewlet.record.days import DayFiles, DaysInMemory
+from crewlet.record.day_files import DayFiles, DaysInMemory
 from crewlet.record.gaps import Gaps
 from crewlet.record.reader import Reader
 from crewlet.record.rows import (

@@ -17,7 +17,7 @@ import structlog
 from actors.ports import Clock
 from crewlet.broker.server.space import MIB, Space, space_of
 from crewlet.record import inserts
-from crewlet.record.days import CORRUPT, FAILURES, DayFiles, DaysInMemory, day_name
+from crewlet.record.day_files import CORRUPT, FAILURES, DayFiles, DaysInMemory, day_name
 from crewlet.record.gaps import Gaps
 from crewlet.record.retention import Retention
 from crewlet.record.rows import KEEP_DAYS, RecordState, micros
