@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, Final, cast
 
+from actors.delivery import Fence
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.bodies import RawWebhook
@@ -58,7 +59,8 @@ class WakeSingleton:
             lambda delivery: None,
         )
         feed.replica, node.on_commit = node.replica, feed.changed.set
-        lease = SimpleNamespace(fence=SimpleNamespace(revision=self._fence), may_settle=bool)
+        fence = Fence("worker:wakes", epoch=self._fence, revision=self._fence)
+        lease = SimpleNamespace(fence=fence, may_settle=bool)
         self._world.runtime.spawn(feed.run(cast(Any, lease)), node.life)
         return link
 
