@@ -70,7 +70,10 @@ CALL = {"functionCall": {"name": "look", "args": {"what": "x"}}, "thoughtSignatu
 
 
 @pytest.mark.long
-def test_a_conversation_moves_between_the_vendors_with_only_their_own_reasoning():
+def test_a_conversation_moves_between_the_vendors_with_only_their_own_reasoning(monkeypatch):
+    # Importing the second vendor's library may take longer than the first one's backoff.
+    monkeypatch.setattr("crewlet.models.bench.FIRST_S", 3600.0)
+
     async def main():
         first = Vendor(claude(THINKING, USE, stop="tool_use"), status(529, "Overloaded"))
         second = Vendor(gemini(CALL), gemini({"text": "done"}))
