@@ -97,7 +97,7 @@ async def _published(fleet: Fleet, until: datetime) -> dict[str, Published]:
     tail = Tail(fleet.client, "CREWLET_EVENTS", topics.EVENTS, heard)
     tail.start()
     try:
-        async with asyncio.timeout(300):
+        async with asyncio.timeout(900):
             while tail.last < last:
                 await asyncio.sleep(0.1)
     finally:

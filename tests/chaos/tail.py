@@ -78,7 +78,9 @@ class Tail:
             position = 0
             while True:
                 message = await asyncio.wait_for(arrived.get(), SILENT_S)
-                if (message.headers or {}).get("Status"):
+                if (headers := message.headers or {}).get("Status"):
+                    if int(headers.get("Nats-Last-Consumer", position)) != position:
+                        return  # the client has dropped the last deliveries as a slow consumer
                     continue
                 position += 1
                 if message.metadata.sequence.consumer != position:
