@@ -9,20 +9,21 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.checks import judge
-from tests.chaos.fleet import Fleet
+from tests.chaos.fleet import TTL_S, Fleet
+from tests.chaos.processes import NodeProcess
 
 BUDGET = 25
 
 
-async def _restart(fleet: Fleet, deaths: list[str]) -> None:
-    """Restart dead nodes. The last ones also die between storing the dead letter and settling its
-    message."""
+async def _restart(node: NodeProcess, deaths: list[str]) -> None:
+    """Restart the node when it has died. The last ones also die between storing the dead letter
+    and settling its message."""
     while True:
-        for node in fleet.nodes:
-            if not node.running:
-                deaths.append(node.name)
-                late = len(deaths) >= BUDGET - 3
-                node.start("after_dlq_before_term:1=kill" if late else "")
+        if not node.running:
+            deaths.append(node.name)
+            late = BUDGET - 3 <= len(deaths) <= BUDGET
+            await asyncio.sleep(TTL_S)  # a node that is back sooner keeps its seats
+            node.start("after_dlq_before_term:1=kill" if late else "")
         await asyncio.sleep(0.05)
 
 
@@ -30,7 +31,7 @@ async def _play(folder: Path) -> None:
     async with Fleet(folder, seats=3) as fleet:
         await fleet.boot()
         deaths: list[str] = []
-        loop = asyncio.create_task(_restart(fleet, deaths))
+        loop = asyncio.gather(*(_restart(node, deaths) for node in fleet.nodes))
         try:
             await fleet.send("s00", "poison", "boom")
             for n in range(20):
@@ -40,12 +41,14 @@ async def _play(folder: Path) -> None:
             assert await fleet.worked(240), fleet.waits_for()
         finally:
             loop.cancel()
+            await asyncio.gather(loop, return_exceptions=True)
         turns = fleet.turns()
         verdicts = judge(fleet.recorded, turns)
         assert not verdicts.faults, verdicts.faults
         starts = [turn for turn in turns if "poison" in turn.keys]
         assert len(starts) == BUDGET, "as often as its budget says, and never again"
         assert len({turn.node for turn in starts}) > 1, "the seat travels"
+        assert len(deaths) > BUDGET, "a node died between the dead letter and its settlement"
         assert fleet.recorded.dead == {"poison": 1}
         assert verdicts.completed == 40
         for name in ("a", "b"):

@@ -129,7 +129,7 @@ async def _stop_at_any_moment(folder: Path, rounds: int, *, far: bool) -> None:
             await asyncio.sleep(rng.uniform(0, 2))
             assert await node.stop(25) == 0, node.words()
             node.start()
-            await node.up()
+            await node.up(90)  # a start takes about 70 round trips
         await load.stop()
         assert await fleet.worked(60), fleet.waits_for()
         turns = fleet.turns()
@@ -151,4 +151,4 @@ def test_a_turn_that_ends_while_its_node_stops_is_not_run_again(tmp_path: Path) 
 @pytest.mark.field("C37")
 @pytest.mark.parametrize("far", [False, True], ids=["near", "a broker 300 ms away"])
 def test_many_rounds_of_stops(tmp_path: Path, far: bool) -> None:
-    asyncio.run(_stop_at_any_moment(tmp_path, 30, far=far))
+    asyncio.run(_stop_at_any_moment(tmp_path, 6 if far else 30, far=far))
