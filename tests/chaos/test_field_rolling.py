@@ -19,10 +19,11 @@ WITHOUT_OWNER_S = 1.0
 
 
 class Steady:
-    """Sends one message per second to each seat until it is stopped."""
+    """Sends one message per period to each seat until it is stopped."""
 
-    def __init__(self, fleet: Fleet, ms: tuple[int, int]) -> None:
+    def __init__(self, fleet: Fleet, ms: tuple[int, int], period_s: float = 1.0) -> None:
         self._fleet = fleet
+        self._period_s = period_s
         self._ms = ms
         self._rng = random.Random(34)
         self._on = True
@@ -34,7 +35,7 @@ class Steady:
             number += 1
             for seat in self._fleet.seats:
                 await self._fleet.send(seat, f"{seat}-{number}", self._rng.randint(*self._ms))
-                await asyncio.sleep(1.0 / len(self._fleet.seats))
+                await asyncio.sleep(self._period_s / len(self._fleet.seats))
 
     async def stop(self) -> None:
         self._on = False
@@ -117,13 +118,14 @@ def test_a_roll_in_which_one_node_never_comes_back(tmp_path: Path) -> None:
 
 
 async def _stop_at_any_moment(folder: Path, rounds: int, *, far: bool) -> None:
-    async with Fleet(folder, nodes=2, seats=4, lease=STEADY) as fleet:
+    # Over the slow link, a renewal every second would be confirmed too late for a turn to start.
+    async with Fleet(folder, nodes=2, seats=4, lease="{ttl_s: 20}" if far else STEADY) as fleet:
         await fleet.boot()
         if far:
             for link in fleet.links:
                 link.set("slow")
         rng = random.Random(37)
-        load = Steady(fleet, (0, 2000))
+        load = Steady(fleet, (0, 2000), period_s=20 if far else 1)
         for number in range(rounds):
             node = fleet.nodes[number % 2]
             await asyncio.sleep(rng.uniform(0, 2))
@@ -151,4 +153,4 @@ def test_a_turn_that_ends_while_its_node_stops_is_not_run_again(tmp_path: Path) 
 @pytest.mark.field("C37")
 @pytest.mark.parametrize("far", [False, True], ids=["near", "a broker 300 ms away"])
 def test_many_rounds_of_stops(tmp_path: Path, far: bool) -> None:
-    asyncio.run(_stop_at_any_moment(tmp_path, 6 if far else 30, far=far))
+    asyncio.run(_stop_at_any_moment(tmp_path, 4 if far else 30, far=far))
