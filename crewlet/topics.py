@@ -36,6 +36,8 @@ MARKERS: Final = "crewlet.MAILBOX.>"
 EXISTS_PREFIX: Final = "crewlet.MAILBOX.exists."
 DELETED_PREFIX: Final = "crewlet.MAILBOX.deleted."
 
+BLOBS: Final = "crewlet.BLOB.*"
+
 DIGEST_LENGTH: Final = 12
 
 MAX_SUBJECT_BYTES: Final = 255
@@ -114,6 +116,10 @@ def state_barrier(domain: str) -> str:
 def is_state_barrier(subject: str) -> bool:
     """Whether a subject of a state log is that of its barriers."""
     return subject.split(".")[3:] == ["barrier"]
+
+
+def blob(id: str) -> str:
+    return _checked(BLOBS.replace("*", id))
 
 
 def inbox_of(handle: str) -> Mailbox:

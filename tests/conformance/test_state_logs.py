@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from crewlet.broker.memory import MemoryBroker
-from crewlet.testing.conformance import log_cases
+from crewlet.testing.conformance import blob_cases, log_cases
 from tests.conformance import memory_run
 from tests.conformance.real_harness import RealHarness
 from tests.conformance.test_cluster_real import members
@@ -16,16 +16,19 @@ from tests.conformance.test_real import embedded, external
 
 __all__ = ["embedded", "external", "leaf", "members"]
 
+CASES = (*log_cases, *blob_cases)
+
 CAN_RESTART = {"external": True, "embedded": True, "leaf": False, "members": False}
 
 SLOW = {
+    "a_blob_survives_a_restart",
     "a_paused_follower_stops_within_a_backlog_and_resumes_without_a_gap",
     "a_log_survives_a_restart_and_its_followers_doubt_once",
 }
 
 
 @pytest.mark.parametrize(
-    "case", [case for case in log_cases if case.needs != "restart"], ids=lambda case: case.name
+    "case", [case for case in CASES if case.needs != "restart"], ids=lambda case: case.name
 )
 def test_in_memory(case):
     for seed, duplicates_first in enumerate((False, True)):
@@ -44,7 +47,7 @@ def test_in_memory(case):
             marks=[] if server == "external" and case.name not in SLOW else [pytest.mark.long],
         )
         for server, can_restart in CAN_RESTART.items()
-        for case in log_cases
+        for case in CASES
         if case.needs is None or (case.needs == "restart" and can_restart)
     ],
 )

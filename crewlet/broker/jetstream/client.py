@@ -33,6 +33,7 @@ from crewlet.broker.coordination.protocol import DEFAULT_TTL_S, refuse_older_nod
 from crewlet.broker.coordination.store import BUCKETS, Store
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.api import NOT_FOR_ACCOUNT, Api, ApiError, as_port_errors, decoded
+from crewlet.broker.jetstream.blobs import JetStreamBlobs
 from crewlet.broker.jetstream.broadcast import Broadcast
 from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
 from crewlet.broker.jetstream.copies import Copies
@@ -143,6 +144,7 @@ class JetStreamBroker:
         self._store: MonotonicStore = MonotonicStore(self._store_on(self._rewinds.api))
         self._attached: set[Mailbox] = set()  # shared ones, which `_repair` creates again
         self.logs = JetStreamLogs(self._api, self._topology)
+        self.blobs = JetStreamBlobs(self._api, self.logs)
         self._requests = RequestReply(self._connection)
         self._exclusive = exclusive
         self._patience_s = patience_s

@@ -22,6 +22,7 @@ from actors.ports import (
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.jetstream.stream_reader import PEEK_LIMIT
 from crewlet.broker.memory.attachment import MemoryAttachment
+from crewlet.broker.memory.blobs import MemoryBlobs
 from crewlet.broker.memory.broadcast import MemorySubscription
 from crewlet.broker.memory.log import HISTORY
 from crewlet.broker.memory.requests import MemoryServed
@@ -48,6 +49,7 @@ class MemoryClient:
         self._requests: dict[asyncio.Future[None], None] = {}
         self._store = MemoryStore(broker.shelves, lambda: self.connected)
         self.logs = MemoryStateLogs(broker.logs, lambda: self.connected)
+        self.blobs = MemoryBlobs(broker.blobs, lambda: self.connected)
         self.seat_log = MemorySeatLog(broker, self._reach, lambda: self.connected)
         self._leased = LeasedMailboxes(self.seat_log)
 

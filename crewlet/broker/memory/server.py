@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from actors.delivery import Delivery, Mailbox
 from actors.ports import NoMailbox, Receipt, TooLarge
 from crewlet import topics
+from crewlet.broker.memory.blobs import StoredBlobs
 from crewlet.broker.memory.broadcast import MemoryBroadcasts
 from crewlet.broker.memory.log import HISTORY, MemoryLog
 from crewlet.broker.memory.mailbox import Mail, MemoryMailbox
@@ -62,6 +63,7 @@ class MemoryServer:
         """The clients that are told of new messages and of deleted mailboxes of seats."""
         self._now = now or _loop_time
         self.logs = MemoryLogs(self._now)
+        self.blobs = StoredBlobs()
         self._log = MemoryLog()
         self._mailboxes: dict[str, dict[str, MemoryMailbox]] = {}
         self._dead_letters: dict[str, DeadLetter] = {}

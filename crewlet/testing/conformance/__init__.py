@@ -9,13 +9,14 @@ Write a `Harness` for your broker and run the tables on it::
         asyncio.run(case.run(MyHarness()))
 
 If the broker has `begin` (`actors.ports.LeasingBroker`), add `leased_cases`; if it has `logs`
-(`crewlet.broker.logs.HasStateLogs`), add `log_cases`. Skip a case whose `needs` your harness cannot
-meet: a restart of the broker, or virtual time.
+(`crewlet.broker.logs.HasStateLogs`), add `log_cases`, and with `blobs` also `blob_cases`. Skip a
+case whose `needs` your harness cannot meet: a restart of the broker, or virtual time.
 
 `queue_cases` test `EventQueue` on the broker. They take a `QueueHarness`.
 """
 
 from crewlet.testing.conformance import (
+    blobs,
     broadcasts,
     deliveries,
     holds,
@@ -59,6 +60,9 @@ store_cases: tuple[Case, ...] = (*stores.CASES, *store_watches.CASES, *store_rec
 log_cases: tuple[Case, ...] = tuple(state_logs.CASES)
 """The state logs of `crewlet.broker.logs.StateLogs`; only for a broker that has `logs`."""
 
+blob_cases: tuple[Case, ...] = tuple(blobs.CASES)
+"""The blobs of `crewlet.broker.blobs.Blobs`; only for a broker that has `blobs`."""
+
 queue_cases: tuple[QueueCase, ...] = _QUEUE_CASES
 """The methods and handlers of `crewlet.queue.EventQueue`."""
 
@@ -68,6 +72,7 @@ __all__ = [
     "Need",
     "QueueCase",
     "QueueHarness",
+    "blob_cases",
     "broker_cases",
     "leased_cases",
     "log_cases",
