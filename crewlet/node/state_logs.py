@@ -77,12 +77,12 @@ class StateLogRunner:
         self._holders: HolderLink | None = None
         self._declaring: asyncio.Task[None] | None = None
 
-    def serve(self, logs: Sequence[StateLog]) -> Parts:
+    def serve(self, logs: Sequence[StateLog], provided: Sequence[object] = ()) -> Parts:
         """Take the logs of the features, and return the verbs and tools that reach them.
 
         Raises NodeRefused if two logs share a name or a stream."""
         self.service.register = checked_register([*(one.spec for one in logs), *RESERVED])
-        self.domains = Domains(logs, self.service, self.domains.company)
+        self.domains = Domains(logs, self.service, self.domains.company, provided)
         return Parts(verbs=state_verbs(self.domains), tools=(SeatTools(self.domains),))
 
     async def follow(self, company: Company) -> None:

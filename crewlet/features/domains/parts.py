@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -15,6 +15,7 @@ from crewlet.storage.statelog.answers import Answer, Freshness, Surface, Written
 from crewlet.storage.statelog.domain import Command, Domain, Question
 from crewlet.storage.statelog.envelope import Author
 from crewlet.storage.statelog.service import StateLogService
+from crewlet.turns.contract.turn import Turn
 
 A = TypeVar("A", bound=Struct)
 R = TypeVar("R")
@@ -32,6 +33,13 @@ class Access:
     surface: Surface = "operator"
     freshness: Freshness = field(default_factory=Freshness)
     op_id: str = ""
+    turn: Turn | None = None
+    """The turn that calls a seat's tool."""
+    provided: Sequence[object] = ()
+
+    def use(self, kind: type[R]) -> R:
+        """Return the object of this class that a feature `provides`."""
+        return next(one for one in self.provided if isinstance(one, kind))
 
     @property
     def clock(self) -> Clock:

@@ -61,6 +61,7 @@ class Domains:
     logs: Sequence[StateLog]
     service: StateLogService
     company: Callable[[], Company]
+    provided: Sequence[object] = ()
 
     def used_by(self, company: Company) -> list[StateLog]:
         return [one for one in self.logs if one.areas(company)]

@@ -49,7 +49,7 @@ class SeatTools:
         tool = next((tool for tool, _ in self._allowed(by.seat) if tool.name == name), None)
         if tool is None or (tool.writes and not by.turn):
             return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
-        return await _call(tool, arguments, self._domains, by, "seat")
+        return await _call(tool, arguments, self._domains, by, "seat", turn)
 
     def _allowed(self, handle: str) -> list[tuple[DomainTool, str]]:
         company, allowed = self._domains.company(), []
@@ -91,7 +91,12 @@ class AssistantTools:
 
 
 async def _call(
-    tool: DomainTool, arguments: Mapping[str, Any], domains: Domains, by: Author, surface: Surface
+    tool: DomainTool,
+    arguments: Mapping[str, Any],
+    domains: Domains,
+    by: Author,
+    surface: Surface,
+    turn: Turn | None = None,
 ) -> ToolResult:
     given, service, company = dict(arguments), domains.service, domains.company()
     if not (given.pop(EXACT, False) and surface == "seat"):
@@ -100,7 +105,15 @@ async def _call(
     try:
         given = with_cleared(given, tool.clears)
         op_id = take_op_id(given) if tool.writes else ""
-        access = Access(service=service, company=company, by=by, surface=surface, op_id=op_id)
+        access = Access(
+            service=service,
+            company=company,
+            by=by,
+            surface=surface,
+            op_id=op_id,
+            turn=turn,
+            provided=domains.provided,
+        )
         outcome = await tool.run(access, decoded(given, tool.args))
     except (LogRefusal, Rejected, BadParams) as error:
         return ToolResult(tool_text(refusal_of(error)), failed=True)

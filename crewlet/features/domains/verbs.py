@@ -59,6 +59,7 @@ async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller)
         access = Access(
             service=domains.service,
             company=company,
+            provided=domains.provided,
             by=operator(company, caller.user),
             surface="rest" if caller.uid < 0 else "command_line",  # a token has no uid
             freshness=Freshness() if writes else _take_freshness(given),
