@@ -17,6 +17,7 @@ from actors.admin import protocol as frames
 from actors.admin import unix_socket as peer
 from actors.admin.protocol import Failure
 from actors.admin.unix_socket import owner_of, socket_candidates
+from actors.syscalls import can_poll
 
 CONNECT_S: Final = 5.0
 SILENCE_S: Final = 60.0
@@ -151,7 +152,7 @@ def _lines(connection: socket.socket, wait_s: float | None, output: int | None) 
     """Yield the connection's lines until it closes. An unterminated last line is dropped."""
     poll = select.poll()
     poll.register(connection, select.POLLIN)
-    if output is not None:
+    if output is not None and can_poll(output):
         poll.register(output, 0)  # errors only: they are always reported
     pending, silent_s = bytearray(), 0.0
     while True:

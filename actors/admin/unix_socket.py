@@ -8,20 +8,17 @@ import os
 import pwd
 import socket
 import stat
-import struct
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from actors import syscalls
 from actors.admin.protocol import Caller
 
 MAX_PATH_BYTES: Final = 100
 """The limit is 107 on Linux and 103 on BSD and macOS."""
 
 SOCKET_NAME: Final = "crewlet.sock"
-
-CREDENTIALS: Final = "3i"
-"""SO_PEERCRED: pid, uid and gid, as of the client's connect or the server's listen."""
 
 
 class AlreadyServed(Exception):
@@ -180,28 +177,7 @@ def _is_private(folder: Path, uid: int) -> bool:
     return True
 
 
-def uid_of(connection: socket.socket) -> int:
-    """Return the peer's uid."""
-    return _credentials(connection)[1]
-
-
-def pid_of(connection: socket.socket) -> int:
-    """Return the peer's pid, or 0 if it is in a PID namespace that this process cannot see."""
-    return _credentials(connection)[0]
-
-
-def is_stopped(pid: int) -> bool:
-    """True if the process is stopped (SIGSTOP, Ctrl-Z). False if that is unknown."""
-    try:
-        value = Path(f"/proc/{pid}/stat").read_bytes()
-    except OSError:
-        return False
-    _name, _, rest = value.rpartition(b")")  # the process name may contain ")"
-    return rest.split()[:1] == [b"T"]
-
-
-def _credentials(connection: socket.socket) -> tuple[int, int, int]:
-    size = struct.calcsize(CREDENTIALS)
-    value = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
-    pid, uid, gid = struct.unpack(CREDENTIALS, value)
-    return pid, uid, gid
+CREDENTIALS: Final = syscalls.CREDENTIALS
+uid_of: Final = syscalls.peer_uid
+pid_of: Final = syscalls.peer_pid
+is_stopped: Final = syscalls.is_stopped

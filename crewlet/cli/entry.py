@@ -13,15 +13,18 @@ from typing import NoReturn
 from crewlet.agents.mcp_server.address import VARIABLE as MCP_SOCKET
 from crewlet.cli.early_signals import obey_early, stop_was_asked
 
-LINUX_ONLY = "crewlet: only Linux is supported; on macOS or Windows use a container, a VM or WSL 2"
+LINUX_ONLY = "crewlet: only Linux and macOS are supported; on Windows use a container or WSL 2"
 
 
 def main() -> NoReturn:
     """The console script `crewlet`."""
     obey_early()
     keep_descriptors()
-    if not _is_linux():
+    if not _is_supported():
         sys.exit(LINUX_ONLY)
+    from actors.syscalls import allow_more_open_files  # Windows cannot import it
+
+    allow_more_open_files()
     # Imports make many objects that stay. At the default of 700, each is scanned three times.
     gc.set_threshold(200_000)
     if sys.argv[1:] == ["mcp"] and (path := os.environ.get(MCP_SOCKET)):
@@ -40,9 +43,9 @@ def main() -> NoReturn:
         sys.exit(stopped)
 
 
-def _is_linux() -> bool:
-    """The admin socket's peer check and the clean-up of child processes need Linux."""
-    return sys.platform == "linux"
+def _is_supported() -> bool:
+    """The admin socket's peer check and the clean-up of child processes need one of these."""
+    return sys.platform in ("linux", "darwin")
 
 
 def keep_descriptors() -> None:

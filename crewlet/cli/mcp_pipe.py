@@ -11,7 +11,7 @@ import sys
 import threading
 from contextlib import suppress
 
-from crewlet.agents.mcp_server.address import short_address
+from actors.syscalls import short_address
 
 CHUNK_BYTES = 1 << 16
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from crewlet.agents.mcp_server.address import short_address
+from actors.syscalls import short_address
 from crewlet.cli.exits import REFUSED, Failed
 from crewlet.cli.mcp_pipe import CHUNK_BYTES
 from crewlet.cli.node_client import ask

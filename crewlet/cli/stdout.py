@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-import select
 import sys
 
+from actors.syscalls import wait_until_writable
 from crewlet.cli.terminal import is_rich
 
 
@@ -33,9 +33,7 @@ def write(data: bytes) -> None:
         try:
             view = view[os.write(fd, view) :]
         except BlockingIOError:
-            poll = select.poll()
-            poll.register(fd, select.POLLOUT)
-            poll.poll()
+            wait_until_writable(fd)
 
 
 def write_text(text: str) -> None:

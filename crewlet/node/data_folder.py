@@ -8,10 +8,11 @@ import os
 from pathlib import Path
 from typing import IO
 
+from actors import syscalls
 from crewlet.errors import NodeRefused
 
 LOCK = "node.lock"
-BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+BOOT_ID = Path(syscalls.BOOT_ID)
 
 
 class DataFolder:
@@ -55,11 +56,7 @@ class DataFolder:
 
         Two processes have the same seal only if they held this folder one after the other: a copy
         of the folder has another inode, and another host has another boot id."""
-        try:
-            boot = BOOT_ID.read_text().strip()
-        except OSError:
-            return ""
-        if self._lock is None:
+        if self._lock is None or not (boot := syscalls.boot_id()):
             return ""
         lock = os.fstat(self._lock.fileno())
         return f"{boot}:{lock.st_dev}:{lock.st_ino}"

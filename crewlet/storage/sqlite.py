@@ -35,6 +35,7 @@ def open_writer(path: Path) -> apsw.Connection:
         db.pragma("synchronous", "OFF" if is_new else "NORMAL")  # a new file has nothing to lose
         db.pragma("journal_mode", "WAL")
         db.pragma("synchronous", "NORMAL")
+        db.pragma("fullfsync", True)  # macOS; other systems ignore it
         db.pragma("cache_size", -CACHE_KIB)
         db.pragma("temp_store", "MEMORY")  # for the journals of statements and savepoints
         db.pragma("journal_size_limit", WAL_BYTES)

@@ -108,7 +108,7 @@ def test_bash_completes_the_seats_of_the_running_node(operated, shell):
 
 @pytest.mark.field("L9")
 def test_another_system_is_refused_in_one_line(monkeypatch):
-    monkeypatch.setattr(sys, "platform", "darwin")
+    monkeypatch.setattr(sys, "platform", "freebsd14")
     monkeypatch.setattr(entry, "obey_early", lambda: None)
-    with pytest.raises(SystemExit, match="only Linux is supported"):
+    with pytest.raises(SystemExit, match="only Linux and macOS are supported"):
         entry.main()

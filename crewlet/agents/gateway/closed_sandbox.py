@@ -12,6 +12,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from actors import syscalls
 from crewlet.agents.gateway.server import SOCKET
 from crewlet.agents.gateway.turn_gateway import gateway_of
 from crewlet.agents.processes.environment import absolute_path
@@ -43,9 +44,13 @@ def closed(
     if not relay.exists():
         shutil.copyfile(Path(__file__).with_name(relay.name), relay)
     offline = spec.network is not None
+    on_host = syscalls.MACOS and not spec.wrapper  # the gateway's own port is the way out
+    if on_host and (spec.memory_mb or spec.processes):
+        fix = "leave both keys out, or set `workspace.wrapper`"
+        raise SeatBlocked("macOS cannot enforce `workspace.memory_mb` and `processes`", fix=fix)
     start = secrets.token_hex(16) if spec.wrapper else ""
     settings = {
-        "socket": str(relay.with_name(SOCKET)),
+        "socket": "" if on_host else str(relay.with_name(SOCKET)),
         "port": gateway.port if offline or spec.wrapper else 0,
         "proxy": offline,
         "start": start,
@@ -62,7 +67,14 @@ def closed(
         return [*wrapped([program, *words], folder=files.working, **paths), "python3", *inner]
     covered = None if spec.read is None else [files.company, _expanded("~")]
     python = os.path.realpath(sys.executable)
-    return confined([python, *inner], mode=spec.mode, offline=offline, closed=covered, **paths)
+    return confined(
+        [python, *inner],
+        mode=spec.mode,
+        offline=offline,
+        closed=covered,
+        port=gateway.port,
+        **paths,
+    )
 
 
 def _listed(spec: WorkspaceSpec, company: Path) -> list[Path]:

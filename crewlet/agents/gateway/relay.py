@@ -5,7 +5,8 @@ run in a container with another Python, so it imports only from the standard lib
 
 SETTINGS is a JSON object. `socket` and `port` name both ends, and `proxy` makes the port the
 program's proxy. `start` is given in a container, which gets the program's variables under that
-name. `memory_mb` and `processes` are limits, or 0.
+name. `memory_mb` and `processes` are limits, or 0. On macOS `socket` is empty, because the
+gateway itself listens on the port.
 """
 
 from __future__ import annotations
@@ -112,7 +113,7 @@ def main(text: str, *argv: str) -> int:
     settings, variables = json.loads(text), dict(os.environ)
     path, port, processes = settings["socket"], settings["port"], settings["processes"]
     signal.signal(signal.SIGTERM, lambda *_: None)  # in bwrap, the program gets its own
-    if port:
+    if port and path:
         listener = socket.create_server(("127.0.0.1", port), backlog=128)
         threading.Thread(target=serve, args=(listener, path), daemon=True).start()
     if settings["start"]:

@@ -16,9 +16,10 @@ from typing import Final, TypeAlias
 import h11
 import structlog
 
+from actors import syscalls
+from actors.syscalls import short_address
 from actors.tasks import Tasks
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Client, Exchange, Refusal
-from crewlet.agents.processes.sockets import short_address
 from crewlet.redaction import redacted
 
 SOCKET: Final = "gateway.sock"
@@ -33,7 +34,8 @@ class Gateway:
     """Serves `routes` below `url`, and `proxy` on the socket alone.
 
     A process with the node's network connects to `port`. In a closed network the relay listens on
-    the same port, so both use one URL. Its secret part keeps other local processes out.
+    the same port, so both use one URL. Its secret part keeps other local processes out. The
+    sandbox of macOS has no network of its own, so there the port is the proxy too.
     """
 
     def __init__(self, folder: Path, fence: Callable[[], Awaitable[None]]) -> None:
@@ -86,7 +88,7 @@ class Gateway:
         try:
             async for exchange in Client(reader, writer).exchanges():
                 try:
-                    await self._dispatch(exchange, on_socket=on_socket)
+                    await self._dispatch(exchange, on_socket=on_socket or syscalls.MACOS)
                 except Refusal as refusal:
                     if not exchange.is_answered:
                         text = redacted(f"crewlet: {refusal}\n").encode(errors="replace")

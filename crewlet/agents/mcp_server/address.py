@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from crewlet.agents.processes.sockets import short_address as short_address
-
 VARIABLE = "CREWLET_MCP_SOCKET"
 """The environment variable that holds the path of a turn's socket."""
 

@@ -12,8 +12,9 @@ from typing import Final
 
 import structlog
 
+from actors.syscalls import short_address
 from actors.tasks import Tasks
-from crewlet.agents.mcp_server.address import NAME, short_address
+from crewlet.agents.mcp_server.address import NAME
 from crewlet.agents.mcp_server.served import MAX_LINE_BYTES, ServedTools
 
 MAX_CONNECTIONS: Final = 16
@@ -37,8 +38,9 @@ class McpSocket:
         self._served = served
         self._loop = asyncio.get_running_loop()
         self._connections = Tasks()
-        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
+            self._socket.setblocking(False)
             with short_address(str(self.path)) as address:
                 self._socket.bind(address)
             self._socket.listen()

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Final
 
+from actors.syscalls import flush_to_disk
 from crewlet.agents.workspaces.tree import remove_tree
 
 ORIGIN: Final = "refs/remotes/origin/"
@@ -68,7 +69,7 @@ def _rewrite(git_dir: Path, change: Callable[[dict[str, str]], dict[str, str]]) 
             if changed := (new := change(old)) != old:
                 file.write(os.fsencode("".join(f"{new[name]} {name}\n" for name in sorted(new))))
                 file.flush()
-                os.fsync(file.fileno())  # the turn's own branches may be in it
+                flush_to_disk(file.fileno())  # the turn's own branches may be in it
     except BaseException:
         lock.unlink()
         raise

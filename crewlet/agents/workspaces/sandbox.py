@@ -1,4 +1,4 @@
-"""Builds the `bwrap` command line that confines a process to a few writable folders."""
+"""Confines a process to a few writable folders: with `bwrap`, or on macOS `sandbox-exec`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from typing import Final
 
 import structlog
 
+from actors import syscalls
 from crewlet.agents.processes.environment import absolute_path
+from crewlet.agents.workspaces import seatbelt
 from crewlet.errors import SeatBlocked
 
 _TMP: Final = "/tmp"  # noqa: S108 - the mount point of a private folder
@@ -38,12 +40,14 @@ def is_confined(mode: str) -> bool:
     """Whether `mode` gives a sandbox here. Raises SeatBlocked if it requires one in vain."""
     if mode == "off":
         return False
-    problem = _problem(shutil.which("bwrap"))
+    problem = _problem(seatbelt.PROGRAM if syscalls.MACOS else shutil.which("bwrap"))
     if problem and mode == "required":
         fix = (
             "install bubblewrap and allow user namespaces (docs/guide/deploying.md has the settings"
             " for Ubuntu, systemd and containers), or set `workspace.wrapper`"
         )
+        if syscalls.MACOS:
+            fix = "start the node outside any other sandbox, or set `workspace.wrapper`"
         raise SeatBlocked(f"the sandbox is required, but {problem}", fix=fix)
     return not problem
 
@@ -57,12 +61,13 @@ def confined(
     hidden: Iterable[Path],
     offline: bool = False,
     closed: Iterable[Path] | None = None,
+    port: int = 0,
 ) -> list[str]:
-    """Return `argv` inside bwrap, or unchanged if `mode` allows that. Raises SeatBlocked.
+    """Return `argv` in the sandbox, or unchanged if `mode` allows that. Raises SeatBlocked.
 
     All files are read-only, `hidden` folders are empty, `hidden` files cannot be opened, and /tmp
     is private. `writable` and `readable` paths are visible even below those. The innermost path
-    decides. `offline` leaves only a loopback network of its own.
+    decides. `offline` leaves only a loopback network of its own; on macOS, only the node's `port`.
 
     With `closed`, only the system and the installation are visible beside the named paths, and
     the `closed` folders are empty even if they are part of those.
@@ -77,17 +82,23 @@ def confined(
     readable, writable = list(readable), list(writable)
     named, installed = existing(readable), _installation()
     if closed is None:
-        root = list(_EVERYTHING)
         installed = {path for path in installed if any(map(path.is_relative_to, private))}
     else:
-        root, covered = _system(), existing(closed) - private
+        covered = existing(closed) - private
         covered = {path for path in covered if not any(map(path.is_relative_to, named))}
         installed -= covered
         named |= existing([Path("/etc/resolv.conf")])  # often a link into /run
     shown = named | {path for path in installed if not any(map(path.is_relative_to, masked))}
     if closed is not None:
-        visible = [*shown, *(Path("/", name) for name in _SYSTEM)]
+        visible = [*shown, *_system_folders()]
         masked = {path for path in masked | covered if any(map(path.is_relative_to, visible))}
+    if syscalls.MACOS:
+        system = [Path("/")] if closed is None else _system_folders()
+        access: dict[Path, seatbelt.Access] = dict.fromkeys([*system, *shown], "read")
+        access |= dict.fromkeys(existing(writable), "write")
+        access |= dict.fromkeys(private | masked, "none")
+        return seatbelt.command(argv, access, offline=offline, port=port, mark=MARK)
+    root = _EVERYTHING if closed is None else _system()
     mounts: dict[Path, tuple[str, ...]] = {path: ("--ro-bind", str(path)) for path in shown}
     mounts |= {path: ("--bind", str(path)) for path in existing(writable)}
     empty = set(filter(os.path.isdir, masked))
@@ -109,9 +120,13 @@ def confined(
     return [env, "--ignore-signal=TERM", *words, "--", "env", "--default-signal=TERM", *argv]
 
 
+def _system_folders() -> list[Path]:
+    return [Path("/", name) for name in (seatbelt.SYSTEM if syscalls.MACOS else _SYSTEM)]
+
+
 def _system() -> list[str]:
     words: list[str] = []
-    for path in (Path("/", name) for name in _SYSTEM):
+    for path in _system_folders():
         if path.is_symlink():
             words += ["--symlink", str(path.readlink()), str(path)]
         elif path.exists():
@@ -162,12 +177,13 @@ def _packages() -> list[Path]:
 
 
 @functools.cache
-def _problem(bwrap: str | None) -> str:
+def _problem(program: str | None) -> str:
     """Return why there is no sandbox on this machine, or ''. It is tried and logged once."""
     problem = "bwrap is not on the PATH"
-    if bwrap is not None:
-        error = _error_of([bwrap, *_EVERYTHING, *_ISOLATION, "true"])
-        problem = error and f"bwrap does not work here ({error})"
+    if program is not None:
+        probe = seatbelt.probe() if syscalls.MACOS else [program, *_EVERYTHING, *_ISOLATION, "true"]
+        error = _error_of(probe)
+        problem = error and f"{Path(program).name} does not work here ({error})"
     if problem:
         log.warning("sandbox_unavailable", reason=problem)
     return problem

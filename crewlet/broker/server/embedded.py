@@ -18,6 +18,7 @@ from typing import Final
 
 import structlog
 
+from actors import syscalls
 from actors.machines.retry_policy import Backoff
 from actors.ports import Unavailable
 from actors.tasks import cancel_and_wait
@@ -87,6 +88,7 @@ class EmbeddedServer:
         self._lock = StoreLock(folder)
         self._program: Path | None = None
         self._child: asyncio.subprocess.Process | None = None
+        self._lifeline: int | None = None
         self._port = -1
         self._listened = 0
         self._up = False
@@ -178,6 +180,7 @@ class EmbeddedServer:
         await cancel_and_wait(self._watching)  # read only now, because the boot starts it
         self._watching = None
         await self._end()
+        self._cut_lifeline()
 
     async def _boot(self) -> None:
         try:
@@ -239,6 +242,8 @@ class EmbeddedServer:
         output = os.open(
             self._folder / server_files.OUTPUT, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600
         )
+        self._cut_lifeline()
+        stdin, self._lifeline = os.pipe() if syscalls.MACOS else (asyncio.subprocess.DEVNULL, None)
         try:
             return await asyncio.create_subprocess_exec(
                 *(server_files.find_python(), "-I", "-S", launch.__file__, str(os.getpid())),
@@ -246,7 +251,7 @@ class EmbeddedServer:
                 cwd=self._folder,
                 # Do not pass on the node's environment: it may hold vendor keys.
                 env={"TMPDIR": os.environ.get("TMPDIR", "/tmp"), "GOGC": GOGC},  # noqa: S108
-                stdin=asyncio.subprocess.DEVNULL,
+                stdin=stdin,
                 stdout=output,
                 stderr=output,
                 start_new_session=True,
@@ -254,6 +259,14 @@ class EmbeddedServer:
             )
         finally:
             os.close(output)
+            if syscalls.MACOS:
+                os.close(stdin)
+
+    def _cut_lifeline(self) -> None:
+        """End the shell that guards the last child on macOS (launch.py)."""
+        if self._lifeline is not None:
+            os.close(self._lifeline)
+            self._lifeline = None
 
     async def _ready(self, child: asyncio.subprocess.Process) -> int:
         progress = Progress(child.pid, READY_S, "broker_server_recovering")

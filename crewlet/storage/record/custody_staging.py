@@ -7,6 +7,8 @@ import os
 from pathlib import Path
 from typing import Protocol
 
+from actors.syscalls import flush_to_disk
+
 
 class Staging(Protocol):
     """Batches by id. Every call may raise OSError."""
@@ -59,10 +61,10 @@ class StagingFolder:
         with draft.open("wb") as file:
             file.write(body)
             file.flush()
-            os.fsync(file.fileno())
+            flush_to_disk(file.fileno())
         draft.replace(self._folder / f"{id}.json")
         folder = os.open(self._folder, os.O_RDONLY)
         try:
-            os.fsync(folder)
+            flush_to_disk(folder)
         finally:
             os.close(folder)

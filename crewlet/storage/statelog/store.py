@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
@@ -14,6 +13,7 @@ from typing import Final, TypeVar
 import apsw
 
 from actors.ports import Clock
+from actors.syscalls import flush_to_disk
 from crewlet.storage import sqlite
 from crewlet.storage.statelog import schema
 from crewlet.storage.statelog.domain import Domain, Rejected
@@ -143,7 +143,7 @@ class Store:
                 contextlib.suppress(FileNotFoundError),
                 Path(f"{self._place}-wal").open("rb") as wal,
             ):
-                os.fsync(wal.fileno())
+                flush_to_disk(wal.fileno())
 
         if isinstance(self._place, Path):
             await self._in_writer(sync)

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import IO, Final, ParamSpec, TypeVar
 
+from actors.syscalls import flush_to_disk
+
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -68,7 +70,7 @@ def sync(path: Path) -> None:
     """Write a file, or the entries of a folder, to the disk."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        os.fsync(descriptor)
+        flush_to_disk(descriptor)
     finally:
         os.close(descriptor)
 
