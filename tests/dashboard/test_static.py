@@ -59,7 +59,21 @@ def test_the_page_has_nothing_inline_and_loads_nothing_from_elsewhere():
     for name in re.findall(r'(?:src|href)="([^"]+)"', index):
         assert (static.ROOT.parent / name).is_file(), name
     for sheet in static.ROOT.rglob("*.css"):
-        assert not re.search(r"@import|url\(", sheet.read_text()), sheet.name
+        assert "@import" not in sheet.read_text(), sheet.name
+        for name in re.findall(r"url\(\"?(.*?)\"?\)", sheet.read_text()):
+            assert (sheet.parent / name).is_file(), name
+
+
+def test_only_the_tokens_name_colours():
+    for sheet in static.ROOT.rglob("*.css"):
+        if sheet.name != "tokens.css" and sheet.parent.name != "vendor":
+            assert not re.findall(r"#(?!0000\b)[0-9a-f]{3,8}\b|rgba?\(", sheet.read_text()), sheet
+
+
+def test_every_icon_exists():
+    known = set(re.findall(r'"([a-z-]+)":', (static.ROOT / "vendor" / "lucide.js").read_text()))
+    named = re.compile(r'(?:Icon} name=|\bicon(?:=|: | = ))"([a-z-]+)"')
+    assert {name for path in scripts() for name in named.findall(path.read_text())} <= known
 
 
 def test_every_import_and_every_route_has_its_file():

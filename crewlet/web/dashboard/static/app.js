@@ -1,20 +1,15 @@
 // The frame: login, menu, search, and the page that the route names.
 
-import { logIn, logOut, session } from "./api.js";
-import { Empty, Failure, Notices, Page, notify } from "./components.js";
-import { domains, useDomainsOfNode } from "./domains.js";
-import { useInboxOfNode, waiting } from "./inbox.js";
+import { logIn, session } from "./api.js";
+import { Empty, Failure, Loading, Notices, Page } from "./components.js";
+import { useDomainsOfNode } from "./domains.js";
+import { useInboxOfNode } from "./inbox.js";
 import { html, render, useEffect, useErrorBoundary, useRef, useState } from "./lib.js";
-import { alarms, connect, connection } from "./live.js";
+import { connect, connection } from "./live.js";
+import { Account, Brand, Menu, PhoneTabs } from "./menu.js";
+import { useRosterOfNode } from "./roster.js";
 import { href, match, navigate, route } from "./router.js";
-import { MENU, NEEDS, ROUTES } from "./routes.js";
-import { theme, toggleTheme } from "./theme.js";
-
-const CONNECTION = { connecting: "Connecting", live: "Live", lost: "Reconnecting" };
-
-function Brand() {
-  return html`<a class="brand" href="#/"><img src="static/icon.svg" alt="" />crewlet</a>`;
-}
+import { ROUTES } from "./routes.js";
 
 function LoggedOut({ state, why }) {
   const out = state === "out";
@@ -55,37 +50,13 @@ function Search() {
   </form>`;
 }
 
-function Menu({ current }) {
-  const raised = alarms.use().length;
-  const used = domains.use();
-  const count = waiting.use();
+/** Reads what all pages share. It is a component of its own, so that news render no page again. */
+function Readers() {
+  useEffect(connect, []);
+  useDomainsOfNode();
   useInboxOfNode();
-  const shown = (path) => NEEDS[path]?.some((domain) => used[domain]) ?? true;
-  const entry = (path, text) =>
-    html`<a key=${path} href=${href(path)} aria-current=${path === current ? "page" : null}>
-      ${text}${path === "alarms" && raised > 0 && html` <span class="badge bad">${raised}</span>`}
-      ${path === "" && count > 0 && html` <span class="badge info">${count}</span>`}
-    </a>`;
-  return html`<nav class="menu" aria-label="Pages">
-    ${MENU.map(([group, all]) => {
-      const entries = Object.keys(all).filter(shown).map((path) => entry(path, all[path]));
-      return entries.length > 0 && html`<span class="group">${group}</span>${entries}`;
-    })}
-  </nav>`;
-}
-
-function Account({ user }) {
-  const state = connection.use();
-  const other = theme.use() === "dark" ? "Light" : "Dark";
-  const leave = () => logOut().catch((error) => notify(error.message, "bad"));
-  return html`<div class="account">
-    <span class="connection ${state}" role="status">${CONNECTION[state]}</span>
-    <span class="user muted" title=${user.name}>${user.role}: ${user.person ?? user.name}</span>
-    <div class="actions">
-      <button type="button" aria-label="${other} theme" onClick=${toggleTheme}>${other}</button>
-      <button type="button" onClick=${leave}>Log out</button>
-    </div>
-  </div>`;
+  useRosterOfNode();
+  return null;
 }
 
 function Offline() {
@@ -95,14 +66,26 @@ function Offline() {
   </p>`;
 }
 
+const sheets = new Map();
+
+function loadSheet(file) {
+  const load = (resolve) => {
+    const link = { rel: "stylesheet", href: `static/pages/${file}.css` };
+    const settled = { onload: resolve, onerror: resolve };
+    document.head.append(Object.assign(document.createElement("link"), link, settled));
+  };
+  if (!sheets.has(file)) sheets.set(file, new Promise(load));
+  return sheets.get(file);
+}
+
 /** Loads a page's file. A page that fails leaves the menu usable. */
-function Outlet({ file, params, query }) {
+function Outlet({ page: { file, css }, params, query }) {
   /** @type {State<{ View?: Function, failure?: Error }>} */
   const [{ View, failure }, setLoaded] = useState({});
   const [crash] = useErrorBoundary((error) => console.error(error));
   useEffect(() => {
-    import(`./pages/${file}.js`).then(
-      (module) => setLoaded({ View: module.default }),
+    Promise.all([import(`./pages/${file}.js`), css && loadSheet(file)]).then(
+      ([module]) => setLoaded({ View: module.default }),
       (error) => setLoaded({ failure: error }),
     );
   }, []);
@@ -111,19 +94,17 @@ function Outlet({ file, params, query }) {
       <${Failure} error=${crash || failure} retry=${() => location.reload()} />
     <//>`;
   }
-  if (!View) return html`<p class="loading">Loading…</p>`;
+  if (!View) return html`<${Loading} />`;
   return html`<${View} params=${params} query=${query} />`;
 }
 
-function Frame({ user }) {
+function Frame() {
   const { segments, query } = route.use();
   const found = ROUTES.find(({ path }) => match(path, segments));
   const place = href(...segments);
   /** @type {Ref<HTMLElement>} */
   const main = useRef();
   const previous = useRef(place);
-  useEffect(connect, []);
-  useDomainsOfNode();
   useEffect(() => {
     // Keyboards and screen readers continue in the new page, as after a real page load.
     if (previous.current === place) return;
@@ -137,27 +118,29 @@ function Frame({ user }) {
       <button type="button" class="skip" onClick=${() => main.current.focus()}>
         Skip to the content
       </button>
-      <${Brand} />
+      <div class="side-head"><${Brand} /></div>
       <${Search} />
-      <${Menu} current=${found?.menu} />
-      <${Account} user=${user} />
+      <${Menu} page=${found} />
+      <${Account} />
     </header>
     <main ref=${main} tabindex="-1">
       <${Offline} />
       ${found
-        ? html`<${Outlet} key=${place} file=${found.file} params=${params} query=${query} />`
+        ? html`<${Outlet} key=${place} page=${found} params=${params} query=${query} />`
         : html`<${Page} title="No such page">
-            <${Empty}><a href="#/">Go to the inbox</a><//>
+            <${Empty} icon="search"><a href="#/">Go to the inbox</a><//>
           <//>`}
     </main>
+    <${PhoneTabs} page=${found} />
     <${Notices} />
+    <${Readers} />
   </div>`;
 }
 
 function App() {
   const user = session.use();
   if (user.state === "unknown") return null;
-  return user.state === "in" ? html`<${Frame} user=${user} />` : html`<${LoggedOut} ...${user} />`;
+  return user.state === "in" ? html`<${Frame} />` : html`<${LoggedOut} ...${user} />`;
 }
 
 /** Return the login code of the URL, and remove it from the address bar and the history. */

@@ -4,11 +4,13 @@ import { get, session, useLoad } from "./api.js";
 import { domains } from "./domains.js";
 import { store, useEffect } from "./lib.js";
 import { useNews } from "./live.js";
+import { INBOX_KINDS } from "./routes.js";
 
 const EVERY_S = 5;
 const NEWS_MS = 2000;
 
-/** The result of `useLoad`. `data.rows` are those of /todo, `data.asked` the items that ask me. */
+/** The result of `useLoad`. `data.rows` are the requests and failures of /todo, `data.asked` the
+ *  items that ask me, and `data.added` the sections of `INBOX_KINDS`. */
 export const inbox = store({ loading: true });
 
 /** The number of things that wait for the person at this browser. */
@@ -21,19 +23,32 @@ export function isMine({ kind, people }) {
   return !person || forAnyone || people.includes(person);
 }
 
+/** A feature that is off, or that this session may not read, has no rows. */
+async function addedSection([kind, file], todo) {
+  const { title, icon, load, default: Row } = await import(`./pages/parts/${file}.js`);
+  const loaded = (await load?.().catch(() => null)) ?? [];
+  return { title, icon, Row, rows: [...todo.filter((row) => row.kind === kind), ...loaded] };
+}
+
 export function useInboxOfNode() {
   const { person } = session.use();
   const asksMe = Boolean(person && domains.use().tracker);
   async function load() {
     const asked = asksMe && get("/work", { asked_of: person, read_level: "stale" });
     const [{ rows }, work] = await Promise.all([get("/todo"), asked && asked.catch(() => null)]);
-    return { rows, asked: work?.items ?? [] };
+    const kinds = Object.entries(INBOX_KINDS);
+    return {
+      rows: rows.filter((row) => !Object.hasOwn(INBOX_KINDS, row.kind)),
+      asked: work?.items ?? [],
+      added: await Promise.all(kinds.map((kind) => addedSection(kind, rows))),
+    };
   }
   const variant = `${asksMe} ${useNews("", NEWS_MS)}`;
   const result = useLoad("inbox", load, { every: EVERY_S, variant });
   const { data, error } = result;
   useEffect(() => {
     inbox.set(result);
-    waiting.set(data ? data.rows.filter(isMine).length + data.asked.length : 0);
+    const mine = data && [data.rows.filter(isMine), data.asked, data.added.map((one) => one.rows)];
+    waiting.set(mine?.flat(2).length ?? 0);
   }, [data, error]);
 }

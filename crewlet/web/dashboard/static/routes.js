@@ -1,48 +1,60 @@
-// Every page: its route, its file in pages/, and the entry of the menu that it belongs to.
-// A page's default export is a component that receives `params` and `query`.
+// Every page, and what features add to the inbox and to an item. Each addition is one line.
 
+/** `file` is in pages/; its default export receives `params` and `query`.
+ *
+ *  A page with a `title` and an `icon` is in the menu: at the top, `under` the path of another
+ *  entry while that one is open, or under "system". A page without a title marks the entry `under`.
+ *  `needs` lists domains, of which the company must use one. `role: "operator"` hides the entry
+ *  from viewers. `css: true` loads pages/FILE.css first.
+ *  @type {{ path: string, file: string, title?: string, icon?: string, under?: string,
+ *    needs?: string[], role?: string, css?: boolean }[]} */
 export const ROUTES = [
-  { path: "/", file: "inbox", menu: "" },
-  { path: "/chat", file: "chat", menu: "chat" },
-  { path: "/overview", file: "overview", menu: "overview" },
-  { path: "/seats/:handle", file: "seat", menu: "overview" },
-  { path: "/approvals", file: "approvals", menu: "approvals" },
-  { path: "/alarms", file: "alarms", menu: "alarms" },
-  { path: "/dead-letters", file: "dead-letters", menu: "dead-letters" },
-  { path: "/asks", file: "asks", menu: "asks" },
-  { path: "/work", file: "board", menu: "work" },
-  { path: "/work/:key", file: "item", menu: "work" },
-  { path: "/pages", file: "spaces", menu: "pages" },
-  { path: "/pages/:id", file: "page", menu: "pages" },
-  { path: "/turns", file: "turns", menu: "turns" },
-  { path: "/turns/:id", file: "turn", menu: "turns" },
-  { path: "/traces/:id", file: "trace", menu: "turns" },
-  { path: "/conversations", file: "conversations", menu: "conversations" },
-  { path: "/conversations/:id", file: "conversation", menu: "conversations" },
-  { path: "/events", file: "events", menu: "events" },
-  { path: "/events/:id", file: "events", menu: "events" },
-  { path: "/spend", file: "spend", menu: "spend" },
-  { path: "/fleet", file: "fleet", menu: "fleet" },
-  { path: "/replication", file: "replication", menu: "replication" },
-  { path: "/schedules", file: "schedules", menu: "schedules" },
-  { path: "/find", file: "find", menu: null },
+  { path: "/", file: "inbox", title: "Inbox", icon: "inbox" },
+  { path: "/chat", file: "chat", title: "Chat", icon: "message-circle" },
+  { path: "/work", file: "board", title: "Board", icon: "square-kanban", needs: ["tracker"] },
+  { path: "/work/:key", file: "item", under: "/work" },
+
+  { path: "/pages", file: "spaces", title: "Pages", icon: "file-text", needs: ["pages"] },
+  { path: "/pages/:id", file: "page", under: "/pages" },
+
+  { path: "/team", file: "overview", title: "Team", icon: "users" },
+  { path: "/seats/:handle", file: "seat", under: "/team" },
+
+  { path: "/spend", file: "spend", title: "Spend", icon: "circle-dollar-sign" },
+
+  { path: "/activity", file: "turns", title: "Activity", icon: "activity" },
+  { path: "/turns/:id", file: "turn", under: "/activity" },
+  { path: "/traces/:id", file: "trace", under: "/activity" },
+
+  ...[
+    { path: "/overview", file: "overview", title: "Overview", icon: "layout-dashboard" },
+    { path: "/alarms", file: "alarms", title: "Alarms", icon: "triangle-alert" },
+    { path: "/approvals", file: "approvals", title: "Approvals", icon: "shield-check" },
+    { path: "/asks", file: "asks", title: "Asks", icon: "circle-question-mark" },
+    { path: "/schedules", file: "schedules", title: "Schedules", icon: "clock" },
+    { path: "/turns", file: "turns", title: "Turns", icon: "repeat" },
+    { path: "/conversations", file: "conversations", title: "Conversations", icon: "list" },
+    { path: "/events", file: "events", title: "Events", icon: "zap" },
+    { path: "/dead-letters", file: "dead-letters", title: "Dead letters", icon: "mail-warning" },
+    { path: "/fleet", file: "fleet", title: "Fleet", icon: "server" },
+    { path: "/replication", file: "replication", title: "Replication", icon: "network",
+      needs: ["tracker", "pages"] },
+  ].map((page) => ({ ...page, under: "system" })),
+  { path: "/conversations/:id", file: "conversation", under: "/conversations" },
+  { path: "/events/:id", file: "events", under: "/events" },
+  { path: "/find", file: "find" },
 ];
 
-/** @type {[group: string, entries: Record<string, string>][]} */
-export const MENU = [
-  ["Work", { "": "Inbox", chat: "Chat", work: "Board", pages: "Pages" }],
-  ["Now", { overview: "Overview", approvals: "Approvals", alarms: "Alarms", asks: "Asks" }],
-  ["History", { turns: "Turns", conversations: "Conversations", events: "Events", spend: "Spend" }],
-  [
-    "Operate",
-    {
-      "dead-letters": "Dead letters",
-      fleet: "Fleet",
-      replication: "Replication",
-      schedules: "Schedules",
-    },
-  ],
-];
+/** Further kinds of rows in the inbox: `kind: "FILE"`, in pages/parts/. The file exports `title`
+ *  and `icon` for its section, and by default a component of `{row}` that renders one `<li>`. The
+ *  rows are those of /todo with that kind, and those that its optional `load()` returns.
+ *  @type {Record<string, string>} */
+export const INBOX_KINDS = {
+};
 
-/** The entries that the menu shows only if the company uses one of these domains. */
-export const NEEDS = { work: ["tracker"], pages: ["pages"], replication: ["tracker", "pages"] };
+/** Files in pages/parts/ that add to an item's page. Each may export the hook `useEntries(item)`,
+ *  which returns `[{at, view}]` for the thread (milliseconds, and an `<li>` with a key), and the
+ *  component `Aside` of `{item}`, which stands below the item's fields.
+ *  @type {string[]} */
+export const ITEM_PARTS = [
+];

@@ -2,6 +2,7 @@
 
 import { act, useOperator } from "../api.js";
 import { html, store, useLayoutEffect, useRef, useState } from "../lib.js";
+import { Icon, IconButton } from "./icons.js";
 import { Failure } from "./layout.js";
 import { Prose } from "./text.js";
 
@@ -21,14 +22,16 @@ export function Notices() {
   return html`<div class="notices" role="status">
     ${shown &&
     html`<div class="notice banner ${shown.tone}">
+      <${Icon} name=${shown.tone === "good" ? "circle-check" : "circle-alert"} tone=${shown.tone} />
       <${Prose} text=${shown.text} />
-      <button type="button" onClick=${() => notice.set(null)}>Dismiss</button>
+      <${IconButton} icon="x" label="Dismiss" onClick=${() => notice.set(null)} />
     </div>`}
   </div>`;
 }
 
-/** A modal dialog, open while it is rendered. The browser traps the focus and handles Escape. */
-export function Dialog({ title, onClose, children }) {
+/** A modal dialog, open while it is rendered. The browser traps the focus and handles Escape.
+ *  A click beside a `light` one closes it. `class="wide"` makes room for a diff. */
+export function Dialog({ title, light = false, class: extra = "", onClose, children }) {
   /** @type {Ref<HTMLDialogElement>} */
   const dialog = useRef();
   useLayoutEffect(() => {
@@ -40,14 +43,20 @@ export function Dialog({ title, onClose, children }) {
       opener?.focus();
     };
   }, []);
-  return html`<dialog ref=${dialog} aria-label=${title} onclose=${onClose}>
+  function clicked({ target, clientX: x, clientY: y }) {
+    if (!light || target !== dialog.current) return;
+    const { left, right, top, bottom } = target.getBoundingClientRect();
+    if (x < left || x > right || y < top || y > bottom) onClose();
+  }
+  return html`<dialog ref=${dialog} class=${extra} aria-label=${title} onclose=${onClose}
+    onClick=${clicked}>
     <h2>${title}</h2>
     ${children}
   </dialog>`;
 }
 
 /** A dialog with a form. `run` receives the values of the named inputs among the children. */
-export function Confirm({ title, label, danger, disabled, run, onClose, children }) {
+export function Confirm({ title, label, danger, disabled, wide, run, onClose, children }) {
   /** @type {State<Attempt>} */
   const [state, setState] = useState({});
   async function submit(event) {
@@ -61,7 +70,7 @@ export function Confirm({ title, label, danger, disabled, run, onClose, children
       setState({ error });
     }
   }
-  return html`<${Dialog} title=${title} onClose=${onClose}>
+  return html`<${Dialog} title=${title} class=${wide ? "wide" : ""} onClose=${onClose}>
     <form onSubmit=${submit}>
       ${children}
       <${Failure} error=${state.error} />

@@ -17,7 +17,7 @@ function ticks(_plot, times, _axis, _space, step) {
 
 /** @returns {uPlot.Options} */
 function options({ series, bars, height, width }) {
-  const axis = { stroke: colour("muted"), font: "11px system-ui", ticks: { show: false } };
+  const axis = { stroke: colour("muted"), font: "11px Inter, system-ui", ticks: { show: false } };
   const line = (one) => ({
     label: one.label,
     stroke: colour(one.colour ?? "info"),

@@ -4,6 +4,7 @@ import { counted } from "../format.js";
 import { waiting } from "../inbox.js";
 import { html, useEffect } from "../lib.js";
 import { href, route } from "../router.js";
+import { Icon } from "./icons.js";
 import { Prose } from "./text.js";
 
 /** Says which nodes answered: a quiet line if all did, otherwise a banner that names the rest. */
@@ -27,8 +28,9 @@ export function Coverage({ coverage }) {
   </div>`;
 }
 
-/** `title` is a string. `about` is a line below it, and `actions` stand beside it. */
-export function Page({ title, about, actions, coverage, children }) {
+/** `title` is a string. `lead`, such as an avatar, stands before it, `about` below it, and
+ *  `actions` beside it. */
+export function Page({ title, lead, about, actions, coverage, children }) {
   useEffect(() => {
     function show() {
       document.title = `${waiting.get() ? `(${waiting.get()}) ` : ""}${title} · crewlet`;
@@ -38,6 +40,7 @@ export function Page({ title, about, actions, coverage, children }) {
   }, [title]);
   return html`<div class="page">
     <div class="page-head">
+      ${lead}
       <div class="page-title">
         <h1>${title}</h1>
         ${about && html`<div class="about">${about}</div>`}
@@ -59,16 +62,59 @@ export function Card({ title, actions, class: extra = "", children }) {
   </section>`;
 }
 
-export function Empty({ title, children }) {
+/** A heading above its children, without a frame. */
+export function Section({ title, icon, count, actions, children }) {
+  return html`<section class="section">
+    <div class="card-head">
+      <h2>
+        ${icon && html`<${Icon} name=${icon} />`}${title}
+        ${count != null && html` <span class="count">${count}</span>`}
+      </h2>
+      ${actions && html`<div class="actions">${actions}</div>`}
+    </div>
+    ${children}
+  </section>`;
+}
+
+/** A framed list. Each child is an `<li class="row">`, in which `.grow` takes the free width. */
+export function Rows({ label, children }) {
+  return html`<ul class="plain rows" aria-label=${label}>${children}</ul>`;
+}
+
+/** Large figures. `items` is a list of [name, value, optional note]. */
+export function Stats({ items }) {
+  const stat = ([name, value, note]) =>
+    html`<div><dt>${name}</dt><dd>${value}</dd>${note && html`<dd>${note}</dd>`}</div>`;
+  return html`<dl class="stats">${items.filter(Boolean).map(stat)}</dl>`;
+}
+
+/** How much of a limit is used. A text beside it must say the same. */
+export function Meter({ used, limit }) {
+  const share = limit > 0 ? Math.min(1, used / limit) : 0;
+  const tone = share >= 1 ? "bad" : share >= 0.8 ? "warn" : "";
+  return html`<span class="meter ${tone}" aria-hidden="true">
+    <i style=${{ width: `${share * 100}%` }} />
+  </span>`;
+}
+
+/** Says that there is nothing, and what would change that. A whole page's has an `icon`. */
+export function Empty({ title, icon, actions, children }) {
   return html`<div class="empty">
-    ${title && html`<strong>${title}</strong>`} ${children && html`<p>${children}</p>`}
+    ${icon && html`<${Icon} name=${icon} />`} ${title && html`<strong>${title}</strong>`}
+    ${children && html`<p>${children}</p>`} ${actions && html`<div class="actions">${actions}</div>`}
   </div>`;
+}
+
+export function Loading() {
+  return html`<p class="loading" role="status">
+    <span class="unseen">Loading…</span><i /><i /><i />
+  </p>`;
 }
 
 export function Failure({ error, retry }) {
   if (!error) return null;
   return html`<div class="failure banner bad" role="alert">
-    <${Prose} text=${error.message} />
+    <${Icon} name="circle-alert" tone="bad" /><${Prose} text=${error.message} />
     ${retry && html`<button type="button" onClick=${retry}>Try again</button>`}
   </div>`;
 }
@@ -76,7 +122,7 @@ export function Failure({ error, retry }) {
 /** Renders the result of `useGet`: `<${Loaded} of=${result}>${(data) => ...}<//>`. */
 export function Loaded({ of, children }) {
   return html`<${Failure} error=${of.error} retry=${of.reload} />
-    ${of.loading && html`<p class="loading" role="status">Loading…</p>`}
+    ${of.loading && html`<${Loading} />`}
     ${of.data?.partial &&
     html`<p class="banner warn" role="status"><${Prose} text=${of.data.partial.message} /></p>`}
     ${of.data != null && children(of.data)}`;

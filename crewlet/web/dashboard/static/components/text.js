@@ -2,6 +2,7 @@
 
 import { duration } from "../format.js";
 import { html, store } from "../lib.js";
+import { roster } from "../roster.js";
 import { href } from "../router.js";
 
 const JSON_SHOWN = 200_000;
@@ -15,6 +16,7 @@ export function Badge({ tone = "", children }) {
 }
 
 export function SeatLink({ handle }) {
+  if (roster.use().get(handle)?.kind === "human") return html`<bdi>${handle}</bdi>`;
   return handle ? html`<a href=${href("seats", handle)}>${handle}</a>` : null;
 }
 

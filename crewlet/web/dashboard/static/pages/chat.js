@@ -1,13 +1,13 @@
 // A conversation with one agent, and the earlier ones.
 
 import { act, session, useGet, useOperator } from "../api.js";
-import { Empty, Failure, Loaded, Page, Time } from "../components.js";
+import { Avatar, Empty, Failure, Loaded, Page, Time } from "../components.js";
 import { Markdown } from "../components/markdown.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib.js";
 import { href, navigate } from "../router.js";
 import { causeOf } from "../states.js";
 import { useSeats } from "./parts/status.js";
-import { Avatar, Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./parts/thread.js";
+import { Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./parts/thread.js";
 import { TurnEntry, useConversation, useTurnTexts } from "./parts/thread.js";
 
 const PREFIX = "chat:";

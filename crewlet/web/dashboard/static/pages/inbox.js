@@ -2,10 +2,10 @@
 
 import { session, useGet, useOperator } from "../api.js";
 import { ActButton, Empty, Failure, Loaded, Page, Prose, SeatLink, Time } from "../components.js";
-import { notify } from "../components.js";
+import { Rows, Section, notify } from "../components.js";
 import { domains, useWrite } from "../domains.js";
 import { inbox, isMine } from "../inbox.js";
-import { html } from "../lib.js";
+import { html, useState } from "../lib.js";
 import { href } from "../router.js";
 import { causeOf } from "../states.js";
 import { subjectHref } from "./parts/bits.js";
@@ -15,13 +15,18 @@ import { useSeats } from "./parts/status.js";
 const EVERY_S = 10;
 const SHOWN = 10;
 
-function Section({ title, rows, view, all }) {
+function Group({ title, icon, rows, view, all }) {
+  const [shown, setShown] = useState(SHOWN);
   if (!rows.length) return null;
-  return html`<section class="inbox-section">
-    <h2>${title} <span class="muted">${rows.length}</span></h2>
-    <ul class="plain">${rows.slice(0, SHOWN).map(view)}</ul>
-    ${rows.length > SHOWN && html`<a href=${all}>Show all</a>`}
-  </section>`;
+  const more = all
+    ? html`<a class="small" href=${all}>Show all</a>`
+    : html`<button type="button" class="link" onClick=${() => setShown(shown + SHOWN)}>
+        Show more
+      </button>`;
+  return html`<${Section} title=${title} icon=${icon} count=${rows.length}
+    actions=${rows.length > shown && more}>
+    <${Rows}>${rows.slice(0, shown).map(view)}<//>
+  <//>`;
 }
 
 function placeOf({ conversation: key, handle }) {
@@ -40,7 +45,7 @@ function request(row) {
 
 function held({ handle, state, detail }) {
   const again = ["provider", "setup", "budget"].includes(state);
-  return html`<li key=${handle} class="inbox-row">
+  return html`<li key=${handle} class="row">
     <span class="grow">
       <b><${SeatLink} handle=${handle} /></b> ${causeOf(state)}
       ${again && html`<span class="muted clamped"><${Prose} text=${detail} /></span>`}
@@ -60,7 +65,7 @@ function ItemRow({ item }) {
       () => notify(`${item.key} is done`),
       (error) => notify(error.message, "bad"),
     );
-  return html`<li class="inbox-row">
+  return html`<li class="row">
     <a class="grow" href=${href("work", item.key)}>
       <span class="key muted">${item.key}</span> <bdi>${item.title}</bdi>
     </a>
@@ -83,7 +88,7 @@ export default function Inbox({ query }) {
   const assigned = useItems(person && { assignee: person });
   const seats = [...useSeats().values()].filter((seat) => seat.held && seat.state !== "run");
   const item = (one) => html`<${ItemRow} key=${one.key} item=${one} />`;
-  function sections({ rows: all, asked }) {
+  function sections({ rows: all, asked, added }) {
     const rows = all.toSorted((a, b) => Number(b.id === query.id) - Number(a.id === query.id));
     const requests = rows.filter((row) => row.kind !== "failed");
     const others = requests.filter((row) => !isMine(row));
@@ -94,14 +99,18 @@ export default function Inbox({ query }) {
       section("Questions to you", asked, item, href("work", { asked_of: person })),
       section("Failed", rows.filter((row) => row.kind === "failed"), request, href("dead-letters")),
       section("Agents that cannot work", seats, held, href("overview")),
+      ...added.map(({ Row, ...one }) => ({
+        ...one,
+        view: (row) => html`<${Row} key=${row.id} row=${row} />`,
+      })),
       section("In review", review.data?.items ?? [], item, href("work")),
       section("Assigned to you", own, item, href("work", { assignee: person })),
       section("Waiting for others", others, request, href("approvals")),
     ];
     if (found.some((one) => one.rows.length) || review.loading || assigned.loading) {
-      return found.map((one) => html`<${Section} key=${one.title} ...${one} />`);
+      return found.map((one) => html`<${Group} key=${one.title} ...${one} />`);
     }
-    return html`<${Empty} title="Nothing waits for you">
+    return html`<${Empty} icon="inbox" title="Nothing waits for you">
       Approvals, questions and failures appear here. <a href=${href("chat")}>Chat with an agent</a>
     <//>`;
   }

@@ -7,6 +7,7 @@ import { counted, money, number } from "../format.js";
 import { html, useState } from "../lib.js";
 import { useNews } from "../live.js";
 import { href } from "../router.js";
+import { ITEM_PARTS } from "../routes.js";
 import { ItemThread, Text } from "./parts/item-thread.js";
 import { DomainPage } from "./parts/served.js";
 import { Status, statusOf, useSeats } from "./parts/status.js";
@@ -19,6 +20,8 @@ const LATEST_CHANGES = 20; // what GET /work/KEY includes
 const MORE_CHANGES = 500;
 const TURNS = 50;
 const NEWS_MS = 500;
+
+const PARTS = await Promise.all(ITEM_PARTS.map((file) => import(`./parts/${file}.js`)));
 
 function Related({ title, items, children }) {
   if (!items.length) return null;
@@ -53,6 +56,7 @@ function Side({ item, seats }) {
   ];
   return html`<div class="stack aside">
     <${Card}><${Facts} items=${facts} /><//>
+    ${PARTS.map(({ Aside }) => Aside && html`<${Aside} item=${item} />`)}
     <${Related} title="Blocked by" items=${item.blocked_by} />
     <${Related} title="Blocks" items=${item.blocks} />
     <${Related} title="Part of" items=${item.parent ? [item.parent] : []} />
@@ -90,6 +94,7 @@ function Activity({ data: { item, comments, questions, history }, more, conversa
   const earlier = item.comment_count - comments.length;
   const moreChanges = history ? history.more : item.history.length >= LATEST_CHANGES;
   const changes = [...(history?.rows ?? []), ...item.history];
+  const added = PARTS.flatMap(({ useEntries }) => useEntries?.(item) ?? []);
   return html`<h2 class="activity">Activity</h2>
     ${(earlier > 0 || moreChanges) &&
     html`<div class="actions">
@@ -102,7 +107,7 @@ function Activity({ data: { item, comments, questions, history }, more, conversa
         Show more changes
       </button>`}
     </div>`}
-    <${ItemThread} item=${item} conversation=${conversation} answer=${answer}
+    <${ItemThread} item=${item} conversation=${conversation} answer=${answer} added=${added}
       comments=${distinct([...questions, ...comments], (one) => one.number)}
       changes=${distinct(changes, (one) => `${one.position} ${one.field}`)} />`;
 }

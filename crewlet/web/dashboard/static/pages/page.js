@@ -1,9 +1,10 @@
 // One page of the knowledge base: its text at any version, its revisions and their diffs.
 
-import { Card, Empty, Facts, Filters, SeatLink, SelectFilter, Table, Time } from "../components.js";
+import { Card, Diff, Empty, Facts, Filters, SeatLink, SelectFilter } from "../components.js";
+import { Table, Time } from "../components.js";
 import { Markdown } from "../components/markdown.js";
 import { readRows, useReading } from "../domains.js";
-import { counted, number } from "../format.js";
+import { number } from "../format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib.js";
 import { href } from "../router.js";
 import { fileLinksOf, linksOf, titleOf } from "./parts/page-links.js";
@@ -12,9 +13,7 @@ import { commas } from "./parts/work.js";
 
 const TABS = { text: "Text", revisions: "Revisions", diff: "Changes" };
 const REVISIONS = 100;
-const DIFF_LINES = 2000;
 const REFRESH_S = 5;
-const LINE_KINDS = { "+": "ins", "-": "del" };
 
 function Neighbours({ title, pages, shortened }) {
   if (!pages.length) return null;
@@ -93,20 +92,9 @@ function Revisions({ page: { id }, revisions, showMore }) {
   <//>`;
 }
 
-function Diff({ diff }) {
-  const [shown, setShown] = useState(DIFF_LINES);
-  const lines = diff.diff.split("\n").slice(2, -1); // without the two lines that name the versions
-  const count = (sign) => counted(lines.filter((line) => line[0] === sign).length, "line");
-  const line = (text) =>
-    html`<${LINE_KINDS[text[0]] ?? "span"} class=${text[0] === "@" ? "hunk" : null}>${text}<//>`;
+function Changes({ diff }) {
   const title = diff.old ? `From version ${diff.old} to ${diff.new}` : `Version ${diff.new}`;
-  if (!lines.length) return html`<${Card} title=${title}><${Empty}>The text is the same.<//><//>`;
-  return html`<${Card} title=${title}>
-    <p class="muted">${count("+")} added, ${count("-")} removed</p>
-    <div class="diff">${lines.slice(0, shown).map(line)}</div>
-    ${lines.length > shown &&
-    html`<button type="button" onClick=${() => setShown(shown + DIFF_LINES)}>Show more</button>`}
-  <//>`;
+  return html`<${Card} title=${title}><${Diff} text=${diff.diff} /><//>`;
 }
 
 function Controls({ id, tab, latest }) {
@@ -167,7 +155,7 @@ export default function OnePage({ params: { id }, query: { section, ...query } }
       ${tab === "text" && html`<${Text} page=${page} section=${section} />`}
       ${revisions &&
       html`<${Revisions} page=${page} revisions=${revisions} showMore=${showMore} />`}
-      ${diff && html`<${Diff} diff=${diff} />`}
+      ${diff && html`<${Changes} diff=${diff} />`}
     `}
   <//>`;
 }

@@ -133,7 +133,7 @@ function answeredByAct(text, rows) {
   return rows.find((row) => row.id === id && !row.people.includes(person));
 }
 
-export function ItemThread({ item, comments, changes, conversation, answer }) {
+export function ItemThread({ item, comments, changes, conversation, answer, added }) {
   const write = useWrite("tracker");
   const operator = useOperator();
   const comment = (body) => write("POST", `/work/${encodeURIComponent(item.key)}/comments`, body);
@@ -155,7 +155,7 @@ export function ItemThread({ item, comments, changes, conversation, answer }) {
   const parts = { item, comments, changes, conversation, retry, answer: operator && answer };
   const to = running?.seat ?? item.assignee;
   return html`<${Failure} error=${conversation.page.error} retry=${conversation.page.reload} />
-    <${Thread} entries=${entriesOf(parts)} />
+    <${Thread} entries=${[...entriesOf(parts), ...added]} />
     <${Composer} label="New comment" button="Comment" send=${send}
       placeholder=${to ? `Write to ${to}…` : "Write a comment. @handle wakes a seat."}>
       <details class="ask">

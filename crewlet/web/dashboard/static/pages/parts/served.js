@@ -1,6 +1,6 @@
 // The frame of a page that reads a state log: how it was served, what it lacks, and refusals.
 
-import { Badge, Card, Empty, Failure, Page, Prose, Time } from "../../components.js";
+import { Badge, Card, Empty, Failure, Loading, Page, Prose, Time } from "../../components.js";
 import { LEVELS, byPosition, chooseLevel, level, token } from "../../domains.js";
 import { counted, duration } from "../../format.js";
 import { html } from "../../lib.js";
@@ -95,7 +95,7 @@ export function DomainPage({ domain, of, controls, servedLast, children, ...head
     ${controls}
     ${of.error && html`<${Refusal} of=${of} />`}
     <${Incomplete} answers=${of.answers} />
-    ${of.loading && html`<p class="loading" role="status">Loading…</p>`}
+    ${of.loading && html`<${Loading} />`}
     ${of.data && html`<div class="stack">${children(of.data)}</div>`}
     ${servedLast && served}
   <//>`;

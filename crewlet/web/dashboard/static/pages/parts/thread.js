@@ -1,7 +1,7 @@
 // The thread of an item or a chat: messages, turns and requests in one list, and its input.
 
 import { get, useLoad, useOperator } from "../../api.js";
-import { ActButton, Failure, Prose, Time } from "../../components.js";
+import { ActButton, Avatar, Failure, Prose, Time } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { duration } from "../../format.js";
 import { inbox } from "../../inbox.js";
@@ -14,7 +14,6 @@ import { Transcript } from "./transcript.js";
 
 const EVERY_S = 4;
 const NEWS_MS = 300;
-const HUES = 6;
 
 export const TRY_AGAIN = "Please try again.";
 
@@ -33,12 +32,6 @@ const OUTCOMES = new Map(
     over_budget: ["is over its budget", "warn"],
   }),
 );
-
-export function Avatar({ name }) {
-  const letters = [...name.replace(/^operator:/, "")];
-  const hue = letters.reduce((sum, letter) => sum + letter.codePointAt(0), 0) % HUES;
-  return html`<span class="avatar hue-${hue}" aria-hidden="true">${letters[0]}</span>`;
-}
 
 /** The turns (newest first) and the rows of /todo of one conversation, kept up to date. */
 export function useConversation(conversation, limit) {

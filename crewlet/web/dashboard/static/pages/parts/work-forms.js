@@ -1,7 +1,7 @@
 // An operator's writes to the tracker. The inputs are uncontrolled, so a refresh leaves them alone.
 
 import { useGet } from "../../api.js";
-import { Confirm, notify } from "../../components.js";
+import { Confirm, Field, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { useWrite } from "../../domains.js";
 import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
@@ -9,10 +9,6 @@ import { href, navigate } from "../../router.js";
 import { STATES } from "./work.js";
 
 const PRIORITIES = ["urgent", "high", "normal", "low"];
-
-function Field({ label, children }) {
-  return html`<label class="field"><span>${label}</span>${children}</label>`;
-}
 
 /** `options` is a list of [value, text]. */
 function Choice({ label, name, options, initial }) {

@@ -1,0 +1,103 @@
+// The menu of routes.js: beside the page, or four tabs on a phone.
+
+import { logOut, session } from "./api.js";
+import { Avatar, Dialog, Icon, IconButton, notify } from "./components.js";
+import { domains } from "./domains.js";
+import { waiting } from "./inbox.js";
+import { html, useEffect, useState } from "./lib.js";
+import { alarms, connection } from "./live.js";
+import { companyName, nameOf, roster } from "./roster.js";
+import { ROUTES } from "./routes.js";
+import { theme, toggleTheme } from "./theme.js";
+
+const CONNECTION = { connecting: "Connecting", live: "Live", lost: "Reconnecting" };
+const PHONE_TABS = 3; // and More
+
+export function Brand() {
+  return html`<a class="brand" href="#/">
+    <img src="static/icon.svg" alt="" /><span class="cut">${companyName.use() || "crewlet"}</span>
+  </a>`;
+}
+
+/** The pages that this session's menu shows. */
+export function useEntries() {
+  const [used, { role }] = [domains.use(), session.use()];
+  const isUsed = (page) => page.needs?.some((domain) => used[domain]) ?? true;
+  return ROUTES.filter((page) => page.title && isUsed(page) && (page.role ?? role) === role);
+}
+
+function entryOf(page) {
+  return page?.title ? page : ROUTES.find(({ path }) => path === page?.under);
+}
+
+function Count({ path }) {
+  const counts = { "/": waiting.use(), "/alarms": alarms.use().length };
+  const tone = path === "/" ? "info" : "bad";
+  return counts[path] > 0 && html` <span class="badge ${tone}">${counts[path]}</span>`;
+}
+
+function Entry({ page: { path, icon, title }, current, nested = false }) {
+  return html`<a href="#${path}" class=${nested ? "under" : null}
+    aria-current=${path === current?.path ? "page" : null}>
+    <${Icon} name=${icon} />${title}<${Count} path=${path} />
+  </a>`;
+}
+
+export function Menu({ page, unfolded = false }) {
+  const entries = useEntries();
+  const current = entryOf(page);
+  const [open, setOpen] = useState(false);
+  useEffect(() => {
+    if (current?.under === "system") setOpen(true);
+  }, [current]);
+  const below = (path) => entries.filter(({ under }) => under === path);
+  const link = (one, nested) =>
+    html`<${Entry} key=${one.path} page=${one} current=${current} nested=${nested} />`;
+  function section(top) {
+    const isShown = entries.includes(top);
+    const isOpen = unfolded || !isShown || [current?.path, current?.under].includes(top.path);
+    return [isShown && link(top), isOpen && below(top.path).map((one) => link(one, isShown))];
+  }
+  return html`<nav class="menu" aria-label="Pages">
+    ${ROUTES.filter(({ title, under }) => title && !under).map(section)}
+    <details open=${open} ontoggle=${(event) => setOpen(event.target.open)}>
+      <summary>System<${Icon} name="chevron-right" /><${Count} path="/alarms" /></summary>
+      <div>${below("system").map((one) => link(one))}</div>
+    </details>
+  </nav>`;
+}
+
+export function Account() {
+  const [{ name, role, person }, state] = [session.use(), connection.use()];
+  roster.use();
+  const [other, icon] = theme.use() === "dark" ? ["Light", "sun"] : ["Dark", "moon"];
+  const leave = () => logOut().catch((error) => notify(error.message, "bad"));
+  return html`<div class="account">
+    <${Avatar} name=${person ?? name} />
+    <div class="who">
+      <span class="user cut" title="${name} (${role})">
+        ${person ? nameOf(person) : name}${role !== "operator" && ` (${role})`}
+      </span>
+      <span class="connection ${state}" role="status">${CONNECTION[state]}</span>
+    </div>
+    <${IconButton} icon=${icon} label="${other} theme" onClick=${toggleTheme} />
+    <${IconButton} icon="log-out" label="Log out" onClick=${leave} />
+  </div>`;
+}
+
+export function PhoneTabs({ page }) {
+  const [open, setOpen] = useState(false);
+  const tabs = useEntries().filter(({ under }) => !under).slice(0, PHONE_TABS);
+  const current = entryOf(page);
+  const closeOnLink = (event) => event.target.closest("a") && setOpen(false);
+  return html`<nav class="phone-tabs" aria-label="Main pages">
+      ${tabs.map((one) => html`<${Entry} key=${one.path} page=${one} current=${current} />`)}
+      <button type="button" aria-current=${tabs.includes(current) ? null : "true"}
+        onClick=${() => setOpen(true)}><${Icon} name="menu" />More</button>
+    </nav>
+    ${open &&
+    html`<${Dialog} title="Menu" light onClose=${() => setOpen(false)}>
+      <div onClick=${closeOnLink}><${Menu} page=${page} unfolded /></div>
+      <${Account} />
+    <//>`}`;
+}
