@@ -103,9 +103,18 @@ def state_record(domain: str, kind: str, id: str) -> str:
     """The subject of the records about one object. An id that is no plain segment is hashed."""
     if _SEGMENT.fullmatch(kind) is None:
         raise ValueError(f"{kind!r} is not a valid kind of record: it must be one subject segment")
+    return derived_record(domain, kind, id)
+
+
+def derived_record(domain: str, *ids: str) -> str:
+    """The subject of one row of a derived log. An id that is no plain segment is hashed."""
+    return _checked(".".join((_state(domain), *map(_plain, ids))))
+
+
+def _plain(id: str) -> str:
     if _PLAIN_ID.fullmatch(id) is None:
-        id = "~" + hashlib.sha256(id.encode(errors="surrogatepass")).hexdigest()
-    return _checked(f"{_state(domain)}.{kind}.{id}")
+        return "~" + hashlib.sha256(id.encode(errors="surrogatepass")).hexdigest()
+    return id
 
 
 def state_barrier(domain: str) -> str:

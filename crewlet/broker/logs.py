@@ -15,12 +15,15 @@ _MESSAGE_ID: Final = re.compile(r"[!-~]{0,512}")
 
 
 class LogSpec(Struct, frozen=True, kw_only=True):
-    """A log. It refuses appends beyond `max_bytes` and never drops a record by itself."""
+    """A log. It refuses appends beyond `max_bytes` and never drops a record by itself.
+
+    In a `compacted` log, each record replaces the one that its subject had."""
 
     stream: str
     subjects: str
     max_bytes: int
     max_record_bytes: int
+    compacted: bool = False
 
 
 class LogState(Struct, frozen=True, kw_only=True):

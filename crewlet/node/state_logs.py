@@ -25,7 +25,7 @@ from crewlet.node.fleet_spec import has_data
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.refusals import HEARTBEAT_S, LogRefusal
-from crewlet.storage.statelog.register import checked_register
+from crewlet.storage.statelog.register import DomainSpec, checked_register
 from crewlet.storage.statelog.service import StateLogService
 
 if TYPE_CHECKING:
@@ -81,7 +81,8 @@ class StateLogRunner:
         """Take the logs of the features, and return the verbs and tools that reach them.
 
         Raises NodeRefused if two logs share a name or a stream."""
-        self.service.register = checked_register([*(one.spec for one in logs), *RESERVED])
+        derived = (one for one in provided if isinstance(one, DomainSpec))
+        self.service.register = checked_register([*(one.spec for one in logs), *RESERVED, *derived])
         self.domains = Domains(logs, self.service, self.domains.company, provided)
         return Parts(verbs=state_verbs(self.domains), tools=(SeatTools(self.domains),))
 

@@ -32,6 +32,7 @@ def log_config(base: Config, spec: LogSpec, max_bytes: int, identity: str) -> Co
         "deny_delete": True,
         "allow_direct": False,
         "metadata": {IDENTITY_KEY: identity},
+        **({"max_msgs_per_subject": 1} if spec.compacted else {}),
     }
 
 
@@ -52,7 +53,7 @@ def check_config(wanted: Config, present: Config) -> None:
     A sealed stream passes: its records can still be followed."""
     unfit = [
         *(field for field in _SAME if present.get(field) != wanted[field]),
-        *(field for field in _NO_LIMIT if present.get(field, 0) > 0),
+        *(field for field in _NO_LIMIT if _limit(present, field) != _limit(wanted, field)),
         *(field for field in _OFF if present.get(field)),
     ]
     if present.get("num_replicas", 1) < wanted["num_replicas"]:
@@ -65,6 +66,11 @@ def check_config(wanted: Config, present: Config) -> None:
             f"the stream {wanted['name']} has {field} {present.get(field)!r}, and a state log "
             f"needs {wanted.get(field, 'the default')!r}: correct the stream or the node's settings"
         )
+
+
+def _limit(config: Config, field: str) -> int:
+    """JetStream writes no limit as 0 or as -1."""
+    return max(0, int(config.get(field, 0)))
 
 
 def state_of(info: Mapping[str, Any]) -> LogState:

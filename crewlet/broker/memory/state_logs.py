@@ -91,10 +91,14 @@ class StoredLog:
         if not expected:
             raise WrongSequence(last)
         entry = LogEntry(self.last + 1, subject, body, now_us, message_id)
-        if self.bytes + _size(entry) > self.spec.max_bytes:
+        replaced = self.newest.get(subject) if self.spec.compacted else None
+        growth = _size(entry) - (0 if replaced is None else _size(replaced))
+        if self.bytes + growth > self.spec.max_bytes:
             raise LogFull(f"the log {self.spec.stream} is full")
+        if replaced is not None:
+            del self.entries[self.index_after(replaced.seq) - 1]
         self.last = entry.seq
-        self.bytes += _size(entry)
+        self.bytes += growth
         self.entries.append(entry)
         self.newest[subject] = entry
         if message_id:

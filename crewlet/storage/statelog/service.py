@@ -44,7 +44,7 @@ STOP_S: Final = 10.0
 
 ANY_FRESHNESS: Final = Freshness()
 
-_READ_CODES: Final[dict[type[Exception], str]] = {
+READ_CODES: Final[dict[type[Exception], str]] = {
     LogUnreachable: "broker_unreachable",
     NoQuorum: "no_quorum",
     LogRefused: "broker_refused",
@@ -232,7 +232,7 @@ class StateLogService:
 
 def read_refusal_of(slot: ReplicaSlot) -> ReadRefused:
     """The refusal of every read while a slot has no replica."""
-    codes = (code for kind, code in _READ_CODES.items() if isinstance(slot.error, kind))
+    codes = (code for kind, code in READ_CODES.items() if isinstance(slot.error, kind))
     return ReadRefused(next(codes, "behind" if slot.error is None else "stalled"), slot.reason)
 
 

@@ -19,6 +19,7 @@ from crewlet.testing.conformance import (
     blobs,
     broadcasts,
     deliveries,
+    derived_logs,
     holds,
     lifecycle,
     mailboxes,
@@ -57,7 +58,7 @@ leased_cases: tuple[Case, ...] = leased_table(broker_cases)
 store_cases: tuple[Case, ...] = (*stores.CASES, *store_watches.CASES, *store_records.CASES)
 """The coordination store of `crewlet.broker.coordination.store.Store`."""
 
-log_cases: tuple[Case, ...] = tuple(state_logs.CASES)
+log_cases: tuple[Case, ...] = (*state_logs.CASES, *derived_logs.CASES)
 """The state logs of `crewlet.broker.logs.StateLogs`; only for a broker that has `logs`."""
 
 blob_cases: tuple[Case, ...] = tuple(blobs.CASES)

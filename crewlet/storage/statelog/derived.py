@@ -1,0 +1,229 @@
+"""Derived logs: one record for each subject, computed from other data, and copies in memory.
+
+Such a log has no ledger, trim or adoption. A copy reads it again whenever it may have missed
+something, so a log that was restored or deleted needs no operator.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import timedelta
+from typing import Final, NamedTuple, Protocol
+
+import structlog
+
+from actors.machines.retry_policy import Backoff
+from actors.ports import Clock
+from actors.tasks import cancel_and_wait
+from crewlet import topics
+from crewlet.broker.logs import LogEntry, LogError, LogMissing, LogSpec, LogState, StateLogs
+from crewlet.storage.record.rows import micros
+from crewlet.storage.statelog.answers import Level
+from crewlet.storage.statelog.refusals import BadParams, ReadRefused
+from crewlet.storage.statelog.register import DomainSpec
+from crewlet.storage.statelog.service import READ_CODES
+
+MAX_RECORD_BYTES: Final = 900_000
+"""Below the 1 MiB that a NATS server takes by default."""
+
+DELETIONS_KEPT: Final = timedelta(days=7)
+TIDY_S: Final = 3600.0
+RETRIES: Final = Backoff(0.25, 15.0)
+
+log = structlog.get_logger(__name__)
+
+
+class DerivedLog:
+    """One node's access. The first call creates the stream. Every call may raise a LogError."""
+
+    def __init__(self, domain: DomainSpec, logs: StateLogs, clock: Clock, max_bytes: int) -> None:
+        if domain.no_barrier is None:
+            raise ValueError(f"the derived log {domain.name} must declare NoBarrier")
+        self.name, self.stream = domain.name, domain.stream
+        self.logs, self.clock = logs, clock
+        self._no_barrier = domain.no_barrier
+        self._spec = LogSpec(
+            stream=domain.stream,
+            subjects=topics.state_subjects(domain.name),
+            max_bytes=max_bytes,
+            max_record_bytes=MAX_RECORD_BYTES,
+            compacted=True,
+        )
+        self._exists = False
+
+    def subject(self, *ids: str) -> str:
+        return topics.derived_record(self.name, *ids)
+
+    def check_level(self, level: Level | None) -> None:
+        """Raise BadParams for a level that needs a barrier, or the position of a write."""
+        if level in ("linearizable", "session"):
+            raise BadParams(f"{self.name} cannot be read at {level}: {self._no_barrier.reason}")
+
+    async def ensure(self) -> LogState:
+        state = await self.logs.ensure(self._spec)
+        self._exists = True
+        return state
+
+    async def get(self, subject: str) -> LogEntry | None:
+        """Return the subject's record from the leader. That of a deleted row has no body."""
+        if self._exists:
+            with suppress(LogMissing):
+                return await self.logs.last(self.stream, subject)
+        await self.ensure()
+        return await self.logs.last(self.stream, subject)
+
+    async def put(self, subject: str, body: bytes, expect: int) -> int:
+        """Replace the record at `expect` (0: none), and return the new one's sequence.
+
+        An empty body deletes the row. Raises WrongSequence if the subject has another record, so a
+        write that arrives late cannot undo a newer one."""
+        if not self._exists:
+            await self.ensure()
+        return (await self.logs.append(self.stream, subject, body, expect=expect)).seq
+
+    async def purge_older(self, age: timedelta) -> None:
+        since = micros(self.clock.now() - age)
+        await self.logs.purge(self.stream, below=await self.logs.first_since(self.stream, since))
+
+
+class Table(Protocol):
+    """The rows of a copy, by subject. A body that `put` cannot read replaces the row by none."""
+
+    def put(self, subject: str, body: bytes) -> None: ...
+
+    def drop(self, subject: str) -> None: ...
+
+
+class _Held(NamedTuple):
+    seq: int
+    at_us: int
+    deleted: bool
+
+
+class DerivedCopy:
+    """Follows a log into a table. `error` is why it does not follow now."""
+
+    def __init__(self, source: DerivedLog, table: Table) -> None:
+        self.error: LogError | None = None
+        self._log, self._table = source, table
+        self._held: dict[str, _Held] = {}
+        self._unseen: set[str] | None = None
+        """While the log is read from its start, the subjects that have not come again."""
+        self._identity, self._first, self._seq = "", 0, 0
+        self._was_whole = False
+        self._doubt, self._progress = asyncio.Event(), asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        """Idempotent."""
+        if self._task is None:
+            self._task = asyncio.create_task(self._run(), name=f"{self._log.name}-copy")
+
+    async def stop(self) -> None:
+        await cancel_and_wait(self._task)
+
+    def seq_of(self, subject: str) -> int:
+        return self._held[subject].seq if subject in self._held else 0
+
+    async def catch_up(self, within_s: float) -> bool:
+        """Wait until the table has all that was stored before this call; False if it may not.
+
+        Raises ReadRefused if the table has never had the whole log."""
+        error = None
+        try:
+            async with asyncio.timeout(within_s):
+                await self._catch_up()
+            return True
+        except TimeoutError:
+            error = self.error
+        except LogError as failure:
+            error = failure
+        if self._was_whole:
+            return False
+        codes = (code for kind, code in READ_CODES.items() if isinstance(error, kind))
+        raise ReadRefused(next(codes, "behind"), str(error or f"it is reading {self._log.name}"))
+
+    async def _catch_up(self) -> None:
+        logs, stream = self._log.logs, self._log.stream
+        state = await self._log.ensure()
+        if self._identity not in ("", state.identity):
+            self._on_doubt()
+        while True:
+            progress = self._progress
+            if self._was_whole and self._unseen is None and not self._doubt.is_set():
+                if self._seq >= state.last:
+                    break
+                # A record that is gone never arrives. If it was replaced, a later one does.
+                if await logs.at(stream, state.last) is None:
+                    state, before = await logs.state(stream), state
+                    if state.last == before.last:
+                        break
+                    continue
+            await progress.wait()
+        if state.first != self._first and state.identity == self._identity:
+            self._first = state.first
+            self._forget([name for name, held in self._held.items() if held.seq < state.first])
+
+    async def _run(self) -> None:
+        waits = RETRIES.waits()
+        while True:
+            try:
+                await self._follow()
+                waits = RETRIES.waits()
+            except LogError as error:
+                if self.error is None:
+                    log.warning("derived_log_unreadable", log=self._log.name, error=str(error))
+                self.error = error
+            await asyncio.sleep(next(waits))
+
+    async def _follow(self) -> None:
+        self._unseen, self._seq = set(self._held), 0
+        self._doubt.clear()
+        self._identity = (await self._log.ensure()).identity
+        follower = await self._log.logs.follow(self._log.stream, 0, self._heard, self._on_doubt)
+        self.error = None
+        try:
+            while not self._doubt.is_set():
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(TIDY_S):
+                        await self._doubt.wait()
+                if not self._doubt.is_set():
+                    await self._purge_deletions()
+        finally:
+            await follower.close()
+
+    def _on_doubt(self) -> None:
+        self._doubt.set()
+
+    def _heard(self, entries: Sequence[LogEntry], pending: int) -> None:
+        for entry in entries:
+            held = _Held(entry.seq, entry.at_us, not entry.body)
+            if self._held.get(entry.subject) != held:
+                self._held[entry.subject] = held
+                if entry.body:
+                    self._table.put(entry.subject, entry.body)
+                else:
+                    self._table.drop(entry.subject)
+            if self._unseen is not None:
+                self._unseen.discard(entry.subject)
+            self._seq = entry.seq
+        if self._unseen is not None and not pending:
+            self._forget(sorted(self._unseen))
+            self._unseen, self._was_whole = None, True
+        progress, self._progress = self._progress, asyncio.Event()
+        progress.set()
+
+    def _forget(self, subjects: Sequence[str]) -> None:
+        for subject in subjects:
+            del self._held[subject]
+            self._table.drop(subject)
+
+    async def _purge_deletions(self) -> None:
+        before = micros(self._log.clock.now() - DELETIONS_KEPT)
+        for subject, held in list(self._held.items()):
+            if held.deleted and held.at_us < before:
+                await self._log.logs.purge(self._log.stream, below=held.seq + 1, subject=subject)
+                if self._held.get(subject) == held:
+                    del self._held[subject]
