@@ -133,7 +133,7 @@ class FleetSpecBuilder:
             singletons = [
                 Placeable(name, ANY_DATA_NODE if one.reads_logs else ANY_WORKER)
                 for name, one in self._singletons.items()
-                if not one.reads_logs or self._logs_of(company)
+                if one.when(company) and (not one.reads_logs or self._logs_of(company))
             ]
             self._cached = company, [*seats, *singletons]
         return self._cached[1]
