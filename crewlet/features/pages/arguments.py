@@ -8,6 +8,7 @@ from typing import Annotated, Final, TypeAlias
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from crewlet.features.pages.edits import Edit
+from crewlet.storage.statelog.corpus import Ranking
 
 MAX_ROWS: Final = 500
 
@@ -113,10 +114,16 @@ class ListPages(Arguments, frozen=True, kw_only=True):
     limit: Limit = 100
 
 
-class SearchPages(Arguments, frozen=True, kw_only=True):
+class PageQuery(Arguments, frozen=True, kw_only=True):
     query: Annotated[str, Meta(min_length=1, max_length=1000)]
     space: Name = ""
     limit: Annotated[int, Meta(ge=1, le=50)] = 10
+
+
+class SearchPages(PageQuery, frozen=True, kw_only=True):
+    """A `hybrid` ranking also uses vectors, if the company has them."""
+
+    ranking: Ranking = "hybrid"
 
 
 class ListRevisions(Arguments, frozen=True, kw_only=True):

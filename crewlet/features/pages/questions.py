@@ -36,7 +36,7 @@ from crewlet.features.pages.results import (
 from crewlet.features.pages.rows import Page
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Rejected, Search, Tables, Value
-from crewlet.storage.statelog.search.snippet import snippet
+from crewlet.storage.statelog.search.snippet import snippet, snippet_at
 
 _RECENT_CURSOR: Final = re.compile(r"[0-9]{1,18}")
 
@@ -175,24 +175,27 @@ def _diff(tables: Tables, args: DiffPage) -> PageDiff:
 def _search(tables: Tables, args: SearchPages, search: Search) -> PageHits:
     space = names.space_key(args.space)
     found, hits = search(args.query, space, args.limit), []
-    for place, id in enumerate(found.ids):
+    for match in found.matches:
         # The index may still hold a page that was trashed, purged or moved a moment ago.
-        page = rows.by_id(tables, id)
+        page = rows.by_id(tables, match.id)
         if page is None or page.trashed or space not in ("", page.space):
             continue
-        passage = snippet(rows.body(tables, id, page.text_version), args.query)
+        body, by_meaning = rows.body(tables, page.id, page.text_version), match.matched == "meaning"
+        passage = snippet_at(body, match.offset) if by_meaning else snippet(body, args.query)
         hits.append(
             PageHit(
-                id=id,
+                id=page.id,
                 page=page.address,
                 version=page.version,
                 edited=moment(page.edited),
                 snippet=passage.text,
                 offset=passage.offset,
-                matched="all" if place < found.with_all else "some",
+                matched=match.matched,
+                similarity=match.similarity,
+                close=match.close,
             )
         )
-    return PageHits(hits, found.matched, found.indexing)
+    return PageHits(hits, found.matched, found.indexing, found.ranking, found.unembedded)
 
 
 def _without_index(tables: Tables, args: SearchPages) -> PageHits:
@@ -214,5 +217,13 @@ REVISIONS: Final = Question(
 )
 DIFF: Final = Question(_DOMAIN, "diff", DiffPage, PageDiff, _of_page, _diff, point=True)
 SEARCH: Final = Question(
-    _DOMAIN, "search", SearchPages, PageHits, _of_space, _without_index, search=_search, ranked=True
+    _DOMAIN,
+    "search",
+    SearchPages,
+    PageHits,
+    _of_space,
+    _without_index,
+    search=_search,
+    ranked=True,
+    meaning=lambda args: args.query if args.ranking == "hybrid" else "",
 )

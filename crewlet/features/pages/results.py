@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from crewlet.features.pages.rows import Page
 from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.corpus import Matched, Ranking
 
 
 def receipt(page: Page) -> dict[str, Any]:
@@ -123,7 +124,9 @@ class KnownNames(Struct, frozen=True):
 
 
 class PageHit(Struct, frozen=True, kw_only=True):
-    """`offset` is where the snippet starts in the body. `matched`: how many words it has."""
+    """`offset` is where the snippet starts in the body. `matched`: how many words it has.
+
+    `similarity` is known if the page has vectors, and `close` if that alone would find it."""
 
     id: str
     page: str
@@ -131,15 +134,21 @@ class PageHit(Struct, frozen=True, kw_only=True):
     edited: datetime
     snippet: str
     offset: int
-    matched: Literal["all", "some"] = "all"
+    matched: Matched = "all"
+    similarity: float | None = None
+    close: bool = False
 
 
 class PageHits(Struct, frozen=True):
-    """`matched` is `some` if no page has all the words. `indexing`: new text may be missing."""
+    """`matched` is `some` if no page has all the words. `indexing`: new text may be missing.
+
+    `unembedded` counts the pages that a `hybrid` ranking could judge by their words only."""
 
     hits: list[PageHit]
     matched: Literal["all", "some"]
     indexing: bool
+    ranking: Ranking = "words"
+    unembedded: int = 0
 
 
 class PageRevision(Struct, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ from datetime import date
 from typing import Annotated, Any, Final
 
 from msgspec import UNSET, Meta, UnsetType
+from msgspec.structs import asdict
 
 from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.features.pages import operations, questions
@@ -21,6 +22,7 @@ from crewlet.features.pages.arguments import (
     ListRevisions,
     Name,
     Note,
+    PageQuery,
     Reference,
     SearchPages,
     Version,
@@ -100,6 +102,10 @@ async def _get(access: Access, args: PageGet) -> Answer[Any]:
     return await access.read(questions.GET, piece)
 
 
+async def _search(access: Access, args: PageQuery) -> Answer[Any]:
+    return await operations.search(access, SearchPages(**asdict(args)))
+
+
 async def _list(access: Access, args: PageList) -> Answer[Any]:
     fields = {name: getattr(args, name) for name in args.__struct_fields__}
     return await operations.list_pages(access, ListPages(**fields, limit=LISTED))
@@ -160,8 +166,8 @@ TOOLS: Final = (
         name="page_search",
         description="Search the company's pages by keywords before you ask or write. If indexing "
         "is true, new text is still missing.",
-        args=SearchPages,
-        run=operations.search,
+        args=PageQuery,
+        run=_search,
     ),
     DomainTool(
         name="page_list",

@@ -8,7 +8,6 @@ import re
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import replace
 
 from crewlet.features.tracker.items import OPEN_STATES, PRIORITIES, Item, by_key, find
 from crewlet.features.tracker.queries import Filter, start_of
@@ -51,24 +50,27 @@ def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
         raise _bad_cursor()
     start = int(args.after.partition("/")[2] or 0)
     found = search(args.text, args.project, MAX_MATCHES)
-    if found.with_all:  # a list has no mark for the items that lack a word
-        found = replace(found, ids=found.ids[: found.with_all])
+    partial = found.matched == "some"
+    # A list has no mark for the items that lack a word.
+    ids = [one.id for one in found.matches if partial or one.matched == "all" or one.close]
     if (named := find(tables, args.text.upper())) is not None:
         # The index has no keys. After the item itself come only those that mention its key.
-        others = (id for id in found.ids if id != named.id and found.matched == "all")
-        found = replace(found, ids=(named.id, *others), matched="all")
+        others = (one.id for one in found.matches if one.id != named.id and one.matched == "all")
+        ids, partial = [named.id, *others], False
     where, values = _where(_conditions(tables, args))
     rows = tables.all(
         "SELECT item.* FROM (SELECT key AS place, value AS found FROM json_each(?))"
         f" CROSS JOIN item ON id = found WHERE {where} ORDER BY place LIMIT ? OFFSET ?",
-        (msgspec.json.encode(found.ids).decode(), *values, args.limit + 1, start),
+        (msgspec.json.encode(ids).decode(), *values, args.limit + 1, start),
     )
     items = [Summary(**summary_of(tables, Item(*row))) for row in rows[: args.limit]]
     return Listing(
         items=items,
         next=f"match/{start + args.limit}" if len(rows) > args.limit else None,
         indexing=found.indexing,
-        partial_match=bool(items) and found.matched == "some",
+        partial_match=bool(items) and partial,
+        ranking=found.ranking,
+        unembedded=found.unembedded,
     )
 
 

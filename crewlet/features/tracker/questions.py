@@ -226,7 +226,15 @@ def _project_scope(tables: Tables, args: Filter | Changes | LoadOf) -> tuple[str
 
 LIST: Final = Question(NAME, "list", Filter, Listing, _project_scope, list_items)
 SEARCH: Final = Question(
-    NAME, "search", Filter, Listing, _project_scope, list_items, search=search_items, ranked=True
+    NAME,
+    "search",
+    Filter,
+    Listing,
+    _project_scope,
+    list_items,
+    search=search_items,
+    ranked=True,
+    meaning=lambda args: args.text,
 )
 COST: Final = Question(NAME, "cost", OneItem, Cost, _item_scope, _cost, point=True, light=True)
 SHOW: Final = Question(NAME, "show", Show, Detail, _item_scope, _show, point=True)

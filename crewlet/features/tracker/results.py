@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from crewlet.storage.statelog.corpus import Ranking
+
 
 class Related(Struct, frozen=True):
     """Another item: a parent, a child or an end of a link."""
@@ -42,12 +44,14 @@ class Listing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A page of items. Pass `next` as `after` for the next page; it is None on the last one.
 
     After a search, `indexing` means that recent changes may be missing, and `partial_match` that no
-    item has all the words."""
+    item has all the words. A `hybrid` ranking judged `unembedded` items by their words only."""
 
     items: list[Summary]
     next: str | None
     indexing: bool = False
     partial_match: bool = False
+    ranking: Ranking = "words"
+    unembedded: int = 0
 
 
 class CommentView(Struct, frozen=True, kw_only=True, omit_defaults=True):

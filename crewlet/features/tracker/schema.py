@@ -71,8 +71,8 @@ SCHEMA: Final = (
 # An item is indexed again with each comment, so only the latest comments count.
 CORPUS: Final = Corpus(
     stamps="SELECT id, changed AS stamp FROM item",
-    document="""SELECT project, title, coalesce(body.text, '') || char(10) || coalesce((
-        SELECT substr(group_concat(text, char(10)), 1, 500000)
+    document="""SELECT project, title, coalesce(body.text, '') || char(10, 10) || coalesce((
+        SELECT substr(group_concat(text, char(10, 10)), 1, 500000)
         FROM (SELECT text FROM comment WHERE item = ?1 ORDER BY number DESC LIMIT 500)
     ), '') FROM item LEFT JOIN body ON body.item = id WHERE id = ?1""",
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
@@ -25,14 +25,41 @@ class Corpus(Struct, frozen=True, kw_only=True):
     document: str
 
 
+Matched: TypeAlias = Literal["all", "some", "meaning"]
+"""Whether a document has all the words of a query, some of them, or was found by meaning."""
+
+Ranking: TypeAlias = Literal["words", "hybrid"]
+
+
+class Match(Struct, frozen=True):
+    """A document that was found. The rest is set if it has current vectors.
+
+    `close`: it is similar enough to be found without a word. Its best window starts at `offset`."""
+
+    id: str
+    matched: Matched
+    similarity: float | None = None
+    close: bool = False
+    offset: int = 0
+
+
 class Found(Struct, frozen=True, kw_only=True):
-    """The ids that a search found, best first. Some may no longer have a row.
+    """The documents that a search found, best first. Some may no longer have a row.
 
-    The first `with_all` have all the words, and the others at least one; `matched` is `some` if
-    there are only those. `indexing` means that the index is behind the rows, so that recent changes
-    may be missing."""
+    `indexing` means that the index is behind the rows, so that recent changes may be missing.
+    `unembedded` counts the documents that a `hybrid` ranking could judge by their words only."""
 
-    ids: tuple[str, ...] = ()
-    matched: Literal["all", "some"] = "all"
+    matches: tuple[Match, ...] = ()
     indexing: bool = False
-    with_all: int = 0
+    ranking: Ranking = "words"
+    unembedded: int = 0
+
+    @property
+    def ids(self) -> tuple[str, ...]:
+        return tuple(one.id for one in self.matches)
+
+    @property
+    def matched(self) -> Literal["all", "some"]:
+        """`some` if there are matches and none has all the words."""
+        has_all = any(one.matched == "all" for one in self.matches)
+        return "all" if has_all or not self.matches else "some"

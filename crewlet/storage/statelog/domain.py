@@ -139,7 +139,8 @@ class Question(Generic[A, R]):
     A `light` question touches at most 100 rows and runs on the event loop.
 
     In a domain with a corpus, `search` runs in place of `run`. A `ranked` question is only a
-    search: it is read at `stale` and carries no floor, because the index has no position."""
+    search: it is read at `stale` and carries no floor, because the index has no position.
+    `meaning` returns the text that `search` will look for, or '' to rank by words alone."""
 
     domain: str
     name: str
@@ -151,6 +152,7 @@ class Question(Generic[A, R]):
     light: bool = False
     search: Callable[[Tables, A, Search], R] | None = None
     ranked: bool = False
+    meaning: Callable[[A], str] | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -72,32 +72,34 @@ class Replica:
         self._appender = appender = Appender(domain, logs, applier)
         self._reader = Reader(domain.stream, node_id, store, applier, appender)
         self._writer = Writer(domain, logs, store, applier, appender, node_id=node_id, clock=clock)
-        self._indexer: Indexer | None = None
+        self.indexer: Indexer | None = None
         if domain.corpus is not None:
             file = path.with_suffix(".search") if isinstance(path, Path) else None
             index = SearchIndex(domain.corpus, file)
-            self._indexer = Indexer(domain.name, index, store, lambda: self.checkpoint.retained)
-            self.add_listener(self._indexer.changed)
+            self.indexer = Indexer(domain.name, index, store, lambda: self.checkpoint.retained)
+            self.add_listener(self.indexer.changed)
 
     async def start(self) -> None:
         """Open the file and follow the log. What fails is retried, and shown in `health`."""
         await self._applier.start(START_S)
-        if self._indexer is not None:
-            self._indexer.start()
+        if self.indexer is not None:
+            self.indexer.start()
 
     async def stop(self) -> None:
         try:
             await self._applier.stop()
         finally:
             await self._appender.stop()
-            if self._indexer is not None:
-                await self._indexer.stop()
+            if self.indexer is not None:
+                await self.indexer.stop()
 
     async def read(self, question: Question[A, R], args: A, freshness: Freshness) -> Answer[R]:
         """Raises ReadRefused, BadParams, and the question's Rejected."""
-        if self._indexer is None or question.search is None:
+        if self.indexer is None or question.search is None:
             return await self._reader.read(question, args, freshness)
-        return await self._indexer.read(question, lambda q: self._reader.read(q, args, freshness))
+        return await self.indexer.read(
+            question, args, lambda q: self._reader.read(q, args, freshness)
+        )
 
     async def write(
         self,
@@ -203,8 +205,8 @@ class Replica:
         try:
             return await self._applier.adopt(path)
         finally:
-            if self._indexer is not None:
-                self._indexer.replaced()
+            if self.indexer is not None:
+                self.indexer.replaced()
 
     async def _checked(self) -> bool:
         return await self.check()

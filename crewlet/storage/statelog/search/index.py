@@ -9,13 +9,15 @@ import threading
 import time
 import unicodedata
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final
 
 import apsw
+from msgspec.structs import replace
 
 from crewlet.storage import sqlite
-from crewlet.storage.statelog.corpus import Corpus, Found
+from crewlet.storage.statelog.corpus import Corpus, Found, Match
 from crewlet.storage.statelog.domain import Rejected, Row, Tables
+from crewlet.storage.statelog.search.meaning import DEPTH, ByWords, Indexed, Similarities, hybrid
 from crewlet.storage.statelog.search.text import as_typed, attempts, indexed, name_parts, terms
 
 FORMAT: Final = f"2/{unicodedata.unidata_version}"
@@ -44,37 +46,47 @@ _SPELLED: Final = "spelled"
 """The same words with their endings: the beginning of a word can be longer than its stem."""
 
 _SEARCH: Final = """
-SELECT id FROM {0} JOIN document ON no = {0}.rowid WHERE {0} MATCH ?1 AND ?2 IN ('', grp)
-ORDER BY no IN (SELECT rowid FROM spelled(?3)) DESC, bm25({0}, ?4, 1.0), id LIMIT ?5
+SELECT id, bm25({0}, ?4, 1.0) AS score FROM {0} JOIN document ON no = {0}.rowid
+WHERE {0} MATCH ?1 AND ?2 IN ('', grp)
+ORDER BY no IN (SELECT rowid FROM spelled(?3)) DESC, score, id LIMIT ?5
 """
 _START: Final = (-1, "")
 
 
-def _ranked(db: apsw.Connection, text: str, group: str, limit: int, *, indexing: bool) -> Found:
-    """Documents with all words come first, and among them those with the text as it was typed."""
+def digest_of(group: str, title: str, body: str) -> bytes:
+    return hashlib.sha256(f"{group}\x00{title}\x00{body}".encode()).digest()[:16]
+
+
+_HIDDEN: Final = digest_of("", "", "")
+
+
+def _by_words(
+    db: apsw.Connection, text: str, group: str, limit: int, *, each: bool = False
+) -> dict[str, ByWords]:
+    """Documents with all words come first, and among them those with the text as it was typed.
+
+    With `each`, the limit is that of each attempt."""
     if not (queries := [query for _, query in attempts(terms(text))]):
-        return Found(indexing=indexing)
+        return {}
     whole, beginnings, *loose = queries
-    ids: dict[str, None] = {}
+    hits: dict[str, ByWords] = {}
     typed = as_typed(text)
 
-    def add(table: str, query: str) -> None:
-        if len(ids) < limit:
-            found = db.execute(_SEARCH.format(table), (query, group, typed, TITLE_WEIGHT, limit))
-            ids.update((id, None) for (id,) in found)
+    def add(table: str, query: str, *, has_all: bool = True) -> None:
+        if each or len(hits) < limit:
+            values = (query, group, typed, TITLE_WEIGHT, limit)
+            for id, bm25 in db.execute(_SEARCH.format(table), values):
+                hits.setdefault(id, ByWords(-bm25, has_all))
 
     add(_STEMS, whole)
-    has_whole_words = bool(ids)
+    has_whole_words = bool(hits)
     add(_SPELLED, f"{typed} AND {beginnings}")
     if not has_whole_words:
         add(_SPELLED, beginnings)
         add(_STEMS, beginnings)
-    with_all = min(len(ids), limit)
     for query in loose:
-        add(_STEMS, query)
-    best = tuple(ids)[:limit]
-    matched: Literal["all", "some"] = "some" if best and not with_all else "all"
-    return Found(ids=best, matched=matched, with_all=with_all, indexing=indexing)
+        add(_STEMS, query, has_all=False)
+    return hits
 
 
 class SearchIndex:
@@ -85,7 +97,7 @@ class SearchIndex:
     is deleted and built again."""
 
     def __init__(self, corpus: Corpus, path: Path | None = None) -> None:
-        self._corpus = corpus
+        self.corpus = corpus
         self._path = path
         self._lock = threading.Lock()
         self._db: apsw.Connection | None = None
@@ -94,6 +106,8 @@ class SearchIndex:
         """During a full pass, the indexed ids that it has not met yet."""
         self._passed = False
         self._fault = ""
+        self._documents: dict[str, Indexed] | None = None
+        """The table `document` without the hidden ones. Only a ranking by meaning loads it."""
 
     def take_fault(self) -> str:
         """Return why the file was discarded since the last call, or ""."""
@@ -118,8 +132,20 @@ class SearchIndex:
                 self._discard(error)
                 return self._try_step(tables)
 
-    def search(self, tables: Tables, text: str, group: str = "", limit: int = 20) -> Found:
-        """Rank the documents that have the words of `text`, within `group` if one is given."""
+    def documents(self) -> dict[str, Indexed] | None:
+        """Return the indexed documents by id; None until a full pass has ended."""
+        with self._lock:
+            return dict(self._loaded(self._db)) if self._db is not None and self._passed else None
+
+    def search(
+        self,
+        tables: Tables,
+        text: str,
+        group: str = "",
+        limit: int = 20,
+        similar: Similarities | None = None,
+    ) -> Found:
+        """Rank the documents with words of `text`, or `similar` to it, within `group` if given."""
         with self._lock:
             indexing = not self._passed or bool(self._changed(tables, 1))
             if self._db is None:
@@ -127,7 +153,7 @@ class SearchIndex:
             db, deadline = self._db, time.thread_time() + SEARCH_CPU_S
             db.set_progress_handler(lambda: time.thread_time() > deadline, 200)
             try:
-                return _ranked(db, text, group, limit, indexing=indexing)
+                return replace(self._ranked(db, text, group, limit, similar), indexing=indexing)
             except apsw.InterruptError:
                 raise Rejected("bad_query", "the search takes too long; use fewer words") from None
             except apsw.Error as error:
@@ -136,6 +162,25 @@ class SearchIndex:
             finally:
                 if self._db is not None:
                     db.set_progress_handler(None)
+
+    def _ranked(
+        self, db: apsw.Connection, text: str, group: str, limit: int, similar: Similarities | None
+    ) -> Found:
+        if similar is None or not (wanted := terms(text)):
+            hits = _by_words(db, text, group, limit).items()
+            matches = [Match(id, "all" if hit.has_all else "some") for id, hit in hits]
+            return Found(matches=tuple(matches[:limit]))
+        words = _by_words(db, text, group, max(limit, DEPTH), each=True)
+        documents, quotes = self._loaded(db), any(term.quoted for term in wanted)
+        matches = hybrid(words, similar, documents, group, needs_words=quotes)
+        unembedded = similar.unembedded(documents)
+        return Found(matches=tuple(matches[:limit]), ranking="hybrid", unembedded=unembedded)
+
+    def _loaded(self, db: apsw.Connection) -> dict[str, Indexed]:
+        if self._documents is None:
+            rows = db.execute("SELECT id, digest, grp FROM document WHERE digest != ?", (_HIDDEN,))
+            self._documents = {id: Indexed(digest, group) for id, digest, group in rows}
+        return self._documents
 
     def _try_step(self, tables: Tables) -> bool:
         try:
@@ -148,7 +193,7 @@ class SearchIndex:
 
     def _changed(self, tables: Tables, limit: int) -> list[Row]:
         return tables.all(
-            f"SELECT id, stamp FROM ({self._corpus.stamps}) WHERE (stamp, id) > (?, ?) "
+            f"SELECT id, stamp FROM ({self.corpus.stamps}) WHERE (stamp, id) > (?, ?) "
             "ORDER BY stamp, id LIMIT ?",
             (*self._cursor, limit),
         )
@@ -170,9 +215,9 @@ class SearchIndex:
             self._remove(db, self._unseen)
             self._unseen, self._passed = None, True
         # A purged object has no row and therefore no stamp; it shows only in the count.
-        count = tables.one(f"SELECT count(*) FROM ({self._corpus.stamps})")
+        count = tables.one(f"SELECT count(*) FROM ({self.corpus.stamps})")
         if count != db.execute("SELECT count(*) FROM document").fetchone():
-            alive = {id for (id,) in tables.all(f"SELECT id FROM ({self._corpus.stamps})")}
+            alive = {id for (id,) in tables.all(f"SELECT id FROM ({self.corpus.stamps})")}
             known = {id for (id,) in db.execute("SELECT id FROM document")}
             self._remove(db, known - alive)
             if alive - known:
@@ -181,8 +226,8 @@ class SearchIndex:
 
     def _put(self, db: apsw.Connection, tables: Tables, id: str) -> int:
         """Index one object unless it is current. Return the number of characters read."""
-        group, title, body = tables.one(self._corpus.document, (id,)) or ("", "", "")
-        digest = hashlib.sha256(f"{group}\x00{title}\x00{body}".encode()).digest()[:16]
+        group, title, body = tables.one(self.corpus.document, (id,)) or ("", "", "")
+        digest = digest_of(group, title, body)
         known = db.execute("SELECT digest FROM document WHERE id = ?", (id,)).fetchone()
         if known != (digest,):
             self._delete(db, id)
@@ -191,6 +236,8 @@ class SearchIndex:
             values = (db.last_insert_rowid(), *texts)
             for table in (_STEMS, _SPELLED):
                 db.execute(f"INSERT INTO {table} (rowid, title, body) VALUES (?, ?, ?)", values)
+            if self._documents is not None and digest != _HIDDEN:
+                self._documents[id] = Indexed(digest, group)
         return len(title) + len(body)
 
     def _delete(self, db: apsw.Connection, id: str) -> None:
@@ -198,6 +245,8 @@ class SearchIndex:
         for table in (_STEMS, _SPELLED):
             db.execute(f"DELETE FROM {table} WHERE rowid = ({number})", (id,))
         db.execute("DELETE FROM document WHERE id = ?", (id,))
+        if self._documents is not None:
+            self._documents.pop(id, None)
 
     def _remove(self, db: apsw.Connection, ids: set[str]) -> None:
         for id in sorted(ids):
@@ -231,7 +280,7 @@ class SearchIndex:
         return db
 
     def _restart(self) -> None:
-        self._cursor, self._unseen, self._passed = _START, None, False
+        self._cursor, self._unseen, self._passed, self._documents = _START, None, False, None
 
     def _close(self) -> None:
         if self._db is not None:

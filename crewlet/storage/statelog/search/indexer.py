@@ -12,8 +12,9 @@ import structlog
 
 from actors.tasks import cancel_and_wait
 from crewlet.storage.statelog.corpus import Found
-from crewlet.storage.statelog.domain import A, Question, R, Tables
+from crewlet.storage.statelog.domain import A, Question, R, Row, Tables
 from crewlet.storage.statelog.search.index import SearchIndex
+from crewlet.storage.statelog.search.meaning import Indexed, Similarities
 from crewlet.storage.statelog.store import Store
 
 T = TypeVar("T")
@@ -30,7 +31,10 @@ RETRY_S: Final = 5.0
 
 
 def with_index(
-    question: Question[A, R], index: SearchIndex, seen: list[Found] | None = None
+    question: Question[A, R],
+    index: SearchIndex,
+    seen: list[Found] | None = None,
+    similar: Similarities | None = None,
 ) -> Question[A, R]:
     """Return a question whose `run` is its `search`. Each result is added to `seen`."""
     searching = question.search
@@ -39,7 +43,7 @@ def with_index(
 
     def run(tables: Tables, args: A) -> R:
         def search(text: str, group: str = "", limit: int = 20) -> Found:
-            found = index.search(tables, text, group, limit)
+            found = index.search(tables, text, group, limit, similar)
             if seen is not None:
                 seen.append(found)
             return found
@@ -51,13 +55,16 @@ def with_index(
 
 class Indexer:
     """`retained` returns the number of records that the copy has retained. Such a record is applied
-    later with its old position, which only a full pass finds."""
+    later with its old position, which only a full pass finds.
+
+    `meaning` compares a query with the documents, or returns None if it cannot do that now."""
 
     def __init__(
         self, domain: str, index: SearchIndex, store: Store, retained: Callable[[], int]
     ) -> None:
         self._domain, self._index, self._store, self._retained = domain, index, store, retained
         self._due, self._wanted, self._idle = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self.meaning: Callable[[str], Awaitable[Similarities | None]] | None = None
         self._replaced = False
         self._task: asyncio.Task[None] | None = None
 
@@ -78,12 +85,23 @@ class Indexer:
         self._replaced = True
         self.changed()
 
+    async def documents(self) -> dict[str, Indexed] | None:
+        """Return the indexed documents by id; None until the index has compared all rows."""
+        await self._catch_up()
+        return await self._store.read(lambda _: self._index.documents(), within_s=None)
+
+    async def document(self, id: str) -> Row | None:
+        """Return the group, title and body that the rows have now."""
+        return await self._store.read(lambda tables: tables.one(self._index.corpus.document, (id,)))
+
     async def read(
-        self, question: Question[A, R], read: Callable[[Question[A, R]], Awaitable[T]]
+        self, question: Question[A, R], args: A, read: Callable[[Question[A, R]], Awaitable[T]]
     ) -> T:
         """Ask a question. If it searched an index that is behind, wait briefly and ask again."""
         seen: list[Found] = []
-        searching = with_index(question, self._index, seen)
+        text = question.meaning(args) if question.meaning else ""
+        similar = await self.meaning(text) if self.meaning and text else None
+        searching = with_index(question, self._index, seen, similar)
         if self._replaced:
             await self._catch_up()
         answer = await read(searching)

@@ -34,6 +34,11 @@ def snippet(body: str, query: str) -> Snippet:
     start = max(at - LEAD, body.rfind("\n", 0, at) + 1)
     if start and not body[start - 1].isspace():
         start = body.find(" ", start, at) + 1 or start
+    return snippet_at(body, start)
+
+
+def snippet_at(body: str, start: int) -> Snippet:
+    start = min(start, len(body))
     end = start + WIDTH
     if end < len(body) and (space := body.rfind(" ", end - 20, end)) > 0:
         end = space

@@ -1,0 +1,90 @@
+"""Ranks by words and by meaning together, given each document's similarity to the query. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple, Protocol
+
+from crewlet.storage.statelog.corpus import Match, Matched
+
+DEPTH: Final = 100
+"""How many documents each half contributes."""
+
+WORDS_WEIGHT: Final = 0.4
+ALL_WORDS_BONUS: Final = 0.2
+MEANING_WEIGHT: Final = 0.6
+
+
+class Indexed(NamedTuple):
+    """A document as the index has it. `digest` covers its group, title and body."""
+
+    digest: bytes
+    group: str
+
+
+class ByWords(NamedTuple):
+    bm25: float
+    has_all: bool
+
+
+class Near(NamedTuple):
+    """A document's best window, and the digest of the text to which it belongs."""
+
+    similarity: float
+    offset: int
+    digest: bytes
+
+
+class Similarities(Protocol):
+    """How close the documents are to one query. One without any of its words needs `floor`."""
+
+    @property
+    def floor(self) -> float: ...
+
+    def of(self, id: str) -> Near | None: ...
+
+    def best_first(self) -> Iterator[str]: ...
+
+    def unembedded(self, documents: Mapping[str, Indexed]) -> int: ...
+
+
+def hybrid(
+    words: Mapping[str, ByWords],
+    similar: Similarities,
+    documents: Mapping[str, Indexed],
+    group: str,
+    *,
+    needs_words: bool,
+) -> list[Match]:
+    """Return the documents of both halves, best first. Each half is divided by its best value."""
+
+    def current(id: str) -> Near | None:
+        document = documents.get(id)
+        if document is None or group not in ("", document.group):
+            return None
+        near = similar.of(id)
+        return near if near is not None and near.digest == document.digest else None
+
+    nearest: list[tuple[str, float]] = []
+    for id in similar.best_first():
+        if (near := current(id)) is not None:
+            nearest.append((id, near.similarity))
+            if near.similarity < similar.floor or len(nearest) == DEPTH:
+                break
+    top = max([1e-9, *(value for _, value in nearest)])
+    best_bm25 = max([1e-9, *(one.bm25 for one in words.values())])
+    close = [id for id, value in nearest if value >= similar.floor and not needs_words]
+    scored = []
+    for id in dict.fromkeys([*words, *close]):
+        hit, near, score = words.get(id), current(id), 0.0
+        matched: Matched = "meaning" if hit is None else "all" if hit.has_all else "some"
+        match = Match(id, matched)
+        if hit is not None:
+            score += WORDS_WEIGHT * hit.bm25 / best_bm25 + ALL_WORDS_BONUS * hit.has_all
+        if near is not None:
+            score += MEANING_WEIGHT * max(near.similarity, 0) / top
+            is_close = near.similarity >= similar.floor
+            match = Match(id, matched, round(near.similarity, 3), is_close, near.offset)
+        # Rounded, so that the last bits of a CPU's sums do not decide between equal documents.
+        scored.append((-round(score, 5), id, match))
+    return [match for _, _, match in sorted(scored, key=lambda one: one[:2])]
