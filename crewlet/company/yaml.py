@@ -123,6 +123,14 @@ def read_yaml(source: str | bytes, report: Report, *, may_be_empty: bool = False
     return None
 
 
+def parser_events(text: str) -> list[yaml.Event]:
+    """The events of a text as `read_yaml` parses it. Raises yaml.YAMLError."""
+    try:
+        return list(_events(text))
+    except yaml.MarkedYAMLError:
+        return list(_events(_tabs_as_spaces(text)))
+
+
 def blame_odd_spaces(source: str | bytes, report: Report) -> None:
     """If a refused file has spaces that YAML takes for text, report only those.
 

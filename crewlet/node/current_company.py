@@ -41,6 +41,8 @@ class CurrentCompany:
         self._releases = Tasks()
         self.folder = Path()
         """Where `build_handlers` looks for relative paths and modules."""
+        self.file: Path | None = None
+        """The company file that the node was started with, if it is known."""
 
     def get(self) -> Company:
         """Return the company. Pass this method to a component that must see later revisions."""

@@ -88,6 +88,7 @@ def run_foreground(
     try:
         folder = company.parent if company else None
         node = Node(loaded, settings=settings, data=data, folder=folder, watchdog=True, apply=apply)
+        node.current.file = company.absolute() if company else None
         code = loop.run_until_complete(_serve_with_gc_policy(node, file, data, quiet, secret))
     except (CrewletError, BrokerError) as error:
         code = _refused(error)

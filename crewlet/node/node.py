@@ -109,6 +109,7 @@ class Node(FeatureAttributes):
         # Absolute, because a handler may change the process's working directory.
         self._company_folder = None if folder is None else Path(folder).absolute()
         self.current.folder = folder or Path()
+        self.current.file = None if isinstance(company, Company) else Path(company).absolute()
         self._turn = turn
         self._web = web
         self._given_broker = broker

@@ -361,7 +361,7 @@ class RevisionReconciler:
         for known in (self._applying, None if fresh else self._current.company):
             if known is not None and known.source_text == revision.source_text:
                 return known
-        return await _parse(revision.source_text, f"revision {revision.number}")
+        return await parse_text(revision.source_text, f"revision {revision.number}")
 
     async def apply(self, company: Company, after: Active | None, by: str) -> Revision:
         """Activate `company` as the successor of `after`, and switch this node to it.
@@ -402,7 +402,7 @@ def parsed(revision: Revision) -> Company:
     return parse_company(revision.source_text, name=name, env=os.environ)
 
 
-async def _parse(text: str, name: str) -> Company:
+async def parse_text(text: str, name: str) -> Company:
     return (await _read(text, name)).accepted()
 
 

@@ -10,7 +10,7 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from crewlet.features.feature import Host, Parts
 from crewlet.features.memory.notes import SeatMemory, erase_memory
-from crewlet.features.operation import SHOWN, Done, OfSeat, Rows, Verbs, agent_of, the_handle
+from crewlet.features.operation import ACT, SHOWN, Done, OfSeat, Rows, Verbs, agent_of, the_handle
 
 VERBS: Final = Verbs[Host]()
 
@@ -35,13 +35,27 @@ def _memory(host: Host, handle: str) -> SeatMemory:
     return SeatMemory(host.company, host.store, host.clock)
 
 
-@VERBS.add("seat.memory", OfSeat)
+@VERBS.add(
+    "seat.memory",
+    OfSeat,
+    route="GET /seats/{handle}/memory",
+    about="A seat's notes",
+    people_only=lambda company: False,  # closes the route to viewers; turns keep the command
+)
 async def notes(host: Host, args: OfSeat, caller: Caller) -> Rows:
     for note in await _memory(host, args.handle).notes(args.handle):
         yield note
 
 
-@VERBS.add("seat.forget", ForgetNote, target=the_handle, people_only=True)
+@VERBS.add(
+    "seat.forget",
+    ForgetNote,
+    target=the_handle,
+    people_only=True,
+    route=ACT,
+    about="Delete a note",
+    row=Done,
+)
 async def forget(host: Host, args: ForgetNote, caller: Caller) -> Rows:
     handle, key = args.handle, args.key[:SHOWN]
     if not await _memory(host, handle).forget(handle, args.key):

@@ -61,6 +61,14 @@ class Revisions:
         await self._store.update(CONFIG, ACTIVE, encoded(revision), after.stored)
         await self._forget(revision.number - KEPT)
 
+    async def get(self, number: int | None) -> Revision | None:
+        """One revision, by default the active one; None if it is not kept."""
+        if (active := await self.active()) is None or number in (None, active.revision.number):
+            return None if active is None else active.revision
+        is_past = number is not None and 0 < number < active.revision.number
+        entry = await self._store.get(CONFIG, f"{PAST}{number:09d}") if is_past else None
+        return None if entry is None else _read(entry)
+
     async def all(self) -> list[Revision]:
         """The stored revisions, oldest first. The last one is active."""
         active = await self.active()

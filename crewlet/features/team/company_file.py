@@ -1,0 +1,50 @@
+"""The company file on disk: whether it still has a text, and its replacement in one step."""
+
+from __future__ import annotations
+
+import codecs
+import os
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+from actors.syscalls import flush_to_disk
+from crewlet.company.load import read_source
+from crewlet.company.problems import Report
+
+
+def is_writable(path: Path) -> bool:
+    target = path.resolve()
+    return target.is_file() and all(os.access(one, os.W_OK) for one in (target, target.parent))
+
+
+def has_text(path: Path, text: str) -> bool:
+    stored = read_source(path, Report(""))
+    return stored is not None and stored.removeprefix(codecs.BOM_UTF8) == text.encode()
+
+
+def replace_text(path: Path, old: str, new: str) -> None:
+    """Keep the file's links, mode, owner and byte order mark. Raises OSError; then it is intact."""
+    target = path.resolve()
+    status = target.stat()
+    with target.open("rb") as file:
+        mark = codecs.BOM_UTF8 * (file.read(len(codecs.BOM_UTF8)) == codecs.BOM_UTF8)
+    descriptor, draft = tempfile.mkstemp(dir=target.parent, prefix=f".{target.name}.")
+    try:
+        with os.fdopen(descriptor, "wb") as out:
+            out.write(mark + new.encode())
+            out.flush()
+            with suppress(PermissionError):
+                os.fchown(descriptor, status.st_uid, status.st_gid)
+            os.fchmod(descriptor, status.st_mode & 0o7777)
+            flush_to_disk(descriptor)
+        if not has_text(target, old):
+            raise OSError("it was edited in the meantime")
+        Path(draft).replace(target)
+    finally:
+        Path(draft).unlink(missing_ok=True)
+    folder = os.open(target.parent, os.O_RDONLY)
+    try:
+        flush_to_disk(folder)
+    finally:
+        os.close(folder)

@@ -1,0 +1,125 @@
+"""Turns changes or an old revision into the next revision, and writes it to the company file."""
+
+from __future__ import annotations
+
+import asyncio
+import difflib
+from collections.abc import Sequence
+from functools import reduce
+from pathlib import Path
+from typing import Annotated, Final, Literal
+
+from msgspec import Meta, Struct
+from msgspec.structs import replace
+
+from actors.admin import Refused
+from crewlet.company import Company
+from crewlet.errors import ConfigError
+from crewlet.features.feature import Revisions
+from crewlet.features.team import company_file
+from crewlet.features.team.changes import IN_THE_FILE, Change, changed
+from crewlet.features.team.rewrite import NotRewritten
+from crewlet.features.team.rules import violations
+
+MOST_CHANGES: Final = 20
+LISTED: Final = 5
+
+
+class Edit(Struct, frozen=True, forbid_unknown_fields=True):
+    """`revision` is the one that the caller has read. Give either `changes` or `revert_to`."""
+
+    revision: int
+    changes: Annotated[tuple[Change, ...], Meta(max_length=MOST_CHANGES)] = ()
+    revert_to: int | None = None
+    dry_run: bool = False
+
+
+class Edited(Struct, frozen=True, kw_only=True):
+    """`revision` is the active one. `diff` is a unified diff, and empty if nothing differs.
+
+    With `saved: download` the node does not write its file; `GET /company/file` has the text."""
+
+    revision: int
+    changed: bool
+    diff: list[str]
+    warnings: list[str]
+    saved: Literal["file", "download"]
+    note: str = ""
+
+
+class Editor:
+    def __init__(self, revisions: Revisions) -> None:
+        self._revisions = revisions
+        self._lock = asyncio.Lock()
+
+    @property
+    def file(self) -> Path | None:
+        """The file that a change is written to. A fleet has none, because each node has a copy."""
+        path = self._revisions.file
+        return path if path is not None and company_file.is_writable(path) else None
+
+    async def edit(self, edit: Edit, by: str) -> Edited:
+        if bool(edit.changes) == (edit.revert_to is not None):
+            raise Refused("bad_args", "give either `changes` or `revert_to`", exit=2)
+        # A caller that leaves must not part the revision from the file.
+        return await asyncio.shield(self._edit(edit, by))
+
+    async def _edit(self, edit: Edit, by: str) -> Edited:
+        async with self._lock:
+            old, file = await self._revisions.company_at(edit.revision), self.file
+            if file is not None and not company_file.has_text(file, old.source_text):
+                why = (
+                    f"{file.name} differs from the active revision, and this change would "
+                    f"overwrite it; run `crewlet apply {file.name}` first, or undo the edit"
+                )
+                raise Refused("file_changed", why, exit=3)
+            new, warnings = await self._proposed(edit, old)
+            diff = await asyncio.to_thread(diff_of, old.source_text, new.source_text)
+            result = Edited(
+                revision=edit.revision,
+                changed=False,
+                diff=diff,
+                warnings=warnings,
+                saved="download" if file is None else "file",
+            )
+            if edit.dry_run or not diff:
+                return result
+            number = await self._revisions.activate(new, edit.revision, by)
+            result = replace(result, revision=number, changed=True)
+            try:
+                if file is not None:
+                    texts = old.source_text, new.source_text
+                    await asyncio.to_thread(company_file.replace_text, file, *texts)
+            except OSError as error:
+                note = f"the company file was not written: {error.strerror or error}"
+                return replace(result, saved="download", note=note)
+            return result
+
+    async def _proposed(self, edit: Edit, old: Company) -> tuple[Company, list[str]]:
+        try:
+            if edit.revert_to is not None:
+                text = await self._revisions.text_of(edit.revert_to)
+            else:
+                text = await asyncio.to_thread(reduce, changed, edit.changes, old.source_text)
+            # The rules come before the handlers are built, because that imports Python targets.
+            _refuse(await asyncio.to_thread(violations, old, await self._revisions.parse(text)))
+            return await self._revisions.check(text)
+        except NotRewritten:
+            why = f"this part of the file is written in a form that cannot be edited; {IN_THE_FILE}"
+            raise Refused("not_editable", why, exit=3) from None
+        except ConfigError as error:
+            raise Refused("bad_company", str(error), exit=2) from None
+
+
+def _refuse(found: Sequence[str]) -> None:
+    if found:
+        more = f"; and {len(found) - LISTED} more" if len(found) > LISTED else ""
+        why = (
+            f"this would change {'; '.join(found[:LISTED])}{more}. A browser may not: {IN_THE_FILE}"
+        )
+        raise Refused("locked", why, exit=3)
+
+
+def diff_of(old: str, new: str) -> list[str]:
+    lines = difflib.unified_diff(old.splitlines(), new.splitlines(), lineterm="", n=2)
+    return list(lines)[2:] or ["@@ only the line ends differ @@"] * (old != new)

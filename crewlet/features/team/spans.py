@@ -1,0 +1,104 @@
+"""Reads a YAML text as data, and as a tree that knows where each value is written."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final, Literal, TypeAlias
+
+import yaml
+from msgspec import Struct
+
+from crewlet.company.problems import FileRefused, Report
+from crewlet.company.yaml import Items, Node, Text, parser_events, read_yaml
+
+Data: TypeAlias = Any
+"""Dicts, lists and texts as typed, with aliases written out. None is a key without a value."""
+
+LOST: Final = object()
+"""The value of an alias whose anchor an edit has removed."""
+
+
+class Span(Struct, kw_only=True):
+    """A value at `text[start:end]`, with its anchor. `style` is a scalar's quote, `|` or `>`."""
+
+    kind: Literal["text", "table", "items", "alias"]
+    start: int
+    end: int
+    data: Data
+    style: str = ""
+    flow: bool = False
+    keys: list[Span] = []
+    values: list[Span] = []
+
+
+def data_of(text: str) -> dict[str, Data]:
+    """Read a text with the reader of company files. Raises FileRefused."""
+    report = Report("company.yaml")
+    table = read_yaml(text, report)
+    if table is None or report:
+        raise FileRefused(report.problems)
+    return {key.text: _data(node) for key, node in table.entries}
+
+
+def _data(node: Node) -> Data:
+    if isinstance(node, Text):
+        return _scalar(node.text, plain=node.plain, block=node.block)
+    if isinstance(node, Items):
+        return [_data(one) for one in node.items]
+    return {key.text: _data(one) for key, one in node.entries}
+
+
+def _scalar(text: str, *, plain: bool, block: bool) -> str | None:
+    return None if plain and not text else text.rstrip("\n") if block else text
+
+
+def spans_of(text: str) -> Span:
+    """Raises yaml.YAMLError."""
+    events = iter(parser_events(text))
+    first = next(one for one in events if isinstance(one, yaml.NodeEvent))
+    return _span(first, events, text, {})
+
+
+def _span(event: Any, events: Iterator[Any], text: str, anchors: dict[str, Data]) -> Span:
+    start, end = event.start_mark.index, event.end_mark.index
+    if isinstance(event, yaml.AliasEvent):
+        return Span(kind="alias", start=start, end=end, data=anchors.get(event.anchor or "", LOST))
+    if isinstance(event, yaml.ScalarEvent):
+        span = _text(event, text, start, end)
+    else:
+        inner = []
+        while not isinstance(last := next(events), yaml.CollectionEndEvent):
+            inner.append(_span(last, events, text, anchors))
+        closing: Any = last
+        end = closing.end_mark.index if event.flow_style else inner[-1].end
+        span = Span(kind="items", start=start, end=end, data=None, flow=bool(event.flow_style))
+        if isinstance(event, yaml.MappingStartEvent):
+            span.kind, span.keys, span.values = "table", inner[::2], inner[1::2]
+            span.data = {k.data: v.data for k, v in zip(span.keys, span.values, strict=True)}
+        else:
+            span.values, span.data = inner, [one.data for one in inner]
+    if event.anchor:
+        anchors[event.anchor] = span.data
+    return span
+
+
+def _text(event: yaml.ScalarEvent, text: str, start: int, end: int) -> Span:
+    style, value = event.style or "", event.value
+    if block := style in ("|", ">"):
+        end = line_end(text, start + len(text[start:end].rstrip()))
+    elif not style and (typed := text[end - len(value) : end]).replace("\t", " ") == value:
+        value = typed
+    data = _scalar(value, plain=not style, block=block)
+    return Span(kind="text", start=start, end=end, data=data, style=style)
+
+
+def line_start(text: str, index: int) -> int:
+    while index and text[index - 1] not in "\r\n":
+        index -= 1
+    return index
+
+
+def line_end(text: str, index: int) -> int:
+    while index < len(text) and text[index] not in "\r\n":
+        index += 1
+    return index
