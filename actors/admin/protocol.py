@@ -112,13 +112,23 @@ class Caller(Struct, frozen=True):
     """The calling user, as the kernel reports it. If the call was forwarded from another node's
     socket, `via` names that node. `pid` is the calling process on the machine of that socket, or 0
     if the kernel does not report it. `is_person`: a login has established that `user` is a person
-    of the application, whose own rights apply."""
+    of the application, whose own rights apply.
+
+    The application fills the other fields: the login of a `person`, the `seat` that the call acts
+    as, and for a call that did not come through a socket its `role`, its `transport`, the name of
+    its `token` and the `epoch` in which that was issued."""
 
     uid: int
     user: str
     via: str = ""
     pid: int = 0
     is_person: bool = False
+    person: str = ""
+    seat: str = ""
+    role: str = ""
+    transport: str = ""
+    token: str = ""
+    epoch: int = 0
 
 
 @dataclass(frozen=True)

@@ -19,6 +19,7 @@ from crewlet.cli.events import event, events
 from crewlet.cli.exits import OK, USAGE
 from crewlet.cli.fleet import drain, lease, node, status
 from crewlet.cli.groups import OrderedGroup, below, unknown
+from crewlet.cli.iam import iam
 from crewlet.cli.inspection import consumer, inbox, plain, trace
 from crewlet.cli.page import page
 from crewlet.cli.retention import retention
@@ -73,6 +74,7 @@ OPERATING: Final = (
     workspace,
     retention,
     dashboard,
+    iam,
     invite,
     token,
     status,

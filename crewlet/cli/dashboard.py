@@ -12,6 +12,7 @@ import click
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output
+from crewlet.cli.remote_command import given_only
 from crewlet.cli.token import ROLES
 
 EPILOG: Final = """\b
@@ -23,7 +24,7 @@ Examples:
 
 
 _role = click.option(
-    "--role", type=ROLES, default="operator", show_default=True, help="A viewer cannot act."
+    "--role", type=ROLES, help="The highest role. Default: the person's, else operator."
 )
 
 
@@ -31,17 +32,16 @@ _role = click.option(
 @_role
 @click.option(
     "--person",
-    metavar="HANDLE",
-    help="The human seat to act as, or '' for none. Default: the company's only human.",
+    metavar="LOGIN",
+    help="The person to act as, or '' for none. Default: you, or the company's only person.",
 )
 @remote_options
-def dashboard(role: str, person: str | None, data: Path, out: Output) -> None:
+def dashboard(role: str | None, person: str | None, data: Path, out: Output) -> None:
     """Print a login link for the dashboard.
 
     The link works once, within a minute. The browser then stays logged in for 12 hours.
     """
-    named = {} if person is None else {"person": person}
-    _print_link(ask(data, "dashboard", {"role": role, **named}), out)
+    _print_link(ask(data, "dashboard", given_only({"role": role, "person": person})), out)
 
 
 @click.command(
@@ -51,13 +51,13 @@ def dashboard(role: str, person: str | None, data: Path, out: Output) -> None:
 @click.argument("person")
 @_role
 @remote_options
-def invite(person: str, role: str, data: Path, out: Output) -> None:
-    """Print a link that logs a browser in as the human seat PERSON.
+def invite(person: str, role: str | None, data: Path, out: Output) -> None:
+    """Print a link that logs a browser in as PERSON: a login, or without `iam` a human seat.
 
     The link works once, within a day. The session ends 30 days after the last visit, or with
     `crewlet token revoke`.
     """
-    _print_link(ask(data, "invite", {"person": person, "role": role}), out)
+    _print_link(ask(data, "invite", given_only({"person": person, "role": role})), out)
 
 
 def _print_link(rows: Iterable[bytes], out: Output) -> None:

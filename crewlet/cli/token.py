@@ -11,15 +11,16 @@ import click
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import remote_options
 from crewlet.cli.output import Output
-from crewlet.cli.remote_command import DONE, RemoteCommand, group
+from crewlet.cli.remote_command import DONE, RemoteCommand, given_only, group
 from crewlet.cli.table import columns_of
 
-ROLES: Final = click.Choice(["viewer", "operator"])
+ROLES: Final = click.Choice(["viewer", "operator", "admin"])
 
 EPILOG: Final = """\b
 Examples:
   crewlet token create prometheus --days 365
   crewlet token create deploy --role operator -o json
+  crewlet token create laptop --role operator --person ada
 """
 
 
@@ -36,13 +37,17 @@ Examples:
     show_default=True,
     help="Days until the token expires.",
 )
+@click.option(
+    "--person", metavar="LOGIN", help="The person whose token it is. Default: a machine's."
+)
 @remote_options
-def create(name: str, role: str, days: float, data: Path, out: Output) -> None:
+def create(name: str, role: str, days: float, person: str | None, data: Path, out: Output) -> None:
     """Create a token and print it once.
 
     Send it as `Authorization: Bearer TOKEN` to any node of the fleet.
     """
-    for row in ask(data, "token.create", {"name": name, "role": role, "days": days}):
+    args = given_only({"name": name, "role": role, "days": days, "person": person})
+    for row in ask(data, "token.create", args):
         if out.format != "table":
             out.one(row)
             continue
@@ -57,7 +62,7 @@ TOKENS: Final = (
         words="token ls",
         about="List tokens, login links and browser sessions.",
         columns=columns_of(
-            "name kind role state created_by:by expires_at:expires", spare="created_by"
+            "name kind person role state created_by:by expires_at:expires", spare="created_by"
         ),
         examples="token ls\ntoken ls -o json",
     ),

@@ -24,6 +24,7 @@ from crewlet.company.sections import (
     budget,
     delivery,
     handler,
+    identity,
     integrations,
     memory,
     models,
@@ -66,6 +67,7 @@ SECTIONS: Final = (
     approvals.SECTION,
     areas.SECTION,
     areas.TOOLS_SECTION,
+    identity.SECTION,
 )
 """In the order in which the schema, the guide and error messages list the keys."""
 
@@ -107,6 +109,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     spaces: Mapping[str, Area] = field(default_factory=dict)
     work_tools: Mapping[str, str] = field(default_factory=dict)
     page_tools: Mapping[str, str] = field(default_factory=dict)
+    iam: bool = False
     source_text: str = ""
 
     def __repr__(self) -> str:
@@ -208,6 +211,10 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         return any(
             one.restricts(getattr(self, name)) for name, one in FIELDS.items() if one.restricts
         )
+
+    def keys_after_upgrade(self) -> list[str]:
+        """The keys in use that a fleet may have only once all its nodes run this version."""
+        return [name for name, one in FIELDS.items() if one.after_upgrade and getattr(self, name)]
 
     def all_units(self) -> Iterator[Unit]:
         """Yield every unit, parents before their nested units."""

@@ -23,7 +23,7 @@ async def dashboard_lines(node: Node) -> list[str]:
     if _read_by_a_person():
         with suppress(CrewletError, TimeoutError):
             async with asyncio.timeout(STORE_S):
-                link = await node.api.link(valid_s=LINK_MINUTES * 60, by=_user())
+                link = await node.api.link("admin", LINK_MINUTES * 60, _user())
             return [
                 f"login        the link works once, within {LINK_MINUTES} minutes; "
                 "for another: crewlet dashboard",

@@ -8,9 +8,10 @@ from actors.admin import Refused
 from crewlet.company import NodeSettings
 from crewlet.company.node_file import DASHBOARD_PORT, DashboardSettings
 from crewlet.errors import NodeRefused
+from crewlet.features.people import lower
 from crewlet.web import WebServer
 from crewlet.web.api.origins import WILDCARDS
-from crewlet.web.api.tokens import Role, Tokens
+from crewlet.web.api.tokens import UNBOUND, Holder, Role, Tokens
 from crewlet.web.server import Application
 
 LINK_S: Final = 60.0
@@ -56,7 +57,7 @@ class DashboardPort:
         valid_s: float = LINK_S,
         by: str = "",
         *,
-        person: str = "",
+        holder: Holder = UNBOUND,
         invited: bool = False,
     ) -> str:
         """Return a link that logs one browser in, if it is opened within `valid_s`."""
@@ -66,7 +67,9 @@ class DashboardPort:
                 f"{self._node_id} serves no dashboard; write `dashboard: {{enabled: true}}` "
                 "in its node file and restart it",
             )
-        code = await tokens.login_code(role, valid_s, by, person=person, invited=invited)
+        if not holder.person_id:  # only a person can be an admin
+            role = lower(role, "operator")
+        code = await tokens.login_code(role, valid_s, by, holder=holder, invited=invited)
         return f"{self.url}/#code={code}"
 
     async def open(self, app: Application) -> None:

@@ -81,6 +81,7 @@ class RevisionReconciler:
         self.orphans = ""
         """A warning for the operator if removed seats had messages at the start."""
         self._current = current
+        self._upgrade = core.upgrade
         self._node_id = node_id
         self._broker = broker
         self._queue = queue
@@ -154,6 +155,8 @@ class RevisionReconciler:
     async def _activate_file(self, own: Company, active: Active | None) -> bool:
         """Make the node's file the active revision. Return False if another write came first."""
         last = None if active is None else active.revision
+        if last is not None:
+            await self.check_upgraded(own)
         now, by = self._clock.now(), self._node_id
         revision = revision_of(own, after=last, by=by, at=now)
         try:
@@ -168,6 +171,14 @@ class RevisionReconciler:
             self.changes = [f"{key:<12} {', '.join(each)}" for key, each in parts.items() if each]
             log.info("file_applied", revision=revision.number, before=last.number)
         return True
+
+    async def check_upgraded(self, company: Company) -> None:
+        """Raise NodeRefused if an older node could not run the company, or enforce its rules."""
+        if (keys := company.keys_after_upgrade()) and not await self._upgrade.is_complete():
+            raise NodeRefused(
+                f"`{keys[0]}` needs every node at this version; upgrade the others "
+                "(`crewlet node ls` lists them), then apply the file"
+            )
 
     def _start_with_active(self, active: Revision) -> None:
         hint = "fix the problem, or replace the revision with a valid file: `crewlet up --apply`"

@@ -284,6 +284,9 @@ LINES = {
     "inbox peek": "inbox peek dev",
     "channel show": "channel show a2a-0123456789ab",
     "ask": "ask dev hello --turn turn-0",
+    "iam add": "iam add kim --role viewer",
+    "iam set": "iam set kim --disable",
+    "iam rm": "iam rm kim",
     "token create": "token create ci",
     "token revoke": "token revoke none",
     "dlq show": "dlq show 17",
@@ -318,7 +321,7 @@ REFUSED = {
 }
 
 
-OF_DOMAINS = {verb for verb in verbs() if verb.startswith(("page ", "work "))}
+OF_DOMAINS = {verb for verb in verbs() if verb.startswith(("page ", "work ", "iam "))}
 """They need a company with a space or a project, and have test files of their own."""
 
 

@@ -14,6 +14,7 @@ from crewlet.company.secret import Secret
 from crewlet.errors import ConfigError
 from crewlet.features.outbound.hook import post_notice
 from crewlet.web.api.people import person_for
+from crewlet.web.api.tokens import Holder
 from tests.api.served import OWN, client, refusal
 from tests.doubles import Answer, Vendor
 from tests.loop import rig as loop_rig
@@ -32,7 +33,7 @@ roles: [{name: Ann, kind: human}, {name: Bob, kind: human}, {name: Dev}, {name: 
 async def session(node, person, **more):
     http = client(node)
     code = await node.node.api.authenticator.tokens.login_code(
-        "operator", 60, "root", person=person, **more
+        "operator", 60, "root", holder=Holder(person), **more
     )
     await http.post("/session", json={"code": code}, headers=OWN)
     http.headers.update(OWN)

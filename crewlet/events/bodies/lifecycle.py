@@ -60,7 +60,9 @@ class ConfigRevisionApplied(Body, frozen=True, kw_only=True):
 class OperatorActed(Body, frozen=True, kw_only=True):
     """An operator ran a command on a node. Records who, the verb and the target, never arguments.
 
-    `via` is the node whose socket received the command, if that was another node.
+    `via` is the node whose socket received the command, if that was another node. `actor` is the
+    name of the token, else of the person or the user. `transport` is `socket`, `http` or `mcp`, and
+    `tool` is what an assistant called. A write to a state log has its `op_id` and `position`.
     """
 
     actor: str
@@ -70,6 +72,13 @@ class OperatorActed(Body, frozen=True, kw_only=True):
     outcome: str
     summary: str
     via: str = ""
+    person: str = ""
+    actor_seat: str = ""
+    transport: str = ""
+    tool: str = ""
+    op_id: str = ""
+    position: str = ""
+    refusal: str = ""
 
 
 @event_type("seat_paused", "lifecycle", holds=True)

@@ -16,6 +16,7 @@ from crewlet.features.approvals.reminders import Reminders
 from crewlet.features.feature import Host, Parts
 from crewlet.features.operation import ACT, SEAT_ACT, Done, Rows, Saying, Verbs, run_of
 from crewlet.features.outbound import Poster
+from crewlet.features.people import is_admin
 from crewlet.turns.contract.outcomes import answered
 from crewlet.turns.hooks import TurnHooks
 from crewlet.turns.runs.request import Request, Verdict
@@ -65,15 +66,22 @@ async def answer(host: Host, args: Saying, caller: Caller) -> Rows:
 
 
 def _check_person(host: Host, run: Run, caller: Caller) -> None:
-    """A person answers only if they were asked, and still are an approver."""
-    if not caller.is_person or (run.request is None and not run.of):
+    """A person answers only if they were asked, and still are an approver.
+
+    With `iam: true` that holds for every caller but an admin."""
+    company = host.company()
+    open_to_all = run.request is None and not run.of
+    if is_admin(caller) if company.iam else open_to_all or not caller.is_person:
         return
-    allowed = run.of
-    if run.request is not None:
-        allowed = tuple(one for one in host.company().approvers_of(run.handle) if one in run.of)
-    if caller.user not in allowed:
+    allowed = approvers = company.approvers_of(run.handle)
+    if not open_to_all:
+        allowed = tuple(one for one in run.of if run.request is None or one in approvers)
+    if not (caller.is_person and caller.user in allowed):
         who = " or ".join(allowed) or "an operator, with `crewlet run answer`"
-        raise Refused("forbidden", f"{caller.user} may not answer this; it waits for {who}")
+        why = f"{caller.user} may not answer this; it waits for {who}"
+        if not company.iam:
+            raise Refused("forbidden", why)
+        raise Refused("not_approver", f"{why}; `crewlet dashboard --person LOGIN` logs a person in")
 
 
 async def _decide(host: Host, run: Run, request: Request, text: str, caller: Caller) -> str:

@@ -9,7 +9,9 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec import Struct, inspect
 
+from actors.admin import Caller
 from crewlet.company import Company
+from crewlet.features.people import is_admin
 from crewlet.sources.generic_rule import ANYBODY
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import OPERATOR, Author
@@ -73,6 +75,15 @@ def operator(company: Company, name: str) -> Author:
     """The author for a socket's user or a token. It acts as the human seat of that name, if any."""
     seat = company.by_contact(ANYBODY, name)
     return Author(name=name, role=OPERATOR, seat="" if not seat or seat.is_agent else seat.handle)
+
+
+def author_of(company: Company, caller: Caller) -> Author:
+    """The author of a caller's writes. With `iam: true`, a name alone gives no seat."""
+    by = operator(company, caller.user)
+    if company.iam:
+        guest = not (caller.seat or is_admin(caller))
+        by = Author(name=caller.person or caller.user, role=OPERATOR, seat=caller.seat, guest=guest)
+    return msgspec.structs.replace(by, assistant=caller.transport == "mcp")
 
 
 def refusal_of(error: LogRefusal | Rejected | BadParams) -> dict[str, Any]:

@@ -25,7 +25,6 @@ def log_spec(name: str, stream: str, no_barrier: str = "") -> DomainSpec:
 
 
 RESERVED: Final = (
-    log_spec("iam", "CREWLET_IAM_LOG"),
     log_spec("artifacts", "CREWLET_ARTIFACTS_LOG"),
     log_spec("artifact_data", "CREWLET_ARTIFACT_DATA_LOG"),
     log_spec("vectors", "CREWLET_TRACKER_VECTORS", "each value derives from another log"),

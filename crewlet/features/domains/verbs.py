@@ -12,7 +12,7 @@ from typing import Any, Final
 from msgspec import Struct, field
 
 from actors.admin import Caller, Refused
-from crewlet.features.domains.calls import decoded, operator, refusal_of, take_op_id
+from crewlet.features.domains.calls import author_of, decoded, refusal_of, take_op_id
 from crewlet.features.domains.parts import Access
 from crewlet.features.domains.register import Domains
 from crewlet.features.domains.replies import reply_of
@@ -60,7 +60,7 @@ async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller)
             service=domains.service,
             company=company,
             provided=domains.provided,
-            by=operator(company, caller.user),
+            by=author_of(company, caller),
             surface="rest" if caller.uid < 0 else "command_line",  # a token has no uid
             freshness=Freshness() if writes else _take_freshness(given),
             op_id=take_op_id(given) if writes else "",

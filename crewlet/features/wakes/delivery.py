@@ -22,7 +22,7 @@ def delivery_of(
             text=wake.text,
             to=_without_author(wake.to, by) or _lead(source, wake, company),
             progress=wake.progress,
-            metadata={**wake.metadata, OUTSIDERS_SEAT: by.seat} if by.outsider else wake.metadata,
+            metadata=_metadata(wake, by),
         )
         for wake in wakes
     )
@@ -36,6 +36,13 @@ def concerns_a_seat(source: str, delivery: Delivery, company: Company) -> bool:
         change.to or any(route.covers(source, change.event_type) for route in company.routes)
         for change in delivery.changes
     )
+
+
+def _metadata(wake: Wake, by: Author) -> Mapping[str, str | tuple[str, ...]]:
+    """Only a comment with `said` can answer a request for a person."""
+    if by.guest or (by.assistant and by.seat):
+        return {name: value for name, value in wake.metadata.items() if name != "said"}
+    return {**wake.metadata, OUTSIDERS_SEAT: by.seat} if by.outsider else wake.metadata
 
 
 def _without_author(to: Mapping[str, str], by: Author) -> Mapping[str, str]:

@@ -20,13 +20,18 @@ class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The writer of a record. `role` is SEAT, OPERATOR or SYSTEM.
 
     `seat` is the handle that the author acts as, if any: an agent's own, or an operator's human
-    seat. `turn` is the id of an agent's turn, and `outsider` says that an outsider woke it."""
+    seat. `turn` is the id of an agent's turn, and `outsider` says that an outsider woke it.
+
+    `assistant`: an operator's assistant wrote it over MCP, so these are not a person's words.
+    `guest`: with `iam: true`, an operator who has no seat and is no admin."""
 
     name: str
     role: str
     seat: str = ""
     turn: str = ""
     outsider: bool = False
+    assistant: bool = False
+    guest: bool = False
 
 
 class Envelope(Struct, frozen=True, kw_only=True):

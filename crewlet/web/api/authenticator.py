@@ -58,12 +58,22 @@ class Authenticator:
 
     def valid(self, grant: Grant) -> bool:
         """Whether the grant has not expired and no revocation of it has reached this node."""
-        current = grant_in(self._rows.get(grant.name))
-        return current == grant and self._clock.now() < grant.expires_at
+        return self._lives(grant, grant_in(self._rows.get(grant.name)))
 
     async def confirmed(self, grant: Grant) -> bool:
         """Like `valid`, but asks the store. An act must not rely on a copy that may lag."""
-        return grant_in(await self._store.get(TOKENS, grant.name)) == grant and self.valid(grant)
+        stored = grant if grant.kind == "proxy" else await self.tokens.get(grant.name)
+        return self._lives(grant, stored) and self.valid(grant)
+
+    def _lives(self, grant: Grant, row: Grant | None) -> bool:
+        """A renewal or a migration changes a row, but not its digest."""
+        row = grant if grant.kind == "proxy" else row
+        return row is not None and row.digest == grant.digest and self._clock.now() < row.expires_at
+
+    def stored(self, grant: Grant) -> Grant:
+        """Return the grant as its row has it now."""
+        row = grant_in(self._rows.get(grant.name))
+        return row if row is not None and row.digest == grant.digest else grant
 
     def within_rate(self, grant: Grant) -> bool:
         return self._rates.setdefault(grant.name, Rate()).allows(self._clock.monotonic())
@@ -86,10 +96,10 @@ class Authenticator:
         if not grant.invited or left_s > grant.session_s - RENEW_AFTER_S:
             return False
         row = self._rows[grant.name]
-        if grant_in(row) != grant:
+        if (stored := grant_in(row)) is None or stored.digest != grant.digest:
             return False
         with suppress(StoreUnavailable):  # the next visit tries again
-            if (entry := await self.tokens.renew(grant, row.revision)) is not None:
+            if (entry := await self.tokens.renew(stored, row.revision)) is not None:
                 self._heard(entry)
                 return True
         return False
@@ -104,7 +114,7 @@ class Authenticator:
     async def ended(self, grant: Grant) -> None:
         """Return when the grant is revoked or has expired."""
         while self.valid(grant):
-            left_s = (grant.expires_at - self._clock.now()).total_seconds()
+            left_s = (self.stored(grant).expires_at - self._clock.now()).total_seconds()
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(left_s, EXPIRY_CHECK_S)):
                     await self._changed.wait()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -14,7 +14,9 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket
 
 from actors.admin import Refused
+from crewlet.errors import StoreUnavailable
 from crewlet.web.api.authenticator import Authenticator
+from crewlet.web.api.bindings import Bindings
 from crewlet.web.api.origins import Origins
 from crewlet.web.api.rate import PER_SECOND
 from crewlet.web.api.refusals import failure_of, status_of, unauthorized
@@ -23,6 +25,8 @@ from crewlet.web.responses import json_response
 
 BODY_BYTES: Final = 64 * 1024
 BODY_S: Final = 10.0
+PERSON_CHECK_S: Final = 2.0
+"""How often an open stream checks that its person still has access."""
 
 _HEADERS: Final = {
     b"content-security-policy": b"default-src 'self'; img-src 'self' data:; object-src 'none'; "
@@ -90,16 +94,15 @@ def _check_sender(connection: HTTPConnection, origins: Origins) -> None:
 
 
 class Login:
-    """Finds the grant of a request, by its bearer token or its session cookie."""
+    """Finds the grant of a request, by its bearer token, a proxy's word or its session cookie.
+
+    Each grant that it returns has the role and the seat that its holder has at that moment."""
 
     def __init__(
-        self,
-        authenticator: Authenticator,
-        company: str,
-        is_person: Callable[[str], bool] = lambda handle: False,
+        self, authenticator: Authenticator, company: str, bindings: Bindings | None = None
     ) -> None:
         self.authenticator = authenticator
-        self._is_person = is_person
+        self.bindings = bindings
         # Cookies ignore ports, so two companies on one machine need different names.
         self.cookie = f"crewlet_{hashlib.sha256(company.encode()).hexdigest()[:8]}"
 
@@ -113,10 +116,36 @@ class Login:
             if secret and not reads and "origin" not in connection.headers:
                 raise Refused("bad_origin", "with a session cookie this request needs an Origin")
             grant = await self.authenticator.check(secret, "session")
-        if grant is None or (grant.person and not self._is_person(grant.person)):
+        if grant is None:
             raise unauthorized()
         self.count(grant)
-        return grant
+        return await self.current(grant)
+
+    async def current(self, grant: Grant, *, fresh: bool = False) -> Grant:
+        """Raises Refused: `unauthorized` if the grant has ended, else if this node cannot tell."""
+        found: Grant | None = self.authenticator.stored(grant)
+        if found is not None and self.bindings is not None:
+            found = await self.bindings.resolve(found, fresh=fresh)
+        if found is None or not self.authenticator.valid(grant):
+            raise unauthorized()
+        return found
+
+    async def confirmed(self, grant: Grant) -> Grant:
+        """Like `current`, for an act: it relies on no copy that may lag."""
+        if not await self.authenticator.confirmed(grant):
+            raise unauthorized()
+        return await self.current(grant, fresh=True)
+
+    async def ended(self, grant: Grant) -> bool:
+        """Return True when the grant has ended, or False when this node can no longer tell."""
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PERSON_CHECK_S):
+                    await self.authenticator.ended(grant)
+            try:
+                await self.current(grant)
+            except (Refused, StoreUnavailable) as error:
+                return failure_of(error).code == "unauthorized"
 
     def count(self, grant: Grant) -> None:
         if not self.authenticator.within_rate(grant):

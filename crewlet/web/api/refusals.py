@@ -16,6 +16,8 @@ log = structlog.get_logger(__name__)
 _BY_CODE: Final = {
     "unauthorized": 401,
     "forbidden": 403,
+    "not_approver": 403,
+    "unknown_person": 403,
     "bad_origin": 403,
     "bad_host": 403,
     "not_found": 404,

@@ -20,19 +20,26 @@ class LoginCode(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Session(Struct, frozen=True, omit_defaults=True):
-    """The name and the role of the caller's token or session, and the human seat that it is."""
+    """The name and the role of the caller's token or session, its person and their seat."""
 
     name: str
     role: Role
     person: str = ""
+    seat: str = ""
+
+
+def _session(grant: Grant) -> Response:
+    return json_response(200, Session(grant.name, grant.role, grant.person, grant.seat))
 
 
 async def serve_session(login: Login, request: Request) -> Response:
     if request.method == "POST":
         return await _log_in(login, request)
     grant = await login.grant_of(request)
-    response = json_response(200, Session(grant.name, grant.role, grant.person))
+    response = _session(grant)
     if request.method == "DELETE":
+        if grant.kind == "proxy":
+            raise Refused("forbidden", "a proxy has logged you in; log out there")
         if grant.kind != "session":
             raise Refused("forbidden", f"a token ends with `crewlet token revoke {grant.name}`")
         await login.authenticator.revoke(grant.name)
@@ -49,12 +56,14 @@ async def _log_in(login: Login, request: Request) -> Response:
         code = msgspec.convert(await json_body(request), LoginCode).code
     except msgspec.ValidationError as error:
         raise Refused("bad_args", f"the arguments do not fit: {error}", exit=2) from None
+    if (link := await login.authenticator.check(code, "link")) is not None:
+        await login.current(link)  # a node that cannot tell must not use the link up
     found = await login.authenticator.log_in(code)
     if found is None:
         why = "this login link has expired or was used; `crewlet dashboard` prints a new one"
         raise Refused("unauthorized", why)
     grant, secret = found
-    response = json_response(200, Session(grant.name, grant.role, grant.person))
+    response = _session(await login.current(grant))
     _set_cookie(login, response, grant, secret, request.headers.get("origin", ""))
     return response
 

@@ -24,6 +24,7 @@ MOST_SOCKETS: Final = 100
 CLOSE_S: Final = 1.0
 NORMAL: Final = 1000
 POLICY_VIOLATION: Final = 1008
+TRY_AGAIN_LATER: Final = 1013
 
 _ANSWER: Final = '{"type":"answer",'
 """How a frame starts whose body the runner has already masked, as it does for REST."""
@@ -52,16 +53,21 @@ class Sockets:
 
         async def query(verb: str, args: Any) -> bytes:
             self._login.count(grant)
-            return await self._runner.query(grant, verb, args)
+            return await self._runner.query(await self._login.current(grant), verb, args)
+
+        code, reason = NORMAL, ""
+
+        async def end() -> None:
+            nonlocal code, reason
+            ended = await self._login.ended(grant)
+            code, reason = (POLICY_VIOLATION, "unauthorized") if ended else (TRY_AGAIN_LATER, "")
 
         self._open += 1
         try:
             await socket.accept()
-            await _until(self._stream(socket, query), self._login.authenticator.ended(grant))
+            await _until(self._stream(socket, query), end())
         finally:
             self._open -= 1
-        valid = self._login.authenticator.valid(grant)
-        code, reason = (NORMAL, "") if valid else (POLICY_VIOLATION, "unauthorized")
         with suppress(RuntimeError, OSError, WebSocketDisconnect):  # closed already, or stalled
             async with asyncio.timeout(CLOSE_S):
                 await socket.close(code, reason)

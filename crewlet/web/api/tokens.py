@@ -10,6 +10,7 @@ import hashlib
 import hmac
 import re
 import secrets
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final, Literal, TypeAlias
 
@@ -19,13 +20,17 @@ from msgspec import Struct
 from actors.admin import Refused
 from actors.ports import Clock
 from crewlet.broker.coordination.store import TOKENS, Conflict, Entry, Store
+from crewlet.features.people import Person
+from crewlet.features.people import Role as Role
 
-Role: TypeAlias = Literal["viewer", "operator"]
-Kind: TypeAlias = Literal["token", "link", "session"]
+Kind: TypeAlias = Literal["token", "link", "session", "proxy"]
+"""A grant of the kind `proxy` stands for one request that a proxy vouches for. It has no row."""
 
 SESSION_S: Final = 12 * 3600
 INVITE_S: Final = 24 * 3600
 INVITED_SESSION_S: Final = 30 * 24 * 3600
+MOST_OF_A_PERSON: Final = 100
+"""The limit of one person's tokens, and that of their links and sessions."""
 NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 _SECRET: Final = re.compile(rf"crewlet_({NAME.pattern})_[0-9a-f]{{64}}")
 
@@ -33,10 +38,27 @@ _KEPT_EXPIRED: Final = timedelta(minutes=5)
 """Allows for clock differences before an expired link or session is deleted."""
 
 
+class Holder(Struct, frozen=True):
+    """Whose a grant is. Without `iam: true`, `person` is a human seat and the rest is empty."""
+
+    person: str = ""
+    person_id: str = ""
+    epoch: int = 0
+
+
+UNBOUND: Final = Holder()
+MACHINE: Final = Holder(epoch=1)
+
+
+def holder_of(person: Person) -> Holder:
+    return Holder(person.login, person.id, person.epoch)
+
+
 class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What a secret allows, and until when.
 
-    `person` is the human seat that it acts as. The session of an `invited` person is renewed."""
+    The session of an `invited` person is renewed. A row has no `seat`, and its `role` is only a
+    ceiling: `Bindings.resolve` finds both for each request."""
 
     name: str
     kind: Kind
@@ -47,6 +69,17 @@ class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
     expires_at: datetime
     person: str = ""
     invited: bool = False
+    person_id: str = ""
+    epoch: int = 0
+    seat: str = ""
+
+    @property
+    def holder(self) -> Holder:
+        return Holder(self.person, self.person_id, self.epoch)
+
+    @property
+    def predates_iam(self) -> bool:
+        return not self.epoch
 
     @property
     def session_s(self) -> int:
@@ -95,13 +128,15 @@ class Tokens:
         by: str,
         kind: Kind = "token",
         *,
-        person: str = "",
+        holder: Holder = UNBOUND,
         invited: bool = False,
     ) -> tuple[Grant, str]:
         """Return the new grant and its secret, which cannot be read again."""
         if NAME.fullmatch(name) is None:
             rule = "use lower-case letters, digits, '-' and '_', at most 63"
             raise Refused("bad_args", f"{name[:64]!r} is not a valid token name: {rule}", exit=2)
+        if kind == "token" and holder.person_id:
+            await self._check_room(holder)
         now, secret = self._clock.now(), _new_secret(name)
         grant = Grant(
             name=name,
@@ -111,8 +146,8 @@ class Tokens:
             created_by=by,
             created_at=now,
             expires_at=now + timedelta(seconds=valid_s),
-            person=person,
             invited=invited,
+            **msgspec.structs.asdict(holder),
         )
         try:
             await self._store.create(TOKENS, name, msgspec.json.encode(grant))
@@ -121,18 +156,53 @@ class Tokens:
             raise Refused("conflict", f"a token named {name} exists; {fix}") from None
         return grant, secret
 
+    async def _check_room(self, holder: Holder) -> None:
+        own = [one for one in await self.all() if one.person_id == holder.person_id]
+        if sum(one.kind == "token" for one in own) >= MOST_OF_A_PERSON:
+            why = f"{holder.person} has {MOST_OF_A_PERSON} tokens; `crewlet token revoke` ends one"
+            raise Refused("too_many", why, details={"limit": MOST_OF_A_PERSON})
+
     async def login_code(
-        self, role: Role, valid_s: float, by: str, *, person: str = "", invited: bool = False
+        self,
+        role: Role,
+        valid_s: float,
+        by: str,
+        *,
+        holder: Holder = UNBOUND,
+        invited: bool = False,
     ) -> str:
-        """Return the code of a login link. Its session is named after `person`, else `by`."""
+        """Return the code of a login link. Its session is named after its person, else `by`.
+
+        Deletes expired links and sessions, and the person's oldest beyond the limit."""
         stale = self._clock.now() - _KEPT_EXPIRED
-        for grant in await self.all():
-            if grant.kind != "token" and grant.expires_at < stale:
-                await self._store.delete(TOKENS, grant.name)
-        user = re.sub(r"[^a-z0-9]+", "-", (person or by).lower()).strip("-")[:32] or "browser"
-        name = f"{user}-{secrets.token_hex(4)}"
-        _, code = await self.create(name, role, valid_s, by, "link", person=person, invited=invited)
+        logins = [grant for grant in await self.all() if grant.kind != "token"]
+        own = [one for one in logins if holder.person_id and one.person_id == holder.person_id]
+        surplus = sorted(own, key=lambda one: one.created_at)[: 1 - MOST_OF_A_PERSON]
+        for grant in {*surplus, *(one for one in logins if one.expires_at < stale)}:
+            await self._store.delete(TOKENS, grant.name)
+        user = re.sub(r"[^a-z0-9]+", "-", (holder.person or by).lower()).strip("-")[:32]
+        name = f"{user or 'browser'}-{secrets.token_hex(4)}"
+        _, code = await self.create(name, role, valid_s, by, "link", holder=holder, invited=invited)
         return code
+
+    async def bind(self, grant: Grant, holder: Holder) -> tuple[Grant, bool]:
+        """Give a holder to a grant from before `iam: true`. Return it, and if this call wrote."""
+        while True:
+            entry = await self._store.get(TOKENS, grant.name)
+            stored = grant_in(entry)
+            if entry is None or stored is None or stored.created_at != grant.created_at:
+                return msgspec.structs.replace(grant, **msgspec.structs.asdict(holder)), False
+            if not stored.predates_iam:
+                return stored, False
+            bound = msgspec.structs.replace(stored, **msgspec.structs.asdict(holder))
+            with suppress(Conflict):
+                await self._store.update(
+                    TOKENS, grant.name, msgspec.json.encode(bound), entry.revision
+                )
+                return bound, True
+
+    async def get(self, name: str) -> Grant | None:
+        return grant_in(await self._store.get(TOKENS, name)) if NAME.fullmatch(name) else None
 
     async def redeem(self, link: Grant, revision: int) -> tuple[Entry, str] | None:
         """Turn a link into a session. Return its row and secret, or None if the link is used."""

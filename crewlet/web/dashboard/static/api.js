@@ -7,7 +7,8 @@ const TIMEOUT_MS = 30_000;
 const RETRY_MS = 3_000;
 const BUSY_TRIES = 3;
 
-/** `state` is "unknown", "in" (with `name`, `role`, `person`), "out" or "unreachable". */
+/** `state` is "unknown", "in", "out" or "unreachable". With "in" come `name`, `role`, the `login`
+ *  of a person, and as `person` the handle of their seat. */
 export const session = store({ state: "unknown" });
 
 /** Counts acts and reconnects. Every `useGet` reads again when it changes. */
@@ -115,7 +116,7 @@ export function useLoad(key, load, { every = 0, variant = null } = {}) {
 }
 
 export function useOperator() {
-  return session.use().role === "operator";
+  return session.use().role !== "viewer";
 }
 
 /** Trade the link's code for a session, if there is one, and find out who is logged in. */
@@ -129,8 +130,8 @@ export async function logIn(code) {
         why = spent ? "This link has expired or was already used." : error.message;
       });
     }
-    const { name, role, person } = await get("/session");
-    session.set({ state: "in", name, role, person });
+    const { name, role, person: login, seat: person } = await get("/session");
+    session.set({ state: "in", name: login ?? name, role, login, person });
   } catch (error) {
     if (error.status === 401) {
       session.set({ state: "out", why });

@@ -23,7 +23,8 @@ export function Brand() {
 export function useEntries() {
   const [used, { role }] = [domains.use(), session.use()];
   const isUsed = (page) => page.needs?.some((domain) => used[domain]) ?? true;
-  return ROUTES.filter((page) => page.title && isUsed(page) && (page.role ?? role) === role);
+  const isAllowed = (page) => role === "admin" || (page.role ?? role) === role;
+  return ROUTES.filter((page) => page.title && isUsed(page) && isAllowed(page));
 }
 
 function entryOf(page) {

@@ -1,0 +1,1 @@
+"""People, their roles and their seats: who may operate the company."""

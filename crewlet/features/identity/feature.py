@@ -1,0 +1,31 @@
+"""What identity adds to a node: its log, and the people for the API's guard."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.features.domains.parts import DomainParts
+from crewlet.features.domains.register import StateLog, log_spec
+from crewlet.features.feature import Host, Parts, with_log
+from crewlet.features.identity.directory import STREAM, Directory
+
+
+def _parts() -> DomainParts:
+    from crewlet.features.identity.verbs import PARTS  # only with `iam: true`
+
+    return PARTS
+
+
+LOG: Final = StateLog(
+    spec=log_spec("iam", STREAM),
+    parts=_parts,
+    word="iam",
+    path="/iam",
+    areas=lambda company: ("people",) if company.iam else (),
+    example="iam: true",
+)
+
+
+@with_log(LOG)
+async def setup(host: Host) -> Parts:
+    return Parts(people=Directory(host.state_logs, host.company))

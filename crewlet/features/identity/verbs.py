@@ -1,0 +1,71 @@
+"""The verbs and routes of identity, and the people that a company starts with."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from crewlet.features.domains.parts import Access, DomainParts, Run
+from crewlet.features.identity import domain
+from crewlet.features.identity.arguments import AddPerson, Adopt, Find
+from crewlet.features.operation import KNOWN, SHOWN, Operation
+from crewlet.features.people import Role
+from crewlet.storage.statelog.answers import Answer, Written
+from crewlet.storage.statelog.domain import Command, Question, Rejected
+from crewlet.storage.statelog.refusals import WriteRefused
+
+ADOPTED_AT_ONCE: Final = 50
+"""So many people fit into a record, with the longest handles and addresses."""
+
+
+async def adopt_seats(access: Access) -> None:
+    """Add an operator for each human seat, once in the life of the log."""
+    if (await access.read(domain.FIND, Find(by="login", value=""))).value.adopted:
+        return
+    people = [
+        AddPerson(login=seat.handle, role="operator", seat=seat.handle, email=seat.email[:254])
+        for seat in access.company.seats
+        if not seat.is_agent
+    ]
+    for start in range(0, len(people) or 1, ADOPTED_AT_ONCE):
+        end = start + ADOPTED_AT_ONCE
+        some = Adopt(people=tuple(people[start:end]), last=end >= len(people))
+        if (await access.write(domain.ADOPT, some)).outcome in ("unknown", "pending"):
+            raise WriteRefused("behind", "the people of the human seats are not applied yet")
+
+
+def _check_seat(access: Access, handle: object) -> None:
+    humans = [seat.handle for seat in access.company.seats if not seat.is_agent]
+    if isinstance(handle, str) and handle and handle not in humans:
+        known = ", ".join(humans[:KNOWN]) or "none; add a role with `kind: human`"
+        why = f"{handle[:SHOWN]!r} is not a human seat; there are: {known}"
+        raise Rejected("unknown_seat", why, seats=humans[:KNOWN])
+
+
+def _read(about: str, path: str, question: Question[Any, Any], role: Role) -> Operation[Run]:
+    async def ask(access: Access, args: Any) -> Answer[Any]:
+        return await access.read(question, args)
+
+    route = f"GET {path}"
+    return Operation(question.args, ask, route=route, about=about, row=question.result, role=role)
+
+
+def _write(about: str, route: str, command: Command[Any]) -> Operation[Run]:
+    async def write(access: Access, args: Any) -> Written:
+        _check_seat(access, getattr(args, "seat", None))
+        return await access.write(command, args)
+
+    return Operation(command.args, write, route=route, about=about, role="admin")
+
+
+VERBS: Final[Mapping[str, Operation[Run]]] = {
+    "iam.ls": _read("The people", "/iam/people", domain.LIST, "viewer"),
+    "iam.show": _read("A person", "/iam/people/{login}", domain.GET, "viewer"),
+    "iam.trail": _read("The changes to people, newest first", "/iam/trail", domain.TRAIL, "admin"),
+    "iam.add": _write("Add a person", "POST /iam/people", domain.ADD),
+    "iam.set": _write("Change or disable a person", "PATCH /iam/people/{login}", domain.CHANGE),
+    "iam.rm": _write("Remove a person", "DELETE /iam/people/{login}", domain.REMOVE),
+    "iam.end_all": _write("End people's tokens and sessions", "POST /iam/end-all", domain.END_ALL),
+}
+
+PARTS: Final = DomainParts(domain=domain.IDENTITY, verbs=VERBS, declare=adopt_seats)

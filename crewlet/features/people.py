@@ -1,0 +1,68 @@
+"""Roles, and what the API asks about people. A feature answers through `Parts.people`."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, Protocol, TypeAlias, get_args
+
+from msgspec import Struct
+
+from actors.admin import Caller
+
+Role: TypeAlias = Literal["viewer", "operator", "admin"]
+ROLES: Final[tuple[Role, ...]] = get_args(Role)
+"""Each role includes those before it."""
+
+Lookup: TypeAlias = Literal["login", "seat", "email", "subject", "only"]
+"""`only` takes no value, and finds the active person if there is exactly one."""
+
+
+def includes(role: str, needed: Role) -> bool:
+    return role in ROLES[ROLES.index(needed) :]
+
+
+def lower(one: Role, other: Role) -> Role:
+    return min(one, other, key=ROLES.index)
+
+
+def is_local(caller: Caller) -> bool:
+    """Whether the call came through a node's socket. A token has no uid."""
+    return caller.uid >= 0
+
+
+def is_admin(caller: Caller) -> bool:
+    return is_local(caller) or caller.role == "admin"
+
+
+class Person(Struct, frozen=True, kw_only=True):
+    """A token or a session is valid only while the `id` and the `epoch` that it has are current.
+
+    `subject` is the issuer and the `sub` of the person's first sign-in."""
+
+    id: str
+    login: str
+    role: Role
+    seat: str = ""
+    email: str = ""
+    subject: str = ""
+    state: Literal["active", "disabled"] = "active"
+    epoch: int = 1
+
+
+class Visitor(Struct, frozen=True, kw_only=True):
+    """What a provider or a proxy has established. `email` is empty unless it is verified.
+
+    With `joins_as`, an unknown visitor becomes a person with that role."""
+
+    email: str = ""
+    subject: str = ""
+    joins_as: Literal["viewer", "operator"] | None = None
+
+
+class People(Protocol):
+    """Both methods raise Refused with the exit code 1 if this node cannot tell."""
+
+    async def find(self, by: Lookup, value: str = "", *, fresh: bool = False) -> Person | None:
+        """Without `fresh`, the answer may lack the changes of the last seconds."""
+
+    async def sign_in(self, visitor: Visitor) -> Person:
+        """Return the visitor's active person. Raises Refused `unknown_person` if there is none."""

@@ -1,0 +1,51 @@
+"""Records `operator_acted`: who did what, through which transport, and never with what."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from actors.admin import Caller
+from crewlet import topics
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import OperatorActed
+from crewlet.node.core import NodeCore
+
+
+def record_act(
+    node: NodeCore,
+    verb: str,
+    target: str | None,
+    outcome: str,
+    caller: Caller,
+    reply: object = None,
+) -> None:
+    """Only valid names are included, never free text of the user.
+
+    `reply` may have the `op_id` and `position` of a write, or the code that it was `refused` with.
+    """
+    target = node.node_id if target is None else target
+    named = target if all(map(topics.is_handle, target.split(","))) else ""
+    facts = reply if isinstance(reply, Mapping) else {}
+    actor, by_tool = caller.token or caller.person or caller.user, caller.transport == "mcp"
+    tool = verb.replace(".", "_") if by_tool else ""
+    # A listing has only the summary, so that names the seat and the tool too.
+    who = f"{actor} as {caller.seat}" if caller.seat not in ("", actor) else actor
+    what = f"{tool or verb} {named}".strip() + (" over MCP" if by_tool else "")
+    body = OperatorActed(
+        actor=actor,
+        uid=caller.uid,
+        verb=verb,
+        target=named,
+        outcome=outcome,
+        summary=f"{who}: {what}, {outcome}",
+        via=caller.via,
+        person=caller.person,
+        actor_seat=caller.seat,
+        transport=caller.transport or ("socket" if caller.uid >= 0 else "http"),
+        tool=tool,
+        op_id=str(facts.get("op_id") or ""),
+        position=str(facts.get("position") or "") if "op_id" in facts else "",
+        refusal=str(facts.get("refused") or ""),
+    )
+    now, trace = node.clock.now(), Trace.current()
+    node.queue.record_soon(Event.new(types.OPERATOR_ACTED, at=now, trace=trace, body=body))

@@ -1,0 +1,149 @@
+"""Binds tokens and sessions to people, and finds what each of them may do at this moment."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from actors.admin import Caller, Refused
+from actors.tasks import cancel_and_wait
+from crewlet.company import Company
+from crewlet.errors import StoreUnavailable
+from crewlet.features.domains.calls import operator
+from crewlet.features.operation import SHOWN
+from crewlet.features.people import People, Person, lower
+from crewlet.web.api.people import is_person, person_for
+from crewlet.web.api.tokens import MACHINE, Grant, Holder, Tokens, holder_of
+
+AGAIN_S: Final = 5.0
+SOCKET_S: Final = 0.5
+"""How long a command waits for its user's person. The socket must work without the log."""
+
+log = structlog.get_logger(__name__)
+
+
+class Bindings:
+    """Without `iam: true` the people are the human seats, and `people` is never asked."""
+
+    def __init__(self, tokens: Tokens, company: Callable[[], Company], people: People | None):
+        self._tokens = tokens
+        self.company = company
+        self._people = people
+        self._users: dict[str, Person | None] = {}
+        self._migration: asyncio.Task[None] | None = None
+
+    @property
+    def people(self) -> People:
+        assert self._people is not None, "`iam: true` needs a feature that provides `people`"
+        return self._people
+
+    async def resolve(self, grant: Grant, *, fresh: bool = False) -> Grant | None:
+        """Return the grant with the role and the seat that it has now; None if it has ended.
+
+        Raises Refused or StoreUnavailable if this node cannot tell."""
+        company = self.company()
+        if not company.iam:  # turning it off must not revive the tokens of a disabled person
+            ended = grant.person_id or (grant.person and not is_person(company, grant.person))
+            return None if ended else replace(grant, seat=grant.person)
+        if grant.predates_iam and _former_seat(company, grant):
+            grant = await self._migrate(grant)
+        if not grant.person_id:
+            return replace(grant, role=lower(grant.role, "operator"), seat="")
+        person = await self.people.find("login", grant.person, fresh=fresh)
+        if not fresh and not _has_reached(person, grant):
+            person = await self.people.find("login", grant.person, fresh=True)
+        if person is None or person.state != "active" or holder_of(person) != grant.holder:
+            return None
+        return replace(grant, role=lower(grant.role, person.role), seat=self.seat_of(person))
+
+    def seat_of(self, person: Person) -> str:
+        """A binding has no effect while its seat is not a human seat of the company."""
+        return person.seat if is_person(self.company(), person.seat) else ""
+
+    async def identified(self, caller: Caller) -> Caller:
+        """Add the person whose login is the socket's user, as far as this node knows."""
+        with suppress(Refused, TimeoutError):
+            async with asyncio.timeout(SOCKET_S):
+                self._users[caller.user] = await self.people.find("login", caller.user)
+        person = self._users.get(caller.user)
+        if person is None or person.state != "active":
+            return caller
+        return replace(caller, person=person.login, seat=self.seat_of(person))
+
+    async def person(self, login: str) -> Person:
+        """Raises Refused unless the person is active."""
+        person = await self.people.find("login", login, fresh=True)
+        if person is None:
+            seat = f" --seat {login}" if is_person(self.company(), login) else ""
+            fix = f"`crewlet iam add {login[:SHOWN]} --role operator{seat}` adds one"
+            raise Refused("not_found", f"there is no person {login[:SHOWN]!r}; {fix}")
+        if person.state != "active":
+            raise Refused("disabled", f"{login} is disabled; `crewlet iam set {login} --enable`")
+        return person
+
+    async def holder(self, named: str | None, user: str = "") -> Holder:
+        """Choose the holder of a new grant. '' is a machine.
+
+        None is the person with the login `user`, else the only person, else a machine."""
+        if not self.company().iam:
+            return Holder(person_for(self.company(), named))
+        if named is not None:
+            return holder_of(await self.person(named)) if named else MACHINE
+        with suppress(Refused):  # this way in stays open while the log does not answer
+            own = await self.people.find("login", user, fresh=True)
+            person = own or await self.people.find("only", fresh=True)
+            if person is not None and person.state == "active":
+                return holder_of(person)
+        return MACHINE
+
+    # -- grants from before `iam: true` ---------------------------------------------------
+
+    async def follow(self, company: Company) -> None:
+        await self.stop()
+        if company.iam:
+            self._migration = asyncio.create_task(self._migrate_all(), name="token-migration")
+
+    async def stop(self) -> None:
+        await cancel_and_wait(self._migration)
+
+    async def _migrate_all(self) -> None:
+        while True:
+            try:
+                for grant in await self._tokens.all():
+                    if grant.predates_iam:
+                        await self._migrate(grant)
+                return
+            except (Refused, StoreUnavailable) as error:
+                log.warning("token_migration_waits", error=str(error))
+                await asyncio.sleep(AGAIN_S)
+
+    async def _migrate(self, grant: Grant) -> Grant:
+        """Bind the grant to the person of the seat that it acted as. Its row records the result,
+        so a name binds at most once."""
+        seat = _former_seat(self.company(), grant)
+        person = await self.people.find("seat", seat, fresh=True) if seat else None
+        if person is not None:
+            # The first epoch: a person whose logins were ended since then must not regain one.
+            holder = replace(holder_of(person), epoch=1)
+        else:  # a session of a seat that has left must not become a machine's
+            holder = Holder(grant.person, "none", 1) if grant.person else MACHINE
+        bound, written = await self._tokens.bind(grant, holder)
+        if written and person is not None:
+            log.info("token_bound", name=grant.name, person=person.login, seat=seat)
+        return bound
+
+
+def _former_seat(company: Company, grant: Grant) -> str:
+    """A session's name has a random suffix, so it went by the name of its creator."""
+    name = grant.name if grant.kind == "token" else grant.created_by
+    return grant.person or operator(company, name).seat
+
+
+def _has_reached(person: Person | None, grant: Grant) -> bool:
+    """Whether a stale row is at least as new as the grant, so that it may refuse the grant."""
+    return person is not None and person.id == grant.person_id and person.epoch >= grant.epoch
