@@ -30,6 +30,8 @@ INBOXES: Final = "crewlet.agent.*.inbox"
 MEMORY_PREFIX: Final = "crewlet.memory."
 """The seats' memory: one subject for each row, `HANDLE.TABLE.DIGEST`."""
 INBOUND: Final = "crewlet.notifications.inbound"
+STEPS: Final = "crewlet.live.steps"
+"""Names the seats whose turns have a new step. No stream stores it."""
 
 MARKERS: Final = "crewlet.MAILBOX.>"
 """Records which mailboxes exist in the seats' stream. No user's namespace has capital letters."""

@@ -75,8 +75,11 @@ Numbered: TypeAlias = list[tuple[int, Row]]
 class StoredLog(Protocol):
     """The stored rows of one seat's conversation. `read` sets `log_id` and `last`."""
 
-    log_id: str
-    last: int
+    @property
+    def log_id(self) -> str: ...
+
+    @property
+    def last(self) -> int: ...
 
     async def read(self) -> Numbered:
         """Read the rows from the latest `start`. Raises StoreUnavailable."""

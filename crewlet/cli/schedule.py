@@ -1,10 +1,12 @@
-"""`crewlet schedule`: lists the schedules."""
+"""`crewlet schedule`: lists the schedules, and runs one now."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from crewlet.cli.remote_command import RemoteCommand, group
+import click
+
+from crewlet.cli.remote_command import DONE, RemoteCommand, group
 from crewlet.cli.table import columns_of
 
 SCHEDULES: Final = (
@@ -17,6 +19,18 @@ SCHEDULES: Final = (
         "schedule's last change; it does not fire for earlier times.",
         columns=columns_of("scope name cron zone target next last outcome since note", free="note"),
         examples="schedule ls\nschedule ls -o json",
+    ),
+    RemoteCommand(
+        words="schedule run",
+        about="Send a schedule's task now. Its regular times stay as they are.",
+        params=(
+            click.Argument(["name"]),
+            click.Option(
+                ["--scope"], default="", help="Its role or unit, if the name is not unique."
+            ),
+        ),
+        columns=DONE,
+        examples="schedule run sweep\nschedule run sweep --scope qa",
     ),
 )
 

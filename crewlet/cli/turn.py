@@ -114,7 +114,8 @@ def stop(id: str, data: Path, out: Output) -> None:
     _, answer = history.read(data, "turn", {"id": id})
     if answer["summary"] is None:
         history.check_complete(answer["coverage"])
-    out.rows(ask(data, "turn.stop", {"handle": answer["summary"]["seat"], "turn_id": id}), DONE)
+    found = answer["summary"]
+    out.rows(ask(data, "turn.stop", {"handle": found["seat"], "turn_id": found["id"]}), DONE)
 
 
 turn = OrderedGroup("turn", help="Past and running turns.", commands=[ls, show, stop])

@@ -62,15 +62,18 @@ def drawn(answer: Json) -> str:
         *(_text("INPUT", each["text"]) for each in answer["input"]),
         table.plain(rows, COLUMNS),
         _text("ANSWER", answer["answer"]) if answer["answer"] else "",
+        _text("TRACEBACK", trace, last=True) if (trace := answer.get("traceback")) else "",
         f"{answer['omitted']} events were too large or too many\n" if answer["omitted"] else "",
     ]
     return "\n".join(filter(None, parts))
 
 
-def _text(title: str, text: str) -> str:
+def _text(title: str, text: str, *, last: bool = False) -> str:
+    """Of a long text, show the first lines, or the `last` ones."""
     lines = text.splitlines()
-    if len(lines) > TEXT_LINES:
-        lines[TEXT_LINES:] = [f"({len(lines) - TEXT_LINES} more lines; -o json has all)"]
+    if (more := len(lines) - TEXT_LINES) > 0:
+        cut = slice(more) if last else slice(TEXT_LINES, None)
+        lines[cut] = [f"({more} more lines; -o json has all)"]
     return title + "\n" + "".join(f"  {visible(line)}\n" for line in lines)
 
 

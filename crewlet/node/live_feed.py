@@ -22,6 +22,7 @@ from crewlet.events.phases import Spend
 from crewlet.node.dead_letters import by_seat
 from crewlet.node.parts import NodeParts
 from crewlet.node.seats import SeatRow, mail_of, rows_of
+from crewlet.node.step_notices import seats_in
 from crewlet.node.verbs.peers import with_remote_states
 from crewlet.storage.history.arguments import EventsArgs, SeriesArgs, SpendArgs
 from crewlet.web.live.frames import LiveSeat, Point
@@ -61,6 +62,7 @@ class LiveFeed:
         )
         self._projection = Projection(node.node_id, node.company.name, seats)
         self._subscription: Subscription | None = None
+        self._steps: Subscription | None = None
         self._subscribed_at = node.clock.now()
         self._seeded = False
         now = node.clock.monotonic()
@@ -85,8 +87,9 @@ class LiveFeed:
                             await first.wait()
                 await _repeat(self._tick, TICK_S, asyncio.Event())
         finally:
-            if self._subscription is not None:
-                await self._subscription.close()
+            for subscription in (self._subscription, self._steps):
+                if subscription is not None:
+                    await subscription.close()
 
     async def _tick(self) -> None:
         if not self._node.broker.connected:  # broadcasts are lost meanwhile
@@ -98,6 +101,9 @@ class LiveFeed:
         self._projection.apply(event)
         if event.type in (types.DEAD_LETTER_STORED, types.OPERATOR_ACTED):
             self._dead_at = self._alarms_at = self._node.clock.monotonic()
+
+    def _on_steps(self, topic: str, notice: bytes) -> None:
+        self._projection.stepped(seats_in(notice))
 
     async def _read_alarms(self) -> None:
         if self._node.clock.monotonic() >= self._alarms_at:
@@ -112,6 +118,8 @@ class LiveFeed:
         if self._subscription is None and node.broker.connected:
             self._subscription = await node.queue.subscribe_stream(topics.EVENTS, self._on_event)
             self._subscribed_at, self._seeded = node.clock.now(), False
+        if self._steps is None and node.broker.connected:
+            self._steps = await node.broker.subscribe(topics.STEPS, self._on_steps)
         if self._seeded:
             await self._check_coverage()
         reads = [] if self._seeded else [self._seed()]

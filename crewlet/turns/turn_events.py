@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
+from typing import Final
 
 from msgspec import UNSET
 
@@ -20,6 +21,8 @@ from crewlet.turns.attempt import (
     Settlement,
     resumed_turn_id,
 )
+
+TRACEBACK_CHARS: Final = 8000
 
 
 def started(attempt: Attempt, woken_by: str) -> Event:
@@ -73,10 +76,16 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         duration_s=(now - attempt.started).total_seconds(),
         work_item=turn.work_item or UNSET,
         spend=UNSET if spend is None else spend,
+        traceback=_traceback(attempt) or UNSET,
         summary=end_in_words(seat.handle, settlement.outcome_name, reason)
         + (used and f" ({used})"),
     )
     return Event.new(types.AGENT_TURN_COMPLETED, at=now, trace=attempt.trace.child(), body=body)
+
+
+def _traceback(attempt: Attempt) -> str:
+    end = attempt.context.state.traceback[-TRACEBACK_CHARS:]
+    return end.encode(errors="replace").decode()  # JSON cannot hold a lone surrogate
 
 
 def _noted(attempt: Attempt) -> str:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
 import zlib
 from pathlib import Path
+from unittest import mock
 
 from tests.dashboard import site
 from tests.dashboard.work_company import RUNBOOK, write
@@ -24,7 +26,7 @@ models:
   scanner:
     openai: scanner
     base_url: {url}/v1
-    api_key: "${{SCANNER_KEY:-expired}}"
+    key: "${{SCANNER_KEY}}"
     context_tokens: 100000
     price: {{input: 1, output: 5}}
 handler: {{agent: {{models: [main]}}}}
@@ -126,7 +128,7 @@ def _fill(running):
 def running():
     vendor = Vendor(_model)
     server = Path(__file__).with_name("billing_server.py")
-    with vendor.serving():
+    with vendor.serving(), mock.patch.dict(os.environ, SCANNER_KEY="an-expired-key"):
         text = COMPANY.format(url=vendor.url, python=sys.executable, server=server)
         with site.running(text, "node: {id: node-1}") as started:
             _fill(started)

@@ -11,6 +11,7 @@ import pytest
 from crewlet.cli import events as events_command
 from crewlet.cli.commands import run_line
 from crewlet.events import types
+from crewlet.storage.history.arguments import ById
 from crewlet.storage.history.scatter import Scatter
 from tests.cli.operated import Running, operated
 from tests.end_to_end.harness import until
@@ -41,7 +42,7 @@ def crewlet(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str])
         monkeypatch.setenv("CREWLET_DATA", folder)
         running.run(running.node.send("dev", HOSTILE))
         until(lambda: "turn ack" in run("events").out, why="the turn has ended")
-        run.node = running.node
+        run.node, run.run = running.node, running.run
         yield run
 
 
@@ -80,3 +81,14 @@ def test_events_are_paged_and_a_partial_answer_exits_with_4(crewlet) -> None:
 
 def test_the_command_line_knows_every_category() -> None:
     assert events_command.CATEGORIES == types.CATEGORIES
+
+
+def test_the_start_of_an_id_finds_a_turn_or_an_event(crewlet) -> None:
+    (turn,) = json.loads(crewlet("turn ls -o json").out)
+    short = turn["id"].removeprefix("turn-")[:8]
+    assert turn["id"] in crewlet(f"turn show {short}").out
+    assert "no node has recorded" in crewlet(f"turn show {short[:5]}", 3).err
+    event = json.loads(crewlet("events -o json").out)[0]["id"]
+    for length in (6, 8, 11):
+        found = crewlet.run(crewlet.node.history.find(ById(event[:length])))
+        assert event in found.events

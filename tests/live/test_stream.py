@@ -6,6 +6,7 @@ from itertools import pairwise
 import pytest
 
 from crewlet import topics
+from crewlet.agents.session import agent_session
 from crewlet.broker.queue import publisher
 from crewlet.events import Event, Trace, types
 from crewlet.events.phases import Spend
@@ -198,3 +199,22 @@ def test_a_cut_from_the_broker_is_shown_and_what_it_hid_is_read_from_the_history
             assert client.latest("counts")["waiting"] == 0
 
     on_nodes(test, "n1", "n2")
+
+
+def test_a_delta_names_the_seat_whose_turn_has_a_new_step_on_another_node():
+    async def noting(turn):
+        session = await agent_session(turn)
+        await asyncio.sleep(10)
+        await session.log.set_note("plan", "first this")
+        await asyncio.sleep(10)
+
+    async def test(one, two):
+        async with connected(one.node) as client:
+            handle = elsewhere(one)
+            await two.node.send(handle, "work")
+            await asyncio.sleep(9)
+            client.frames.clear()
+            await asyncio.sleep(1.5)
+            assert [one["stepped"] for one in client.of("delta") if one["stepped"]] == [[handle]]
+
+    on_nodes(test, "n1", "n2", turn=noting)

@@ -76,6 +76,7 @@ GOOD: dict[str, dict[str, object]] = {
     "node.label": {"labels": {"gpu": "a secret thing"}},
     "lease.ls": {},
     "schedule.ls": {},
+    "schedule.run": {"name": "n1"},
     "names": {},
     "tree": {},
     "ps": {},

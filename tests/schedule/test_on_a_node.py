@@ -189,3 +189,15 @@ def test_schedule_ls_names_a_seat_without_a_mailbox_and_the_fix() -> None:
         assert (minutely["outcome"], minutely["note"]) == ("fired", "")
 
     in_the_morning(play)
+
+
+def test_a_schedule_that_is_run_now_still_fires_at_its_time() -> None:
+    async def play(morning: Morning) -> None:
+        node = Operated(await morning.node("n1"))
+        await morning.until(1)
+        assert (await node.one("schedule.run", name="daily"))["target"] == "dev"
+        assert (await node.refused("schedule.run", name="daily", scope="ops")).code == "not_found"
+        await morning.until(3)
+        assert [label for seat, label in morning.turns if seat == "dev"] == ["08:59", "09:00"]
+
+    in_the_morning(play)

@@ -6,6 +6,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
+from functools import partial
 from itertools import islice
 from typing import Final
 
@@ -14,7 +15,8 @@ import structlog
 from actors.fleet.lease import Fence
 from actors.ports import Clock
 from actors.tasks import Tasks
-from crewlet.agents.log_store import LogStore, StoredLog
+from crewlet.agents.log_store import LogStore, Numbered, StoredLog
+from crewlet.agents.rows import Row
 from crewlet.agents.transcripts.transcript import (
     ERASE_AFTER_S,
     OPEN_FOR,
@@ -35,8 +37,33 @@ AT_ONCE: Final = 16
 log = structlog.get_logger(__name__)
 
 
+class _Announced:
+    """A `StoredLog` that calls `announce` after each write."""
+
+    def __init__(self, stored: StoredLog, announce: Callable[[], None]) -> None:
+        self._stored = stored
+        self._announce = announce
+
+    @property
+    def log_id(self) -> str:
+        return self._stored.log_id
+
+    @property
+    def last(self) -> int:
+        return self._stored.last
+
+    async def read(self) -> Numbered:
+        return await self._stored.read()
+
+    async def append(self, *rows: Row) -> None:
+        await self._stored.append(*rows)
+        self._announce()
+
+
 class Transcripts:
-    """A fold or an erasure that fails or is interrupted is left to the `Sweeper`."""
+    """A fold or an erasure that fails or is interrupted is left to the `Sweeper`.
+
+    `on_rows` gets the handle of a seat whose turn has stored rows."""
 
     def __init__(
         self,
@@ -44,7 +71,9 @@ class Transcripts:
         clock: Clock,
         upgraded: Callable[[], Awaitable[bool]] | None = None,
         retention: timedelta = OPEN_FOR,
+        on_rows: Callable[[str], None] | None = None,
     ) -> None:
+        self._on_rows = on_rows
         self.store = store
         self._clock = clock
         self._upgraded = upgraded
@@ -66,6 +95,12 @@ class Transcripts:
         self, handle: str, conversation: str, fence: Fence | None, is_over: Callable[[], bool]
     ) -> StoredLog:
         """The log for an attempt that runs until `is_over`. Raises StoreUnavailable."""
+        stored = await self._open(handle, conversation, fence, is_over)
+        return _Announced(stored, partial(self._on_rows, handle)) if self._on_rows else stored
+
+    async def _open(
+        self, handle: str, conversation: str, fence: Fence | None, is_over: Callable[[], bool]
+    ) -> StoredLog:
         earlier = self._old_attempts.get(handle)
         if earlier is not None and earlier[0].writing and await self.keeping():
             raise StoreUnavailable("an earlier attempt still writes to the log")

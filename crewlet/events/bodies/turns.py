@@ -73,7 +73,8 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
 
     A failed turn has a `reason`. An acked turn has its `answer`, and a `reason` if the answer did
     not reach a waiting caller. `suspended` is the id of the long run that continues the turn.
-    `spend` has the totals of its phases, if it had any.
+    `spend` has the totals of its phases, if it had any. If the handler raised, `traceback` has the
+    end of its traceback, without variables.
     """
 
     triggers: tuple[str, ...]
@@ -87,6 +88,7 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     duration_s: float = 0.0
     work_item: WorkItem | UnsetType = UNSET
     spend: Spend | UnsetType = UNSET
+    traceback: str | UnsetType = UNSET
     summary: str = ""
 
 

@@ -7,6 +7,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.remedies import Remedy
+
 CODES: Final = (
     "broker_away",
     "storage_full",
@@ -39,7 +41,8 @@ class Alarm(Struct, frozen=True, kw_only=True):
     """One thing that is wrong now. `code` is stable, and `fix` is the way out.
 
     `node` is empty if the alarm concerns the fleet. `seat` is set if it concerns exactly one seat.
-    `count` is the number of seats, letters, events or requests that it stands for."""
+    `count` is the number of seats, letters, events or requests that it stands for.
+    `remedies` are the commands of `fix` as verbs with arguments."""
 
     code: str
     since: datetime
@@ -48,3 +51,4 @@ class Alarm(Struct, frozen=True, kw_only=True):
     node: str = ""
     seat: str = ""
     count: int = 1
+    remedies: tuple[Remedy, ...] = ()

@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
 from crewlet.features.alarms import Alarm, rules
@@ -16,6 +17,7 @@ from crewlet.features.alarms.facts import FleetFacts, NodeFacts
 from crewlet.features.feature import Host, Parts
 from crewlet.features.operation import Nothing, Rows, Verbs
 from crewlet.features.peers import ask_peer
+from crewlet.remedies import remedies_in
 
 if TYPE_CHECKING:
     from crewlet.features.alarms.survey import Survey
@@ -84,7 +86,7 @@ async def of_fleet(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
     named = {alarm.node for alarm in found if alarm.code == "node_silent"}
     found += alarms.of_unanswered(peer for peer in missing if peer not in named)
     for alarm in rules.ordered(found):
-        yield alarm
+        yield replace(alarm, remedies=remedies_in(alarm.fix))
     if missing:
         why = f"the list is incomplete: no answer from {', '.join(missing)}"
         raise Refused("partial", why, exit=PARTIAL)

@@ -1,18 +1,23 @@
-"""What schedules add to a node: the scheduler, and `schedule ls`."""
+"""What schedules add to a node: the scheduler, `schedule ls` and `schedule run`."""
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Sequence
 from typing import Final
 
 from msgspec import Struct
 
-from actors.admin import Caller
+from actors.admin import Caller, Refused
+from actors.ports import NoMailbox
+from crewlet import topics
 from crewlet.company.schedule_entry import Schedule
 from crewlet.features.feature import Host, Parts, Singleton
-from crewlet.features.operation import Nothing, Rows, Verbs
-from crewlet.features.schedule.fires import next_fire
-from crewlet.features.schedule.scheduler import Scheduler
+from crewlet.features.operation import ACT, SHOWN, Done, Nothing, Rows, Verbs
+from crewlet.features.schedule import events
+from crewlet.features.schedule.claims import Claim
+from crewlet.features.schedule.fires import Fire, next_fire
+from crewlet.features.schedule.scheduler import PUBLISH_S, Scheduler
 from crewlet.features.schedule.state import EntryState, ScheduleStateStore
 
 LISTED: Final = 3
@@ -38,6 +43,13 @@ class ScheduleRow(Struct, frozen=True):
     note: str = ""
 
 
+class RunNow(Struct, frozen=True, forbid_unknown_fields=True):
+    """`scope` is a handle or a unit's path. It is needed if several schedules have the name."""
+
+    name: str
+    scope: str = ""
+
+
 VERBS: Final = Verbs[Host]()
 
 
@@ -52,6 +64,44 @@ async def schedules(host: Host, _: Nothing, caller: Caller) -> Rows:
     state = await ScheduleStateStore(host.store).read()
     for entry in host.company().schedules:
         yield _row(host, entry, None if state is None else state.entries.get(entry.id))
+
+
+@VERBS.add(
+    "schedule.run",
+    RunNow,
+    target=lambda args: args.name,
+    people_only=True,
+    route=ACT,
+    about="Send a schedule's task now",
+    row=Done,
+)
+async def run_now(host: Host, args: RunNow, caller: Caller) -> Rows:
+    """It takes no claim, so the next regular fire still happens, even in the same minute."""
+    fire = Fire(_named(host.company().schedules, args), host.clock.now())
+    for target in fire.entry.targets:
+        key = f"now.{secrets.token_hex(16)}"
+        claim = Claim(key=key, label=fire.label, target=target, at=fire.at, node=host.node_id)
+        try:
+            task = events.task(fire, claim)
+            await host.queue.publish(topics.inbox(target), task, within_s=PUBLISH_S)
+        except NoMailbox:
+            yield Done(target=target, node=host.node_id, changed=False, note=_note([target]))
+        else:
+            yield Done(target=target, node=host.node_id, changed=True, note="it has the task")
+
+
+def _named(entries: Sequence[Schedule], args: RunNow) -> Schedule:
+    named = [one for one in entries if one.name == args.name]
+    found = [one for one in named if args.scope in ("", one.scope, f"{one.scope_type} {one.scope}")]
+    if len(found) > 1:
+        scopes = ", ".join(f"{one.scope_type} {one.scope}" for one in found[:LISTED])
+        why = f"{len(found)} schedules have this name; give a scope, such as {scopes}"
+        raise Refused("bad_args", why, exit=2)
+    if not found:
+        where = f" in {args.scope[:SHOWN]!r}" if args.scope else ""
+        why = f"there is no schedule {args.name[:SHOWN]!r}{where}; `crewlet schedule ls` shows all"
+        raise Refused("not_found", why)
+    return found[0]
 
 
 def _row(host: Host, entry: Schedule, known: EntryState | None) -> ScheduleRow:

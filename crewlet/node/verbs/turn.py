@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import Annotated, Final
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
 from crewlet.agents.log_store import Numbered
@@ -93,6 +94,7 @@ async def position(node: NodeParts, args: OfTurn, caller: Caller) -> Rows:
     row=Transcript,
 )
 async def transcript(node: NodeParts, args: ReadTranscript, caller: Caller) -> Rows:
+    args = replace(args, id=await node.history.whole_turn_id(args.id))
     turn = await _running(node, args.seat, args.id, caller) or await _recorded(node, args, caller)
     steps: list[Step] = []
     if not turn.running or turn.last > args.after:

@@ -155,11 +155,13 @@ class TurnInput(Struct, frozen=True, kw_only=True):
 class TurnAnswer(Struct, frozen=True, kw_only=True):
     """One turn. `summary` is null if only a node that did not answer can have it.
 
-    `events` are oldest first; `omitted` events were cut from the middle."""
+    `events` are oldest first; `omitted` events were cut from the middle. `traceback` is set if the
+    handler of the last attempt raised."""
 
     summary: TurnRow | None
     input: tuple[TurnInput, ...]
     answer: str | None
+    traceback: str = ""
     phases: tuple[Phase, ...]
     events: tuple[EventRow, ...]
     omitted: int
@@ -221,8 +223,12 @@ class SpendAnswer(Struct, frozen=True, kw_only=True):
 
 
 class Found(Struct, frozen=True, kw_only=True):
-    """What `id` names, the most specific kind first. `kinds` is empty if it names nothing."""
+    """What `id` names, the most specific kind first. `kinds` is empty if it names nothing.
+
+    `turns` and `events` have some of the ids that start with `id`, if it has 6 characters."""
 
     id: str
     kinds: tuple[Literal["turn", "event", "trace", "conversation", "seat"], ...]
+    turns: tuple[str, ...] = ()
+    events: tuple[str, ...] = ()
     coverage: Coverage

@@ -214,7 +214,8 @@ class LocalHistory:
             kinds += [kind] if rows else []
         if not kinds and await self._store.event(id, question.floor):
             kinds.append("event")
-        return Reply(version=VERSION, kinds=tuple(kinds))
+        turn_ids, event_ids = ((), ()) if kinds else await self._store.ids_from(id, question.floor)
+        return Reply(version=VERSION, kinds=tuple(kinds), turn_ids=turn_ids, event_ids=event_ids)
 
 
 def _failed(error: str) -> Reply:

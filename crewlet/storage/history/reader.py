@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -43,6 +44,7 @@ WALK_S: Final = 8.0
 RECENT_S: Final = 300.0
 """The period of `recent_reads`."""
 
+_SHORT_ID: Final = re.compile(r"(turn-)?[0-9a-f]{6}[0-9a-f-]{0,29}")
 _KINDS: Final = ("turn", "event", "trace", "conversation", "seat")
 
 
@@ -164,7 +166,17 @@ class FleetHistory:
             rows=tuple(rows), cursor=cursor_of(listing, edge), coverage=coverage
         )
 
+    async def whole_turn_id(self, id: str) -> str:
+        """Complete the start of a turn's id, as pages print it. Any other text stays as it is."""
+        if not _SHORT_ID.fullmatch(id):
+            return id
+        found = (await self.find(ById(id))).turns
+        if len(found) > 1:
+            raise Refused("bad_args", f"several turns start with {id}: {', '.join(found)}", exit=2)
+        return found[0] if found else id
+
     async def turn(self, args: ById) -> answers.TurnAnswer:
+        args = ById(await self.whole_turn_id(args.id))
         read = self._begin()
         replies = await read.ask("turn", ids=(args.id,), until_s=FIRST_OF_TWO_S)
         events, omitted = merge.merge_events(replies)
@@ -181,6 +193,7 @@ class FleetHistory:
             summary=turns.fold_turn(marks) if marks else None,
             input=tuple(map(turn_detail.input_of, inputs)),
             answer=turn_detail.answer_of(events),
+            traceback=turn_detail.traceback_of(events),
             phases=turn_detail.phases_of(events),
             events=tuple(event.row for event in events),
             omitted=omitted + sum(event.body == NO_BODY for event in events),
@@ -227,10 +240,13 @@ class FleetHistory:
 
     async def find(self, args: ById) -> answers.Found:
         read = self._begin()
-        found = {kind for reply in await read.ask("find", ids=(args.id,)) for kind in reply.kinds}
+        replies = await read.ask("find", ids=(args.id,))
+        found = {kind for reply in replies for kind in reply.kinds}
         return answers.Found(
             id=args.id,
             kinds=tuple(kind for kind in _KINDS if kind in found),
+            turns=tuple(sorted({id for reply in replies for id in reply.turn_ids})),
+            events=tuple(sorted({id for reply in replies for id in reply.event_ids})),
             coverage=self._coverage(read, read.instant if found else read.floor),
         )
 

@@ -59,6 +59,11 @@ def answer_of(events: Sequence[StoredEvent]) -> str | None:
     return (ends[-1].value("answer", str, "") or None) if ends else None
 
 
+def traceback_of(events: Sequence[StoredEvent]) -> str:
+    ends = _of_type(events, types.AGENT_TURN_COMPLETED)
+    return ends[-1].value("traceback", str, "") if ends else ""
+
+
 def phases_of(events: Sequence[StoredEvent]) -> tuple[Phase, ...]:
     """Return the phases in the order of their start. A phase's end replaces its start."""
     starts = [stored.row.at for stored in events if stored.row.type == types.AGENT_TURN_STARTED]

@@ -124,6 +124,8 @@ class Reply(Struct, frozen=True, kw_only=True, omit_defaults=True):
     conversations: tuple[ConversationShare, ...] = ()
     sums: tuple[Sum, ...] = ()
     kinds: tuple[str, ...] = ()
+    turn_ids: tuple[str, ...] = ()
+    event_ids: tuple[str, ...] = ()
     stop: Key | None = None
     covered: int = 0
     omitted: int = 0

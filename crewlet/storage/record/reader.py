@@ -34,6 +34,8 @@ T = TypeVar("T")
 FIRST_WINDOW: Final = 2000
 LARGEST_WINDOW: Final = 32_000
 MAX_TURN_EVENTS: Final = 50_000
+SHORTEST_PREFIX: Final = 6
+MATCHES: Final = 5
 STEPS: Final = 200_000
 """SQLite instructions between two looks at the time budget."""
 
@@ -115,6 +117,29 @@ class Reader:
             if found := self._select(day, sql, {"id": id, "floor": floor}, read_event):
                 return found[0]
         return None
+
+    def ids_from(self, start: str, floor: int) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        if len(start := start.removeprefix("turn-")) < SHORTEST_PREFIX:
+            return (), ()
+        of_turns = (
+            "SELECT DISTINCT turn FROM event INDEXED BY by_turn WHERE turn IS NOT NULL AND "
+            "turn BETWEEN 'turn-' || :id AND 'turn-' || :id || '~'"
+        )
+        of_events = (
+            "SELECT id FROM event INDEXED BY by_id WHERE substr(id, 1, 8) BETWEEN "
+            "substr(:id, 1, 8) AND substr(:id || '~', 1, 8) AND id BETWEEN :id AND :id || '~'"
+        )
+
+        def ids(select: str) -> tuple[str, ...]:
+            sql, values = (
+                f"{select} AND at >= :floor LIMIT {MATCHES}",
+                {"id": start, "floor": floor},
+            )
+            days = self._between(floor)[::-1]
+            found = (id for day in days for (id,) in self._select(day, sql, values, tuple))
+            return tuple(dict.fromkeys(found))[:MATCHES]
+
+        return ids(of_turns), ids(of_events)
 
     def bodies(self, keys: Sequence[Key]) -> list[StoredEvent]:
         sql = (

@@ -153,6 +153,10 @@ class EventStore:
     async def event(self, id: str, floor: int = 0) -> StoredEvent | None:
         return await self._read(lambda reader: reader.event(id, floor))
 
+    async def ids_from(self, start: str, floor: int = 0) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """Return some ids of turns, and some of events, that begin with `start`."""
+        return await self._read(lambda reader: reader.ids_from(start, floor))
+
     async def bodies(self, keys: Sequence[Key]) -> list[StoredEvent]:
         """Return the events with these keys in the same order, without those that are missing."""
         return await self._read(lambda reader: reader.bodies(keys))

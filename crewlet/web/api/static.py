@@ -7,10 +7,12 @@ import re
 from pathlib import Path
 from typing import Final
 
+import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
 from actors.admin import Refused
+from crewlet.words import WORDS
 
 ROOT: Final = Path(__file__).parent.parent / "dashboard" / "static"
 
@@ -33,7 +35,7 @@ async def serve_file(request: Request) -> Response:
     if not all(_PART.fullmatch(part) for part in name.split("/")):
         raise missing
     try:
-        content = (ROOT / name).read_bytes()
+        content = msgspec.json.encode(WORDS) if name == "words.json" else (ROOT / name).read_bytes()
     except OSError:
         raise missing from None
     tag = f'"{hashlib.sha256(content).hexdigest()[:32]}"'

@@ -10,6 +10,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 
 from crewlet.events.phases import Spend
 from crewlet.features.alarms.alarm import Alarm
+from crewlet.remedies import Remedy
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.record.rows import EventRow
 
@@ -18,7 +19,8 @@ class LiveSeat(Struct, frozen=True, kw_only=True):
     """An agent seat. `state` is a code of `crewlet why`, such as idle, working, paused or stuck.
 
     `held`: it cannot take mail. `detail` says what it works on or what holds it, and `fix` is the
-    way out. `since` is when the state began, None if that is not known. The counts are None while
+    way out, which `remedies` has as verbs. `why` and `advice` are two parts of an outage's
+    `detail`. `since` is when the state began, None if that is not known. The counts are None while
     the broker does not answer."""
 
     handle: str
@@ -29,6 +31,9 @@ class LiveSeat(Struct, frozen=True, kw_only=True):
     held: bool = False
     detail: str = ""
     fix: str = ""
+    why: str = ""
+    advice: str = ""
+    remedies: tuple[Remedy, ...] = ()
     since: datetime | None = None
     waiting: int | None = None
     in_flight: int | None = None
@@ -82,12 +87,14 @@ class Delta(Struct, frozen=True, kw_only=True, tag="delta"):
     """The changes since the frame `seq - 1`. A key that is absent has not changed.
 
     `seats` replace those of the same handle and `series` the points of the same second. `events`
-    are the newest ones, newest first; `left_out` counts the others."""
+    are the newest ones, newest first; `left_out` counts the others. `stepped` has the seats whose
+    turns have new steps."""
 
     seq: int
     at: datetime
     seats: tuple[LiveSeat, ...] = ()
     removed: tuple[str, ...] = ()
+    stepped: tuple[str, ...] = ()
     events: tuple[EventRow, ...] = ()
     left_out: int = 0
     series: tuple[Point, ...] = ()

@@ -38,6 +38,7 @@ class Projection:
         self._seq = 0
         self._seats = {seat.handle: seat for seat in seats}
         self._changed: dict[str, None] = {}
+        self._stepped: set[str] = set()
         self._turned: set[str] = set()
         self._stale: dict[str, None] = {}
         self._pausing: set[str] = set()
@@ -78,6 +79,9 @@ class Projection:
         self._changed_points.add(second)
         self._move_seat(event, row)
 
+    def stepped(self, handles: Iterable[str]) -> None:
+        self._stepped.update(handle for handle in handles if handle in self._seats)
+
     def _move_seat(self, event: Event, row: EventRow) -> None:
         if event.type == types.OPERATOR_ACTED:
             targets = event.value("target", str, "").split(",")
@@ -102,7 +106,8 @@ class Projection:
     def _turn(self, seat: LiveSeat, row: EventRow, state: str, detail: str) -> None:
         self._turned.add(seat.handle)
         changes = {"state": state, "detail": detail[:MAX_DETAIL], "node": row.node or seat.node}
-        self._put(replace(seat, **changes, held=False, fix="", since=row.at))
+        free = replace(seat, held=False, fix="", why="", advice="", remedies=())
+        self._put(replace(free, **changes, since=row.at))
 
     def _put(self, seat: LiveSeat) -> None:
         if self._seats.get(seat.handle) != seat:
@@ -125,7 +130,7 @@ class Projection:
             old = self._seats.get(seat.handle)
             new = seat if old is None else self._merged(old, seat, now, whole=whole)
             if whole or old is not None:
-                self._put(replace(new, detail=new.detail[:MAX_DETAIL]))
+                self._put(_shortened(new))
         if whole:
             for handle in sorted(self._seats.keys() - {seat.handle for seat in seats}):
                 del self._seats[handle]
@@ -167,6 +172,7 @@ class Projection:
         """Return the changes since the last delta."""
         self._seq += 1
         changed, self._changed = self._changed, {}
+        stepped, self._stepped = self._stepped, set()
         arrived, self._arrived = self._arrived, 0
         seeded = {row.id for row in self._feed} if self._new else ()
         new = [row for row in self._new if row.id not in seeded]
@@ -189,6 +195,7 @@ class Projection:
             at=now,
             seats=tuple(self._seats[handle] for handle in changed if handle in self._seats),
             removed=tuple(handle for handle in changed if handle not in self._seats),
+            stepped=tuple(sorted(stepped)),
             events=events,
             left_out=arrived - len(events),
             series=self._new_points(int(now.timestamp())),
@@ -232,6 +239,11 @@ class Projection:
             in_flight=_total([seat.in_flight for seat in seats if seat.in_flight is not None]),
             dead=_total([seat.dead for seat in seats if seat.dead is not None]),
         )
+
+
+def _shortened(seat: LiveSeat) -> LiveSeat:
+    detail, why, advice = (text[:MAX_DETAIL] for text in (seat.detail, seat.why, seat.advice))
+    return replace(seat, detail=detail, why=why, advice=advice)
 
 
 def _total(known: list[int]) -> int | None:

@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.remedies import remedies_in
 from crewlet.web.live.frames import LiveSeat
 from crewlet.wording import argument
 
@@ -41,6 +42,7 @@ _OUTAGES: Final = ("provider", "setup", "budget")
 _FREE: Final = {"working": "working", "failing": "retry", "waiting": "slot"}
 _BRAKES: Final = re.compile(r"resting \((.*?)\)(?:: (.*))?", re.DOTALL)
 _SINCE: Final = re.compile(r"\w+ since (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC")
+_OUTAGE: Final = re.compile(r"\w+ since [^(]+\((.*?)\)(?:; (.*))?; next try .*", re.DOTALL)
 
 
 def with_state(seat: LiveSeat, text: str, *, barred: str = "") -> LiveSeat:
@@ -68,7 +70,13 @@ def with_state(seat: LiveSeat, text: str, *, barred: str = "") -> LiveSeat:
 def held(seat: LiveSeat, state: str, detail: str = "", hold: str = "") -> LiveSeat:
     described, fix = HELD[state]
     fix = fix.format(handle=seat.handle, node=seat.node, hold=argument(hold))
-    return replace(seat, state=state, held=True, detail=detail or described, fix=fix)
+    seat = replace(seat, state=state, held=True, detail=detail or described, fix=fix)
+    if state not in _OUTAGES:
+        return replace(seat, remedies=remedies_in(f"`{fix}`"))
+    found = _OUTAGE.fullmatch(detail)
+    why, advice = found.groups("") if found else (detail, "")
+    remedies = remedies_in(f"`{fix}` `crewlet seat release {seat.handle} {state}`")
+    return replace(seat, why=why, advice=advice, remedies=remedies)
 
 
 def _braked(seat: LiveSeat, brakes: list[str], outage: str) -> LiveSeat:

@@ -1,0 +1,46 @@
+"""The plain words for wire names, and the remedies that a browser shows as buttons."""
+
+import re
+
+import pytest
+
+from crewlet.events import types
+from crewlet.features.alarms.alarm import CODES
+from crewlet.remedies import remedies_in
+from crewlet.turns import attempt
+from crewlet.web.live.frames import LiveSeat
+from crewlet.web.live.seat_states import HELD, with_state
+from crewlet.words import WORDS, word
+
+
+def test_every_outcome_and_hold_has_words():
+    names = ("FINISHED", "STOPPED", "ABANDONED", "SUSPENDED", "UNAVAILABLE", "OVER_BUDGET")
+    outcomes = {getattr(attempt, name) for name in (*names, "MISCONFIGURED")}
+    assert WORDS["outcome"].keys() == WORDS["did"].keys() == {*outcomes, "nak", "defer", "running"}
+    assert WORDS["cause"].keys() == HELD.keys() <= WORDS["state"].keys()
+
+
+@pytest.mark.parametrize(("kind", "names"), [("event", types.DECLARED), ("alarm", CODES)])
+def test_the_table_has_only_names_that_exist_and_no_word_is_a_wire_name(kind, names):
+    assert WORDS[kind].keys() <= set(names)
+    assert [name for name in names if not re.fullmatch("[a-z ]+", word(kind, name))] == []
+
+
+def test_a_command_in_an_advice_becomes_a_verb_with_arguments():
+    advice = "`crewlet dlq replay 7`, or `crewlet seat release dev 'new key'`; see `crewlet up`"
+    assert [(one.label, one.verb, one.args) for one in remedies_in(advice)] == [
+        ("Retry", "dlq.replay", {"ids": ["7"]}),
+        ("Release", "seat.release", {"handle": "dev", "reason": "new key"}),
+    ]
+
+
+@pytest.mark.parametrize("command", ["dlq replay --all", "seat resume HANDLE", "seat resume 'a"])
+def test_options_placeholders_and_broken_quotes_give_no_button(command):
+    assert remedies_in(f"`crewlet {command}`") == ()
+
+
+def test_a_providers_error_cannot_add_a_button():
+    reason = "401 (bad key); `crewlet dlq drop 1`"
+    outage = f"misconfigured since 2026-01-01 09:00:00 UTC ({reason}); fix it; next try 09:01:00"
+    seat = with_state(LiveSeat(handle="dev"), f"resting (held: setup): {outage}")
+    assert [one.label for one in seat.remedies] == ["Try now"]
