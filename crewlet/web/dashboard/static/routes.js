@@ -17,8 +17,8 @@ export const ROUTES = [
   { path: "/pages", file: "spaces", title: "Pages", icon: "file-text", needs: ["pages"] },
   { path: "/pages/:id", file: "page", under: "/pages" },
 
-  { path: "/team", file: "overview", title: "Team", icon: "users" },
-  { path: "/seats/:handle", file: "seat", under: "/team" },
+  { path: "/team", file: "team", title: "Team", icon: "users", css: true },
+  { path: "/seats/:handle", file: "seat", under: "/team", css: true },
 
   { path: "/spend", file: "spend", title: "Spend", icon: "circle-dollar-sign" },
 

@@ -35,9 +35,9 @@ export function Name({ handle }) {
   return html`<bdi>${nameOf(handle)}</bdi>`;
 }
 
-/** An avatar and a name. An agent links to its page, unless it is `plain`. */
+/** An avatar and a name. A seat links to its page, unless it is `plain`. */
 export function Person({ handle, plain = false }) {
-  const links = roster.use().get(handle)?.kind === "agent" && !plain;
+  const links = roster.use().has(handle) && !plain;
   return html`<${links ? "a" : "span"} class="person" href=${links ? href("seats", handle) : null}>
     <${Avatar} name=${handle} size="sm" /><bdi class="cut">${nameOf(handle)}</bdi>
   <//>`;

@@ -17,7 +17,7 @@ const EARLIER = 8;
 const EVERY_S = 10;
 const NEAR_END_PX = 160;
 
-function newName(seat) {
+export function newName(seat) {
   return `${seat}:${crypto.getRandomValues(new Uint32Array(2)).join("")}`;
 }
 
@@ -51,7 +51,7 @@ function useFollowsEnd() {
   return element;
 }
 
-function Conversation({ agent, name, onSent }) {
+export function Conversation({ agent, name, onSent }) {
   const [limit, setLimit] = useState(TURNS);
   const [sent, setSent] = useState([]);
   const [taken, setTaken] = useState([]);

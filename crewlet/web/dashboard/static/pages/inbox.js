@@ -50,6 +50,8 @@ function held({ handle, state, detail }) {
       <b><${SeatLink} handle=${handle} /></b> ${causeOf(state)}
       ${again && html`<span class="muted clamped"><${Prose} text=${detail} /></span>`}
     </span>
+    ${/budget/.test(`${state} ${detail}`) &&
+    html`<a class="button" href=${href("seats", handle, { edit: "budget" })}>Raise budget</a>`}
     ${again &&
     html`<${ActButton} verb="seat.release" args=${{ handle, reason: state }} label="Try now" />`}
     ${state === "paused" &&

@@ -1,24 +1,28 @@
-// One seat: its state and the reasons for it, the acts on it, and its turns, mail, asks and spend.
+// One seat: its role, its state and the reasons for it, the acts on it, and an agent's tabs.
 
-import { useGet } from "../api.js";
+import { useGet, useOperator } from "../api.js";
 import { ActButton, Badge, Card, Empty, Facts, Loaded, Page, Prose } from "../components.js";
-import { Coverage, SeatLink, Table, Tabs, Time } from "../components.js";
+import { Avatar, Coverage, Loading, Person, SeatLink, Table, Tabs, Time } from "../components.js";
 import { duration, number } from "../format.js";
-import { html } from "../lib.js";
+import { html, useState } from "../lib.js";
 import { coverage, live } from "../live.js";
-import { href } from "../router.js";
+import { href, setQuery } from "../router.js";
 import { State } from "../states.js";
+import { Conversation, newName } from "./chat.js";
 import { costOf } from "./parts/bits.js";
+import { BudgetForm, SeatForm } from "./parts/company-forms.js";
+import { FormButton, modelOf, useCompany } from "./parts/company.js";
+import { Budgets, Instructions, Items, Memory, Tools, pathOf } from "./parts/seat-tabs.js";
 import { TurnsTable } from "./parts/turns-table.js";
+import { commas } from "./parts/work.js";
 
 const REFRESH = { every: 5 };
 const TURNS_SHOWN = 15;
+const REPORTS_SHOWN = 20;
 const MAIL_SHOWN = 50;
 
 /** Holds that end when their cause does. `seat.release` refuses them. */
 const NOT_RELEASED = ["paused", "unconfirmed", "run", "no handler"];
-
-const pathOf = (handle, rest = "") => `/seats/${encodeURIComponent(handle)}${rest}`;
 
 function Message({ label }) {
   return html`<label class="field">
@@ -159,9 +163,6 @@ function Spend({ handle }) {
   <//>`;
 }
 
-const TABS = { turns: "Turns", mail: "Mail", asks: "Asks", spend: "Spend" };
-const VIEWS = new Map(Object.entries({ turns: Turns, mail: Mail, asks: Asks, spend: Spend }));
-
 function Summary({ handle, seat }) {
   const now = live.use()?.seats.get(handle);
   const dead = html`<a href=${href("dead-letters", { seat: handle })}>${number(now?.dead)}</a>`;
@@ -170,7 +171,6 @@ function Summary({ handle, seat }) {
       ["State", now ? html`<${State} state=${now.state} />` : seat.state],
       ["Since", now?.since && html`<${Time} at=${now.since} ago />`],
       ["Node", seat.owner && html`<a href="#/fleet">${seat.owner}</a>`],
-      ["Unit", seat.unit],
       ["Mail waiting", number(seat.waiting)],
       ["In flight", number(seat.in_flight)],
       ["Dead letters", now?.dead ? dead : number(now?.dead)],
@@ -180,17 +180,83 @@ function Summary({ handle, seat }) {
   <//>`;
 }
 
-export default function Seat({ params: { handle }, query }) {
+function Chat({ handle, member, query }) {
+  const [fresh] = useState(() => newName(handle));
+  const name = query.name || fresh;
+  return html`<a class="small" href=${href("chat", { seat: handle })}>Earlier chats</a>
+    <${Conversation} key=${name} agent=${member ?? { handle }} name=${name}
+      onSent=${() => setQuery({ name })} />`;
+}
+
+const TABS = {
+  turns: ["Work", Items, Turns],
+  chat: ["Chat", Chat],
+  instructions: ["Instructions", Instructions],
+  tools: ["Tools", Tools],
+  memory: ["Memory", Memory],
+  spend: ["Spend", Budgets, Spend],
+  mail: ["Mail", Mail],
+  asks: ["Asks", Asks],
+};
+const LABELS = Object.fromEntries(Object.entries(TABS).map(([tab, [label]]) => [tab, label]));
+
+function Role({ member, chart }) {
+  const people = (handles) =>
+    handles.length > 0 && commas(handles.map((one) => html`<${Person} handle=${one} />`));
+  return html`<${Card}>
+    <${Facts} items=${[
+      ["Handle", member.handle],
+      [member.kind === "agent" ? "Model" : "Kind", modelOf(member, chart)],
+      ["Unit", member.unit.join(" / ") || null],
+      ["Reports to", people(member.reports_to) || null],
+      ["Manages", people(member.manages.slice(0, REPORTS_SHOWN)) || null],
+    ]} />
+  <//>`;
+}
+
+const editButton = (chart, member) =>
+  member && html`<${FormButton} form=${SeatForm} chart=${chart} seat=${member} label="Edit"
+    icon="pencil" />`;
+
+function Human({ handle, member, chart }) {
+  return html`<${Page} title=${member.name} about=${member.goal} actions=${editButton(chart, member)}
+    lead=${html`<${Avatar} name=${handle} size="lg" />`}>
+    <${Role} member=${member} chart=${chart} /><${Items} handle=${handle} />
+  <//>`;
+}
+
+function Agent(props) {
+  const { handle, member, chart, query } = props;
   const shown = useGet(pathOf(handle), null, REFRESH);
   const seat = shown.data?.rows[0];
-  const View = VIEWS.get(query.tab) ?? Turns;
-  const about = seat && [seat.name, seat.goal].filter(Boolean).join(": ");
-  const actions = seat && html`<${Acts} seat=${seat} working=${Boolean(seat.running)} />`;
-  return html`<${Page} title=${handle} about=${about} actions=${actions} coverage=${coverage.use()}>
+  const [, ...views] = Object.hasOwn(TABS, query.tab) ? TABS[query.tab] : TABS.turns;
+  const actions = seat && html`<${Acts} seat=${seat} working=${Boolean(seat.running)} />
+    ${editButton(chart, member)}`;
+  const editsBudget = useOperator() && member && query.edit === "budget";
+  return html`<${Page} title=${seat?.name ?? member?.name ?? handle} about=${seat?.goal}
+    lead=${html`<${Avatar} name=${handle} size="lg" />`} actions=${actions}
+    coverage=${coverage.use()}>
     <${Loaded} of=${shown}>
-      ${() => html`<${Summary} handle=${handle} seat=${seat} />
-        <${Why} handle=${handle} />
-        <${Card}><${Tabs} tabs=${TABS} /><${View} handle=${handle} /><//>`}
+      ${() => html`<div class="seat-page">
+        <div class="stack">
+          <${Tabs} tabs=${LABELS} />${views.map((View) => html`<${View} ...${props} />`)}
+        </div>
+        <div class="stack">
+          ${member && html`<${Role} member=${member} chart=${chart} />`}
+          <${Summary} handle=${handle} seat=${seat} /><${Why} handle=${handle} />
+        </div>
+      </div>`}
     <//>
+    ${editsBudget && html`<${BudgetForm} chart=${chart} seat=${member}
+      onClose=${() => setQuery({ edit: "" })} />`}
   <//>`;
+}
+
+export default function Seat({ params: { handle }, query }) {
+  const company = useCompany();
+  const chart = company.data?.rows[0];
+  const member = chart?.seats.find((seat) => seat.handle === handle);
+  if (company.loading) return html`<${Loading} />`;
+  return html`<${member?.kind === "human" ? Human : Agent} key=${handle} handle=${handle}
+    member=${member} chart=${chart} query=${query} />`;
 }

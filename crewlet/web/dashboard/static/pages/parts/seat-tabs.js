@@ -1,0 +1,128 @@
+// What a seat's page shows of its work, instructions, tools, notes and budgets.
+
+import { useGet, useOperator } from "../../api.js";
+import { ActButton, Badge, Empty, Loaded, Meter, Rows, Section } from "../../components.js";
+import { Tabs, Time } from "../../components.js";
+import { domains } from "../../domains.js";
+import { money, number } from "../../format.js";
+import { html } from "../../lib.js";
+import { href, setQuery } from "../../router.js";
+import { SeatForm } from "./company-forms.js";
+import { FormButton } from "./company.js";
+import { State } from "./work.js";
+
+const REFRESH = { every: 5 };
+const PERIODS = { day: "today", week: "this week", month: "this month" };
+
+export const pathOf = (handle, rest = "") => `/seats/${encodeURIComponent(handle)}${rest}`;
+
+/** A row of /budgets as "$1.20 of $5.00 today". */
+export function spentOf({ spent, limit, unit, period }) {
+  const of = unit === "USD" ? `${money(spent)} of ${money(limit)}`
+    : `${number(spent)} of ${number(limit)} tokens`;
+  return `${of} ${PERIODS[period] ?? period}`;
+}
+
+export function Items({ handle }) {
+  const path = domains.use().tracker && "/work";
+  const open = useGet(path, { assignee: handle, read_level: "stale" }, REFRESH);
+  const row = (item) => html`<li class="row" key=${item.key}>
+    <a class="grow" href=${href("work", item.key)}>
+      <span class="key muted">${item.key}</span> <bdi>${item.title}</bdi>
+    </a>
+    <${State} state=${item.state} />
+  </li>`;
+  const items = open.data?.items ?? [];
+  if (!items.length) return null;
+  return html`<${Section} title="Open items" count=${items.length}><${Rows}>${items.map(row)}<//><//>`;
+}
+
+const FOR_OPERATORS = html`<${Empty} icon="lock" title="Only operators see this" />`;
+
+export function Instructions({ handle, member, chart, query }) {
+  const operator = useOperator();
+  const item = query.turn === "item";
+  const prompt = useGet(operator && pathOf(handle, "/prompt"), { item });
+  if (!operator) return FOR_OPERATORS;
+  const edit = html`<${FormButton} form=${SeatForm} chart=${member && chart} seat=${member}
+    label="Edit instructions" />`;
+  const turns = { chat: "In a chat", item: "On an item" };
+  return html`<${Loaded} of=${prompt}>
+    ${({ rows: [{ text }] }) => text
+      ? html`<${Section} title="System prompt" actions=${edit}>
+          ${domains.get().tracker && html`<${Tabs} tabs=${turns} name="turn" label="Turn" />`}
+          <pre class="prompt">${text}</pre>
+          <p class="muted small">Messages, notes and the time follow it in each turn.</p>
+        <//>`
+      : html`<${Empty} icon="terminal" title="This agent builds its own prompt" actions=${edit}>
+          Its code receives the goal, background and responsibilities of its role.
+        <//>`}
+  <//>`;
+}
+
+export function Tools({ member, chart }) {
+  const rules = [["read", "Reads"], ["write", "Writes"], ["approve", "Needs approval"]];
+  const row = (server) => html`<li class="row" key=${server.name}>
+    <span class="grow server">
+      <b>${server.name}</b>
+      ${rules.filter(([key]) => server[key].length).map(([key, label]) =>
+        html`<span><span class="muted">${label}: </span>${server[key].join(", ")}</span>`)}
+    </span>
+    <${Badge} tone=${server.on ? "good" : ""}>${server.on ? "On" : "Off"}<//>
+  </li>`;
+  if (!member?.tools.length) {
+    return html`<${Empty} icon="wrench" title="No tool server">
+      Servers are declared in the company file. Each can then be switched on or off here.
+    <//>`;
+  }
+  const edit = member.tools.some((one) => one.switchable) &&
+    html`<${FormButton} form=${SeatForm} chart=${chart} seat=${member} label="Choose tools" />`;
+  return html`<${Section} title="Tool servers" actions=${edit}>
+    <${Rows}>${member.tools.map(row)}<//>
+  <//>`;
+}
+
+function Notes({ handle, member }) {
+  const row = ({ key, text, at }) => html`<li class="row" key=${key}>
+    <span class="grow server"><b dir="auto">${key}</b><span dir="auto">${text}</span></span>
+    <${Time} at=${at} ago />
+    <${ActButton} verb="seat.forget" args=${{ handle, key }} label="Delete" name="Delete ${key}"
+      danger confirm="Delete this note?" />
+  </li>`;
+  return html`<${Loaded} of=${useGet(pathOf(handle, "/memory"), null, { every: 15 })}>
+    ${({ rows }) => rows.length
+      ? html`<${Section} title="Notes" count=${rows.length}><${Rows}>${rows.map(row)}<//><//>`
+      : html`<${Empty} icon="brain" title="No notes">
+          ${member?.remembers
+            ? "Ask this agent in a chat to remember something."
+            : "This agent keeps no notes."}
+        <//>`}
+  <//>`;
+}
+
+/** The sections of the tab Memory. Each gets `handle`, and `member` from /company. */
+const MEMORY = [
+  Notes,
+];
+
+export function Memory(props) {
+  if (!useOperator()) return FOR_OPERATORS;
+  return MEMORY.map((Part) => html`<${Part} ...${props} />`);
+}
+
+export function Budgets({ handle, chart }) {
+  const rows = useGet("/budgets", { handle }, REFRESH).data?.rows ?? [];
+  const whose = (scope) =>
+    scope.startsWith("seat ") ? "Own" : scope.replace(/^unit /, "").replace(/^company$/, "Company");
+  const row = (budget) => html`<li class="row">
+    <b class="grow">${whose(budget.scope)}</b>
+    <span class="used">${spentOf(budget)}<${Meter} used=${budget.spent} limit=${budget.limit} /></span>
+  </li>`;
+  const edit = useOperator() && chart?.revision > 0 &&
+    html`<button type="button" onClick=${() => setQuery({ edit: "budget" })}>Change budget</button>`;
+  return html`<${Section} title="Budgets" actions=${edit}>
+    ${rows.length
+      ? html`<${Rows}>${rows.toReversed().map(row)}<//>`
+      : html`<p class="muted">No budget limits this agent.</p>`}
+  <//>`;
+}
