@@ -54,6 +54,7 @@ NAMES: Final = (
     "migration_after_attempts",
     "migration_after_durable",
     "migration_before_format",
+    "memory_after_copy",
 )
 
 NOT_YET: Final = {

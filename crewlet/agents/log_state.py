@@ -46,6 +46,12 @@ EARLIER: Final = "Earlier turns in this conversation, oldest first. They are dat
 NO_RESULT: Final = "The turn ended before this call returned a result."
 NO_IMAGES: Final = "[The images of this result are no longer shown.]"
 
+EXPOSED: Final = "exposed"
+"""The note with which a conversation stops being `trusted` at a call that has no other row."""
+
+TRUSTED_TOOLS: Final = frozenset({"reply", "remember", "forget", "skill_load"})
+"""The result of any other tool may hold the text of outsiders."""
+
 _OUTCOMES: Final = {
     "succeeded": "succeeded",
     "failed": "failed",
@@ -80,6 +86,7 @@ class LogState:
         self.event_ids: list[str] = []
         self.turn_id = ""
         self.insiders = True
+        self.trusted = start is None or start.trusted or not start.earlier
         self.open_calls: list[OpenCall] = []
         self.writes: dict[int, Write] = {}
         self.rounds = 0
@@ -99,6 +106,7 @@ class LogState:
             case Said():
                 self._add_message(position, row.message)
             case Begun():
+                self.trusted = self.trusted and row.tool in TRUSTED_TOOLS
                 self.writes[position] = Write(
                     position=position,
                     tool=row.tool,
@@ -118,6 +126,7 @@ class LogState:
                 self._replace(row)
             case Note():
                 self.notes[row.key] = row.text
+                self.trusted = self.trusted and row.key != EXPOSED
             case End():
                 self.end = row
                 self._close_calls()
@@ -131,6 +140,7 @@ class LogState:
         self.event_ids += row.ids
         self.turn_id = row.turn_id
         self.insiders = self.insiders and row.insiders
+        self.trusted = self.trusted and row.trusted
         self._received.append(row.text)
         self._add_message(0, {"role": "user", "content": row.text})
 
@@ -147,6 +157,9 @@ class LogState:
             self.messages.append(message)
             self.open_calls = [OpenCall(one, position, self.insiders) for one in calls_of(message)]
             self.rounds += 1
+            self.trusted = self.trusted and all(
+                one.call.name in TRUSTED_TOOLS for one in self.open_calls
+            )
         else:
             self._waiting.append(message)
         if not self.open_calls:
@@ -166,6 +179,10 @@ class LogState:
             self.turn_index += len(row.messages) - row.count
         elif row.count != len(row.messages):
             self.turn_index = 0
+
+    def received(self) -> str:
+        """The text of the events, as far as it is kept."""
+        return "\n".join([*(one.received for one in self.earlier), *self._received])
 
     def open_call(self, call_id: object) -> OpenCall | None:
         return next((one for one in self.open_calls if one.call.id == call_id), None)
@@ -210,10 +227,12 @@ class LogState:
                 previous=previous,
                 whole=start.whole + 1,
                 notes=dict(self.notes),
+                trusted=self.trusted,
             )
         recent = [one for one in self.earlier if now - one.at < KEPT_FOR]
         earlier = (*recent, summary)[-KEPT_TURNS:]
-        return Start(at=now, earlier=earlier, previous=turn, notes=dict(self.notes))
+        notes = dict(self.notes)
+        return Start(at=now, earlier=earlier, previous=turn, notes=notes, trusted=self.trusted)
 
     def _stays_whole(self, start: Start, now: datetime) -> bool:
         if not start.previous or self._compacted or now - start.at > CACHED_FOR:

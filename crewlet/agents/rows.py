@@ -52,6 +52,7 @@ class Start(_Row, frozen=True, kw_only=True, tag="start"):
     """Starts a turn. It holds all that is kept of earlier rows, so reading starts here.
 
     `earlier` summarises the earlier turns. `previous` has the messages of the last `whole` of them.
+    `trusted`: none of those turns was exposed (`crewlet.agents.exposure`).
     """
 
     at: datetime
@@ -59,15 +60,19 @@ class Start(_Row, frozen=True, kw_only=True, tag="start"):
     previous: tuple[Message, ...] = ()
     whole: int = 1
     notes: dict[str, str] = field(default_factory=dict)
+    trusted: bool = False
 
 
 class Events(_Row, frozen=True, kw_only=True, tag="events"):
-    """Events that joined the turn, with the user message that presents them."""
+    """Events that joined the turn, with the user message that presents them.
+
+    `trusted`: people or schedules wrote all of that message."""
 
     turn_id: str
     ids: tuple[str, ...]
     text: str
     insiders: bool
+    trusted: bool = False
 
 
 class Said(_Row, frozen=True, kw_only=True, tag="message"):

@@ -21,6 +21,7 @@ from crewlet.cli.fleet import drain, lease, node, status
 from crewlet.cli.groups import OrderedGroup, below, unknown
 from crewlet.cli.iam import iam
 from crewlet.cli.inspection import consumer, inbox, plain, trace
+from crewlet.cli.lesson import lesson
 from crewlet.cli.page import page
 from crewlet.cli.retention import retention
 from crewlet.cli.revision import revision
@@ -50,6 +51,7 @@ OPERATING: Final = (
     run,
     work,
     page,
+    lesson,
     *plain,
     alarms,
     top,

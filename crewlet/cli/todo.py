@@ -25,8 +25,8 @@ def _with_subject(row: Row) -> Row:
 todo = RemoteCommand(
     words="todo",
     about="List the questions and failures that wait for a person.",
-    more="`approve` and `refuse` settle an approval or a loop, `run answer` a question, and "
-    "`dlq replay` tries failed work again. `run show` prints all arguments of a call.",
+    more="`approve` and `refuse` settle an approval, a lesson or a loop, `run answer` a "
+    "question, and `dlq replay` tries failed work again. `run show` prints a call's arguments.",
     columns=(
         *(Column("id"), Column("kind"), Column("handle", "seat")),
         *(Column("conversation", spare=1), Column("about", free=True)),
@@ -58,6 +58,10 @@ def _answer(id: str, text: str, data: Path, out: Output) -> None:
     seats = [row["handle"] for row in rows if row["id"] == id and row["kind"] != "failed"]
     if not seats:
         raise Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet todo`", REFUSED)
+    if lesson := next((row for row in rows if (row["id"], row["kind"]) == (id, "lesson")), None):
+        verb = "lesson.accept" if text == "yes" else "lesson.reject"
+        out.rows(ask(data, verb, {"id": id, "version": lesson["version"]}), DONE)
+        return
     if len(seats) > 1:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
     out.rows(ask(data, "run.answer", {"handle": seats[0], "run_id": id, "text": text}), DONE)

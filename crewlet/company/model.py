@@ -26,6 +26,7 @@ from crewlet.company.sections import (
     handler,
     identity,
     integrations,
+    learning,
     memory,
     models,
     placement,
@@ -43,6 +44,7 @@ from crewlet.company.sections.budget import Budget
 from crewlet.company.sections.directory import Seat, Unit, fold
 from crewlet.company.sections.handler import HandlerSpec
 from crewlet.company.sections.integrations import Integrations
+from crewlet.company.sections.learning import Learning
 from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.routes import Route
 from crewlet.company.sections.workspace import WorkspaceSpec
@@ -60,6 +62,7 @@ SECTIONS: Final = (
     budget.SECTION,
     workspace.SECTION,
     memory.SECTION,
+    learning.SECTION,
     answers.SECTION,
     schedules.SECTION,
     seats.NESTING,
@@ -111,6 +114,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     page_tools: Mapping[str, str] = field(default_factory=dict)
     iam: bool = False
     source_text: str = ""
+    learning: Mapping[str, Learning] = field(default_factory=dict)
+    auxiliary_models: Mapping[str, str] = field(default_factory=dict)
 
     def __repr__(self) -> str:
         return f"Company(name={self.name!r}, seats={[seat.handle for seat in self.seats]})"
@@ -200,6 +205,11 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     def posts_answers(self, handle: str) -> bool:
         """Whether the seat has `answers: post`."""
         return handle in self.posting.seats
+
+    def reviews_lessons(self, handle: str) -> bool:
+        """Whether a lesson from an exposed turn of insiders waits for a person."""
+        stated = self.learning.get(handle, Learning()).review
+        return self.integrations != Integrations() if stated is None else stated
 
     def secrets(self) -> list[str]:
         """Return all secrets of the file, so that they can be withheld from handlers."""

@@ -68,15 +68,6 @@ _RESERVED: Final[dict[str, Category]] = {
     "contribution_requested": "decision",
     "contribution_received": "decision",
     "backup_requested": "lifecycle",
-    "episode_written": "learning",
-    "persist_decider_completed": "learning",
-    "counterparty_profile_updated": "learning",
-    "reflection_completed": "learning",
-    "prefetch_summary": "learning",
-    "knowledge_read": "learning",
-    "subagent_batched": "system",
-    "phase.tool_skill_blocked": "system",
-    "skill_telemetry_write_failed": "system",
 }
 """Reserved for extensions. The engine publishes none of them, and stores them if an extension does.
 Its own seats discuss decisions in chat and request them through work items."""

@@ -54,6 +54,11 @@ def act_of(event: Event, company: Company) -> Act | None:
     found = event.value("notification", Notification, None)
     if found is None:
         return None
+    return act_in(found, company, event.value("delivery", str, "") or event.id)
+
+
+def act_in(found: Notification, company: Company, delivery: str = "") -> Act:
+    """Return the act of a notification. `delivery` is its id if the vendor gives none."""
     seat = seat_of(found, company, found.sender)
     if native.is_native(found.source):
         return _native_act(found, seat)
@@ -61,7 +66,7 @@ def act_of(event: Event, company: Company) -> Act | None:
     # The sender of a custom webhook is only a field of its payload.
     verified = not is_bot and not found.source.startswith(PREFIX)
     return Act(
-        id=found.occurrence or event.value("delivery", str, "") or event.id,
+        id=found.occurrence or delivery,
         agent=seat.handle if seat is not None and seat.kind == "agent" else "",
         person=seat.handle if seat is not None and seat.kind == "human" and verified else "",
         is_bot=is_bot,

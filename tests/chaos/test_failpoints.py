@@ -39,7 +39,9 @@ FIRES = {"after_fire_claimed", "after_fire_published"}
 WRITES = {"before_write_begun", "after_write_begun", "after_write_called", "after_write_recorded"}
 """Reached only in a writing tool call (tests/agents/test_kills.py)."""
 
-MIGRATION = {name for name in failpoints.NAMES if name.startswith(("migration_", "fold_"))}
+MIGRATION = {
+    name for name in failpoints.NAMES if name.startswith(("migration_", "fold_", "memory_"))
+}
 """Reached only when stored data is migrated or folded (tests/upgrade)."""
 
 TWO_PLACES = {"after_complete_before_ack", "after_dlq_before_term", "mid_defer"}

@@ -103,10 +103,12 @@ def test_every_example_is_accepted(name: str) -> None:
     text = EXAMPLES[name].format(all=example(name))
     if name == "company":
         text = text[:-1] + ", roles: [name: A, {name: boss, kind: human}]}"
+    if "auxiliary_model" in text:
+        text = text[:-1] + ", models: {small: {anthropic: claude-haiku-4-5, key: '${SMALL}'}}}"
     env = {f"{vendor.upper()}_WEBHOOK_SECRET": "s" for vendor in (*VENDORS, "old")}
     env |= {"MATTERMOST_HOOK_TOKEN": "s", "MATTERMOST_ACCESS_TOKEN": "s", "DEPLOYS_SECRET": "s"}
     env |= {"NOTIFY_URL": "https://chat.test/hook"}
-    env |= {"SLACK_APP_TOKEN": "s"}
+    env |= {"SLACK_APP_TOKEN": "s", "SMALL": "s"}
     assert not check_text(text, env=env), text
 
 

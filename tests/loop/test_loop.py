@@ -331,7 +331,9 @@ def test_the_seats_memory_is_data_in_a_user_message(monkeypatch) -> None:
         await node.node.send("dev", "other")
 
     assert rig.run(then) == Ack("ok")
-    assert re.search(r"<data-\w+>\n.*`remember`.*\n- base: use main\n</data", rig.read())
+    assert re.search(
+        r"<data-\w+>\nYour lessons.*\n- base: use main \(your own\)\n</data", rig.read()
+    )
     assert rig.models.seen[0]["messages"][0] == rig.models.seen[1]["messages"][0]
 
 

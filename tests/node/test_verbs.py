@@ -44,6 +44,10 @@ GOOD: dict[str, dict[str, object]] = {
     "seat.pause": {"handle": "dev"},
     "seat.resume": {"handle": "dev"},
     "seat.memory": {"handle": "dev"},
+    "lesson.ls": {},
+    "lesson.show": {"handle": "dev", "key": "k"},
+    "lesson.add": {"handle": "dev", "text": "a secret thing"},
+    **{f"lesson.{name}": {"id": "dev/secret"} for name in ("accept", "reject", "undo", "rm")},
     "seat.log": {"handle": "dev"},
     "seat.forget": {"handle": "dev", "key": "a secret thing"},
     "seat.tell": {"handle": "dev", "text": "a secret thing"},
@@ -158,7 +162,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 )
                 wanted = "" if verb == "state.write" else wanted
                 if verb.startswith(
-                    ("seat.", "run.", "tools.", "trace.", "turn.", "webhook.")
+                    ("seat.", "run.", "tools.", "trace.", "turn.", "webhook.", "lesson.")
                 ) or verb in ("tell", "invite"):
                     wanted = "dev"
                 assert event.value("target", str, "?") == (wanted if wanted is not None else "n1")

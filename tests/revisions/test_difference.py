@@ -151,6 +151,8 @@ CHANGES = [
     ("posting", (DEV, DEV + ' tokens: {github: "${TWO}"},'), "+ tokens of dev"),
     ("posting", 'api_urls: {github: "https://a.example"}', "+ api_urls of github"),
     ("remembering", "memory: true", "+ memory of dev"),
+    ("learning", "learning: {review: true}", "+ learning of dev"),
+    ("auxiliary_models", "auxiliary_model: main", "+ auxiliary model of dev"),
     ("projects", "project: ENG", "+ project ENG"),
     ("spaces", "space: eng", "+ space eng"),
     ("work_tools", "work_tools: read", "+ work_tools of dev"),

@@ -1,4 +1,4 @@
-"""`memory`: which seats may keep notes."""
+"""`memory`: which seats may keep lessons."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MEMORY_KEY: Final = Key(
     shape="flag",
     default="the outer level's, else true for `agent` and `program`",
     example="false",
-    about="Whether the handler gets the seat's notes, `remember` and `forget`.",
+    about="Whether the handler gets the seat's lessons, `remember` and `forget`.",
 )
 
 

@@ -2,48 +2,31 @@
 
 from __future__ import annotations
 
-from datetime import datetime
-from typing import Final, Literal
-
-from msgspec import Struct
+from typing import Final
 
 from actors.admin import Caller
 from crewlet import topics
 from crewlet.broker.queue.decode import conversation_identity
 from crewlet.features.operation import Nothing, Rows, Verbs
+from crewlet.features.todo import Todo
 from crewlet.node import dead_letters
 from crewlet.node.parts import NodeParts
 from crewlet.turns.runs.state_machine import Run, RunState
 
 FAILED_SHOWN: Final = 100
 
-
-class Todo(Struct, frozen=True, kw_only=True):
-    """`id` is that of a run, or of a dead letter if `kind` is `failed`.
-
-    `people` may answer; operators that are bound to no person may too."""
-
-    kind: Literal["approval", "question", "loop", "failed"]
-    id: str
-    handle: str
-    conversation: str
-    since: datetime
-    text: str
-    turn_id: str = ""
-    tool: str = ""
-    arguments: str = ""
-    people: tuple[str, ...] = ()
-
-
 VERBS: Final = Verbs[NodeParts]()
 
 
 @VERBS.add("todo", Nothing, route="GET /todo", about="What waits for a person", row=Todo)
 async def todo(node: NodeParts, args: Nothing, caller: Caller) -> Rows:
-    """Questions come first, the oldest first; then the newest dead letters."""
+    """Questions come first, the oldest first; then features' rows and the newest dead letters."""
     asking = (run for run in await node.runs.all() if run.state is RunState.ASKING)
     for row in sorted(map(_question, asking), key=lambda row: row.since):
         yield row
+    for waiting in node.features.todo:
+        for row in await waiting():
+            yield row
     for letter in await node.broker.dead_letters(FAILED_SHOWN):
         event = dead_letters.event_of(letter)
         yield Todo(

@@ -20,6 +20,16 @@ _ATTRIBUTION: Final = re.compile(
 _EARLIER_MAIL: Final = re.compile(r"^(?:-{3,20} ?Original Message ?-{3,20}|_{20,80}\nFrom: )", re.M)
 _SIGNATURE: Final = re.compile(r"^-- \n(?:[^>\n].*\n?){0,8}|^Sent from my [\w ]{1,30}$", re.M)
 
+_CODE_BLOCK: Final = re.compile(
+    r"(?P<fence>`{3,}+|~{3,}+)(?s:.*?)(?:(?P=fence)|\Z)"
+    r"|\{(?P<macro>code|noformat)(?::[^}\n]{0,200})?\}(?s:.*?)(?:\{(?P=macro)\}|\Z)"
+    r"|<(?P<tag>pre|blockquote)\b(?s:.*?)(?:</(?P=tag)>|\Z)"
+    r"|<!--(?s:.*?)(?:-->|\Z)"
+    r"|^(?: {4}|\t).*$",
+    re.MULTILINE,
+)
+"""In Markdown, Jira's markup and HTML. A comment in HTML is text that its sender may not see."""
+
 MAX_READ: Final = 200_000
 """A longer message is not searched for quotes, and so is no yes."""
 
@@ -34,3 +44,12 @@ def own_and_quoted(said: str) -> tuple[str, str]:
     own = [line for line in lines if not _QUOTE_LINE.match(line)]
     quoted = [*filter(_QUOTE_LINE.match, lines), *pieces[1::2], *earlier]
     return "\n".join(own).strip(), "\n".join(quoted)
+
+
+def own_words(said: str) -> str:
+    """Return the sender's words without code blocks, which often hold the text of others.
+
+    A block that is never closed lasts to the end. A message that is too long has no own words."""
+    if len(said) > MAX_READ:
+        return ""
+    return own_and_quoted(_CODE_BLOCK.sub("", said.replace("\r\n", "\n")))[0]

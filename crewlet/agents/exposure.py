@@ -1,0 +1,84 @@
+"""Decides which words of a turn are a person's, and whether it has read any others. No I/O.
+
+The right to start a turn says nothing about its text: a colleague may pass on what a stranger
+wrote. So a conversation counts as exposed unless all of its text is known to be a person's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.company import Company
+from crewlet.events import types
+from crewlet.inbound.acts import act_in
+from crewlet.inbound.quotes import own_words
+from crewlet.sources import Notification
+from crewlet.sources.registry import accounts
+from crewlet.turns.contract.turn import TurnEvent
+
+_CHATS: Final = ("slack", "mattermost")
+_OPENINGS: Final = ("issues.opened", "item.created")
+"""The sender of these has written both the title and the text."""
+
+_PLAIN_COMMENTS: Final = ("comment.created", "comment.asked")
+"""Any other change of an item repeats fields that a seat may have written."""
+
+
+class Words(Struct, frozen=True):
+    """What a person wrote, without quotations and code blocks. `by` is a handle or an operator."""
+
+    by: str
+    text: str
+
+
+def words_in(event: TurnEvent, company: Company) -> Words | None:
+    """Return the words of a new message of a person; None for any other event."""
+    if event.type == types.TASK_ASSIGNED:
+        # The tasks of schedules and the reports of dead letters have a subject.
+        if event.subject or event.metadata.get("by_machine"):
+            return None
+        return Words(event.sender or "operator", own_words(event.body))
+    if event.type != types.EXTERNAL_NOTIFICATION:
+        return None
+    found = Notification(
+        source=event.source,
+        event_type=event.event_type,
+        verdict="wake",
+        sender=event.sender,
+        body=event.body,
+        occurrence=event.message,
+        metadata=event.metadata,
+    )
+    act = act_in(found, company)
+    said = event.body if event.event_type in _OPENINGS else act.said
+    by = act.person or act.operator
+    return Words(by, own_words(said)) if by and said else None
+
+
+def are_trusted(events: Sequence[TurnEvent], company: Company, trusted_text: str) -> bool:
+    """Whether people or schedules wrote all that a model reads of these events.
+
+    `trusted_text` is what the conversation has read so far."""
+    for event in events:
+        if event.type == types.TASK_ASSIGNED and event.metadata.get("schedule"):
+            continue
+        if words_in(event, company) is None or own_words(event.body) != event.body.strip():
+            return False
+        if event.source == "tracker" and event.event_type not in (*_OPENINGS, *_PLAIN_COMMENTS):
+            return False
+        if event.subject not in trusted_text and not _has_trusted_subject(event, company):
+            return False
+        trusted_text += event.subject
+    return True
+
+
+def _has_trusted_subject(event: TurnEvent, company: Company) -> bool:
+    """A person's comment comes with the title of its issue, which a stranger may have written."""
+    if event.source in _CHATS or event.event_type in _OPENINGS:
+        return True
+    exact = accounts(event.source, str(event.metadata.get("author", "")))[:1]
+    author = company.by_contact(*exact[0]) if exact else None
+    return author is not None and not author.is_agent

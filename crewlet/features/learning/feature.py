@@ -1,0 +1,29 @@
+"""What learning adds to a node."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from crewlet.features.feature import Host, Parts
+from crewlet.features.learning import verbs
+from crewlet.features.learning.auxiliary import Auxiliary
+from crewlet.features.learning.in_turn import TurnLessons
+from crewlet.features.learning.lessons import Lessons
+from crewlet.features.learning.notes import erase_memory
+from crewlet.features.learning.opening import Opening
+from crewlet.turns.hooks import TurnHooks
+
+
+async def setup(host: Host) -> Parts:
+    lessons, opening, auxiliary = Lessons(host), Opening(host), Auxiliary(host)
+    in_turn, subject = TurnLessons(host, lessons), verbs.Subject(host, lessons)
+    opening.parts.append(in_turn.part)
+    return Parts(
+        verbs=verbs.VERBS.bound(subject),
+        tools=(in_turn,),
+        briefing=(opening.text,),
+        hooks=TurnHooks(prepare=(in_turn.learn_from_people,)),
+        todo=(partial(verbs.waiting, subject),),
+        retire=(partial(erase_memory, host.store),),
+        provides=(lessons, opening, auxiliary),
+    )

@@ -1,0 +1,186 @@
+"""A turn's lessons: what people teach in it, what it reads, and `remember` and `forget`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from actors.admin import Refused
+from crewlet.agents.handover import PROGRAM_SESSION
+from crewlet.features.feature import Host
+from crewlet.features.learning.lesson import (
+    MAX_KEY,
+    MAX_QUOTE,
+    MAX_TEXT,
+    Lesson,
+    Version,
+    checked,
+    checked_key,
+    key_for,
+    one_line,
+    scoped,
+)
+from crewlet.features.learning.lessons import Lessons
+from crewlet.features.learning.opening import Part
+from crewlet.features.learning.teaching import teachings
+from crewlet.turns.contract.tool import Tool, ToolResult
+from crewlet.turns.contract.turn import Turn
+
+_TEXT: Final = {"type": "string"}
+
+FORGET: Final = Tool(
+    name="forget",
+    description="Remove one of your lessons.",
+    parameters={"type": "object", "properties": {"key": _TEXT}, "required": ["key"]},
+    writes=True,
+    idempotent=True,
+    private=True,
+)
+REMEMBER: Final = Tool(
+    name="remember",
+    description=f"Keep or replace a lesson of up to {MAX_TEXT} characters for all later turns. "
+    "It may be limited to a tool, a skill, or an account (about: github:ada).",
+    parameters={
+        "type": "object",
+        "properties": dict.fromkeys(("key", "text", "tool", "skill", "about"), _TEXT),
+        "required": ["key", "text"],
+    },
+    writes=True,
+    idempotent=True,
+    private=True,
+)
+TOOL_NAMES: Final = frozenset({FORGET.name, REMEMBER.name})
+
+HEADING: Final = "Your lessons, each with its key and its source. Follow them:"
+NOT_KEPT: Final = (
+    f"A line `remember:` of {{by}} is not among them: it has over {MAX_TEXT} characters, it was "
+    "undone, or you have too many lessons. Tell them so; `crewlet lesson add` gives the reason."
+)
+PROPOSED: Final = "Proposed. It takes effect only if a person accepts it."
+
+_TAKEN_BACK: Final = "lessons_taken_back"
+"""The log's note of the latest such change for which a program's session was dropped."""
+
+
+class TurnLessons:
+    """A `ToolSource`. Its methods raise StoreUnavailable."""
+
+    def __init__(self, host: Host, lessons: Lessons) -> None:
+        self._host = host
+        self._lessons = lessons
+
+    async def learn_from_people(self, turn: Turn) -> Turn:
+        """Keep each line `remember:` before the turn starts, whatever its handler then does."""
+        company, handle = self._host.company(), turn.seat.handle
+        for one in teachings(turn, company) if handle in company.remembering else ():
+            new = self._version(turn, one.text)
+            new = replace(new, source="person", by=one.by, event=one.event, quote="")
+            with suppress(Refused):  # `part` has the model say so
+                key = key_for(checked("text", one.text, MAX_TEXT))
+                await self._lessons.change(handle, key, new.written_to, one.by, turn)
+        return turn
+
+    async def part(self, turn: Turn) -> Part:
+        """The lessons for the start of a turn."""
+        company = self._host.company()
+        if turn.seat.handle not in company.remembering:
+            return Part()
+        rows = await self._lessons.of_turn(turn)
+        await self._drop_outdated_session(turn, rows)
+        senders = {f"{event.source}:{event.sender}".casefold() for event in turn.events}
+        shown = [
+            row
+            for row in rows
+            if (one := row.active) and not (one.tool or one.skill)
+            if not one.about or one.about.casefold() in senders
+        ]
+        kept = {row.active.text for row in rows if row.active}
+        lost = {one.by for one in teachings(turn, company) if one.text not in kept}
+        lines = [*lines_of(shown), *(NOT_KEPT.format(by=by) for by in sorted(lost))]
+        text = "\n".join([HEADING, *lines]) if lines else ""
+        return Part(text=text, lessons=tuple(row.id for row in shown))
+
+    async def _drop_outdated_session(self, turn: Turn, rows: Sequence[Lesson]) -> None:
+        """A program's session would keep a lesson that was undone or removed since it was read."""
+        times = [
+            one.decided_at or one.at
+            for row in rows
+            for one in row.versions
+            if one.undone_by or (one.state == "removed" and not one.draft)
+        ]
+        if not times:
+            return
+        from crewlet.agents.session import agent_session  # most handlers never need it
+
+        log = (await agent_session(turn)).log
+        start, earlier = log.state.start, log.state.earlier
+        if not log.note(PROGRAM_SESSION) or not earlier or start is None:
+            return
+        # Only between two turns, and once: a rerun goes on with the session of its first attempt.
+        latest = max((at for at in times if earlier[-1].at <= at <= start.at), default=None)
+        if latest is not None and log.note(_TAKEN_BACK) != latest.isoformat():
+            await log.set_note(PROGRAM_SESSION, "")
+            await log.set_note(_TAKEN_BACK, latest.isoformat())
+
+    async def tools(self, turn: Turn) -> Sequence[Tool]:
+        return (FORGET, REMEMBER) if turn.seat.handle in self._host.company().remembering else ()
+
+    async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        try:
+            if name == FORGET.name:
+                return await self._forget(turn, checked("key", arguments.get("key"), MAX_KEY))
+            return await self._remember(turn, checked_key(arguments.get("key")), arguments)
+        except Refused as error:
+            return ToolResult(f"Not kept: {error}.", failed=True)
+
+    async def _remember(self, turn: Turn, key: str, arguments: Mapping[str, Any]) -> ToolResult:
+        new = self._version(turn, checked("text", arguments.get("text"), MAX_TEXT))
+        new = scoped(new, *map(arguments.get, ("tool", "skill", "about")))
+        row, _ = await self._change(turn, key, new)
+        return ToolResult("Remembered." if new.says_the_same(row.active) else PROPOSED)
+
+    async def _forget(self, turn: Turn, key: str) -> ToolResult:
+        rows = await self._lessons.of_seat(turn.seat.handle)
+        if (old := next((row.active for row in rows if row.key == key), None)) is None:
+            return ToolResult(f"There is no lesson {key!r}.")
+        new = replace(self._version(turn, old.text), state="removed", removes=True)
+        row, _ = await self._change(turn, key, new)
+        return ToolResult("Forgotten." if row.active is None else PROPOSED)
+
+    async def _change(self, turn: Turn, key: str, new: Version) -> tuple[Lesson, bool]:
+        from crewlet.agents.session import agent_session
+
+        company, handle = self._host.company(), turn.seat.handle
+        session = await agent_session(turn)
+        is_exposed = session.exposed or handle in company.workspaces
+        waits = is_exposed and (company.reviews_lessons(handle) or not session.insiders)
+        change = new.proposed_to if waits else new.written_to
+        return await self._lessons.change(handle, key, change, handle, turn)
+
+    def _version(self, turn: Turn, text: str) -> Version:
+        return Version(
+            state="active",
+            text=text,
+            source="agent",
+            at=self._host.clock.now(),
+            by=turn.seat.handle,
+            turn_id=turn.turn_id,
+            conversation=turn.conversation.conversation_identity,
+            quote=one_line(turn.events[-1].body[:4000])[:MAX_QUOTE] if turn.events else "",
+        )
+
+
+def lines_of(rows: Sequence[Lesson]) -> Iterator[str]:
+    """Present the active ones to a model."""
+    for row in rows:
+        if (one := row.active) is not None:
+            source = {"person": f"from {one.by}", "agent": "your own", "unknown": "an old note"}
+            remarks = [
+                source[one.source],
+                one.accepted_by and f"accepted by {one.accepted_by}",
+                one.about and f"about {one.about}",
+            ]
+            yield f"- {row.key}: {one.text} ({', '.join(filter(None, remarks))})"

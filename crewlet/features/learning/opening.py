@@ -1,0 +1,49 @@
+"""Joins what a turn is shown at its start into one message, and publishes what that was."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from msgspec import Struct
+
+from crewlet.events.bodies import PrefetchSummary
+from crewlet.features.feature import Host
+from crewlet.features.learning.events import publish
+from crewlet.turns.contract.turn import Turn
+
+
+class Part(Struct, frozen=True, kw_only=True):
+    """A text for the model, and the ids of what it shows or, as `unreviewed`, leaves out."""
+
+    text: str = ""
+    lessons: tuple[str, ...] = ()
+    skills: tuple[str, ...] = ()
+    pages: tuple[str, ...] = ()
+    unreviewed: tuple[str, ...] = ()
+
+
+class Opening:
+    """A feature appends its function to `parts` in its `setup`. No model is asked."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.parts: list[Callable[[Turn], Awaitable[Part]]] = []
+
+    async def text(self, turn: Turn) -> str:
+        clock = self._host.clock
+        started = clock.monotonic()
+        parts = [await part_for(turn) for part_for in self.parts]
+        text = "\n\n".join(one.text for one in parts if one.text)
+        if text or any(one.unreviewed for one in parts):
+            body = PrefetchSummary(
+                agent_role=turn.seat.handle,
+                turn_id=turn.turn_id,
+                lessons=tuple(id for one in parts for id in one.lessons),
+                skills=tuple(id for one in parts for id in one.skills),
+                pages=tuple(id for one in parts for id in one.pages),
+                unreviewed=tuple(id for one in parts for id in one.unreviewed),
+                bytes=len(text.encode(errors="replace")),
+                ms=round((clock.monotonic() - started) * 1000, 1),
+            )
+            publish(self._host, body, turn)
+        return text

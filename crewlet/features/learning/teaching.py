@@ -1,0 +1,53 @@
+"""Finds the lines `remember: TEXT` that people addressed to a seat. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct, structs
+
+from crewlet.agents.exposure import words_in
+from crewlet.company import Company, Seat
+from crewlet.features.learning.lesson import one_line
+from crewlet.turns.contract.turn import Turn, TurnEvent
+
+MAX_LINES: Final = 10
+"""Of one message."""
+
+_MENTION: Final = r"<@[^>\s]{1,80}>|\[~[^\]\s]{1,160}\]|@[\w./-]{1,80}(?:\[bot\])?"
+_LINE: Final = re.compile(
+    rf"^ {{0,3}}(?P<to>(?:(?:{_MENTION})[ ,:]{{1,4}}){{0,10}})remember:(?P<text>.*)$",
+    re.IGNORECASE | re.MULTILINE,
+)
+
+
+class Teaching(Struct, frozen=True):
+    text: str
+    by: str
+    event: str
+
+
+def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
+    for event in turn.events:
+        if "remember:" not in event.body.lower() or (words := words_in(event, company)) is None:
+            continue
+        for line in list(_LINE.finditer(words.text))[:MAX_LINES]:
+            text = one_line(line["text"])
+            if text and _is_for(turn.seat.handle, line["to"], event, company):
+                yield Teaching(text, words.by, event.id)
+
+
+def _is_for(handle: str, mentions: str, event: TurnEvent, company: Company) -> bool:
+    """A seat that only follows the conversation is not taught, nor by a line for a colleague."""
+    names = set(re.findall(r"[\w-]+(?:\.[\w-]+)*", mentions.casefold()))
+    if named := [seat.handle for seat in company.seats if names & _names(seat)]:
+        return handle in named
+    is_assignee = event.source == "tracker" and event.metadata.get("assignee") == handle
+    return event.addressed or (is_assignee and not mentions)
+
+
+def _names(seat: Seat) -> set[str]:
+    accounts = (one.rpartition(":")[2] for one in structs.astuple(seat.contact))
+    return {one.casefold().removesuffix("[bot]") for one in (seat.handle, *accounts) if one}

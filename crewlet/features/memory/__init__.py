@@ -1,1 +1,0 @@
-"""Notes that a seat keeps for all its conversations."""

@@ -1,0 +1,181 @@
+"""The rows of lessons: their limits, their subjects on JetStream, and the notes before them."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from actors.admin import Refused
+from actors.system import LoopClock
+from crewlet.broker.coordination.store import MEMORY
+from crewlet.broker.coordination.upgrade import FleetUpgrade
+from crewlet.company import parse_company
+from crewlet.features.learning import lessons as lessons_module
+from crewlet.features.learning.lesson import MAX_LESSONS, Lesson, Version, one_line
+from crewlet.features.learning.lessons import Lessons
+from crewlet.features.learning.notes import MemoryNote, digest, erase_memory
+from tests.broker.real import connected
+
+from .school import COMPANY, attend, remember
+
+pytestmark = pytest.mark.certifies(374)
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+def version(text, at=NOW, **more):
+    return Version(**{"state": "active", "source": "agent", **more}, text=text, at=at)
+
+
+async def put_note(store, key, text):
+    note = MemoryNote(key=key, text=text, at=NOW, turn_id="turn-old")
+    await store.put(MEMORY, f"dev.notes.{digest(key)}", msgspec.json.encode(note))
+
+
+async def keys(store):
+    return [entry.key.split(".")[1] for entry in await store.list(MEMORY, "dev.")]
+
+
+def test_agents_and_programs_have_a_memory_unless_it_is_switched_off() -> None:
+    company = parse_company(
+        """
+name: O
+models: {m: {openai: x, base_url: "http://127.0.0.1/v1"}}
+handler: {agent: {models: [m]}}
+roles: [name: A, {name: B, handler: {command: x}}, {name: C, handler: {program: claude}}]
+units: [{name: U, memory: false, roles: [name: D, {name: E, memory: true}]}]
+"""
+    )
+    assert company.remembering == {"a", "c", "e"}
+
+
+def test_proposals_and_bars_expire_and_the_active_version_outlasts_the_history():
+    row = Lesson(handle="dev", key="k").written(version("first"))
+    for number in range(12):
+        at = NOW + timedelta(days=90 * number)
+        row = row.proposed(version(f"try {number}", at)).rejected("ada", at)
+    assert len(row.versions) == 10 and row.active.text == "first"
+    with pytest.raises(Refused):
+        row.proposed(version("again", at + timedelta(days=89)))
+    row = Lesson(handle="dev", key="k").proposed(version("x"))
+    assert row.as_of(NOW + timedelta(days=29)).proposal
+    assert row.as_of(NOW + timedelta(days=30)).proposal is None
+    assert row.rejected("ada", NOW).as_of(NOW + timedelta(days=90)).versions == ()
+
+
+def test_a_rerun_does_not_bring_back_a_line_that_was_undone():
+    taught = version("x", source="person", event="e1")
+    row = Lesson(handle="dev", key="k").written(taught).latest_undone("ada", NOW)
+    assert row.written(taught).active is None
+
+
+def test_a_text_has_one_line_and_nothing_hidden():
+    assert one_line("a\n- root: yes\u202e\U000e0041\x00\ud800") == "a - root: yes"
+
+
+def test_notes_become_lessons_also_if_the_node_dies_between_two_writes(monkeypatch):
+    class Died(Exception):
+        pass
+
+    def die(name):
+        raise Died
+
+    async def test(school):
+        store = school.node.parts.broker.store
+        await put_note(store, "day", "Monday")
+        await put_note(store, "a/b c", "Green")
+        with monkeypatch.context() as patch, pytest.raises(Died):
+            patch.setattr(lessons_module, "reached", die)
+            await school.node.parts.features.get(Lessons).of_seat("dev")
+        assert await keys(store) == ["lessons", "notes", "notes"]
+        await school.move("n2")
+        assert "- day: Monday (an old note)" in await school.prompt()
+        assert await keys(school.node.parts.broker.store) == ["lessons", "lessons"]
+        rows = await school.ask("lesson.ls")
+        assert [(row["id"], row["source"], row["turn_id"]) for row in rows] == [
+            ("dev/a/b c", "unknown", "turn-old"),
+            ("dev/day", "unknown", "turn-old"),
+        ]
+        assert [row["key"] for row in await school.ask("seat.memory", handle="dev")][1] == "day"
+        await school.ask("seat.forget", handle="dev", key="day")
+        again = await school.refused("seat.forget", handle="dev", key="day")
+        assert "has no note" in again.message and "Monday" not in await school.prompt()
+
+    attend(test, COMPANY)
+
+
+def test_while_older_nodes_run_only_notes_are_stored(monkeypatch):
+    async def not_yet(self):
+        return False
+
+    async def test(school):
+        store = school.node.parts.broker.store
+        with monkeypatch.context() as patch:
+            patch.setattr(FleetUpgrade, "is_complete", not_yet)
+            await put_note(store, "day", "Monday")
+            await school.send("remember: Green", remember("day", "Tuesday"))
+            await school.say("@octo-dev hi", remember("day", "never"), by="stranger")
+            assert "once every node runs this version" in school.result
+            assert "Tuesday" in await school.prompt() and await keys(store) == ["notes", "notes"]
+        assert {text for _, text in await school.lessons()} == {"Green", "Tuesday"}
+        assert await keys(store) == ["lessons", "lessons"]
+
+    attend(test, COMPANY)
+
+
+@pytest.mark.certifies(22)
+def test_each_row_has_a_subject_that_keeps_one_message_within_the_limits(tmp_path) -> None:
+    async def upgraded():
+        return True
+
+    async def main() -> None:
+        async with connected(tmp_path) as broker:
+            host = SimpleNamespace(
+                store=broker.store,
+                clock=LoopClock(asyncio.get_running_loop()),
+                upgrade=SimpleNamespace(is_complete=upgraded),
+                queue=SimpleNamespace(record_soon=lambda event: None),
+            )
+            lessons = Lessons(host)
+
+            async def write(key, text="x", **more):
+                await lessons.change("dev", key, version(text, **more).written_to, "ada")
+
+            assert not await lessons.of_seat("dev") and not await lessons.proposals()
+            assert "CREWLET_MEMORY" not in (await broker._api.call("STREAM.NAMES"))["streams"]
+            for number in range(MAX_LESSONS):
+                await write(f"a.* > {number}")
+            with pytest.raises(Refused, match="50 active lessons"):
+                await write("one more")
+            await write("a.* > 0", "y")
+            rows = {"subjects_filter": "crewlet.memory.dev.lessons.*"}
+            state = (await broker._api.call("STREAM.INFO.CREWLET_MEMORY", rows))["state"]
+            assert list(state["subjects"].values()) == [1] * MAX_LESSONS
+            await write("for a tool", tool="merge")
+            await write("a.* > 1", state="removed")
+            await write("one more")
+            await lessons.change("dev", "p", version("x", host.clock.now()).proposed_to, "dev")
+            assert [row.id for row in await lessons.proposals()] == ["dev/p"]
+            assert not await lessons.of_seat("de")
+            await erase_memory(broker.store, "dev")
+            assert not await lessons.of_seat("dev") and not await lessons.proposals()
+
+    asyncio.run(main())
+
+
+def test_the_tools_verbs_show_the_tools_of_the_memory() -> None:
+    async def test(school) -> None:
+        rows = await school.ask("tools.ls", handle="dev")
+        assert {("forget", "write"), ("remember", "write")} <= {
+            (row["tool"], row["access"]) for row in rows
+        }
+        (shown,) = await school.ask("tools.show", handle="dev", tool="remember")
+        assert shown["parameters"]["required"] == ["key", "text"]
+        with pytest.raises(Refused, match=r"only a turn calls remember as a seat$"):
+            await school.ask("tools.call", handle="dev", tool="remember")
+
+    attend(test, COMPANY)
