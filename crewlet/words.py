@@ -96,6 +96,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "record_unwritable": "history not written",
         "record_dropping": "history drops events",
         "history_partial": "history incomplete",
+        "usage_unpublished": "spend not reported",
     },
     "event": {
         "a2a_request": "question from a colleague",

@@ -36,6 +36,7 @@ from crewlet.cli.token import token
 from crewlet.cli.tools import tools
 from crewlet.cli.top import top
 from crewlet.cli.turn import turn
+from crewlet.cli.usage import usage
 from crewlet.cli.webhook import webhook
 from crewlet.cli.work import work
 from crewlet.cli.workspace import workspace
@@ -62,6 +63,7 @@ OPERATING: Final = (
     event,
     turn,
     spend,
+    usage,
     webhook,
     dlq,
     tools,

@@ -9,6 +9,7 @@ from typing import Any, Final
 import click
 
 from crewlet.cli import history
+from crewlet.cli.exits import PARTIAL, Failed
 from crewlet.cli.options import remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import Column
@@ -46,7 +47,8 @@ def spend(by: str, data: Path, out: Output, **args: Any) -> None:
         out.rows(map(_table_row, groups), (Column("key", by), *AMOUNTS, Column("usd")))
     else:
         out.one(row)
-    history.check_complete(answer["coverage"])
+    if text := history.missing(answer["coverage"]):
+        raise Failed(f"{text}. `crewlet usage` has the days of all nodes", PARTIAL)
 
 
 def _table_row(group: Mapping[str, Any]) -> bytes:

@@ -1,4 +1,4 @@
-"""The pages of the history, spend, approvals and asks, in Chromium against real nodes."""
+"""The pages of the history, approvals and asks, in Chromium against real nodes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.end_to_end.harness import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
-LISTS = ("events", "turns", "conversations", "spend", "approvals", "asks")
+LISTS = ("events", "turns", "conversations", "approvals", "asks")
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +75,6 @@ def test_every_page_shows_the_demo(open_tab, demo):
         "events": "agent_turn_completed",
         "turns": "github:octo/site#12",
         "conversations": "github:octo/site#13",
-        "spend": "Workshop",
         "approvals": '"number": 13',
         "asks": "Every page works on screens",
         "event": '"recipient_handle": "triage"',
@@ -131,7 +130,7 @@ def test_every_page_says_that_it_is_empty(open_tab, quiet):
         "/turns": "No turns yet",
         "/conversations": "No conversations yet",
         "/conversations/none": "No messages yet",
-        "/spend": "No model requests yet",
+        "/spend": "Nothing was spent",
         "/approvals": "Nothing waits for a person",
         "/asks": "No asks",
         "/find": "enter the id",

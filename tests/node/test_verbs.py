@@ -97,7 +97,7 @@ GOOD: dict[str, dict[str, object]] = {
     "why": {"handle": "dev"},
     "top": {},
     **{f"history.{name}": {"seat": "dev"} for name in ("events", "details", "series", "search")},
-    **{f"history.{name}": {"seat": "dev"} for name in ("turns", "conversations", "spend")},
+    **{f"history.{name}": {"seat": "dev"} for name in ("turns", "conversations", "spend", "usage")},
     **{f"history.{name}": {"id": "e1"} for name in ("event", "trace", "turn", "find")},
     "alarms": {},
     "alarms.local": {},

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from actors.admin import Caller, Refused
 from crewlet.features.alarms import Alarm, rules
 from crewlet.features.alarms.facts import FleetFacts, NodeFacts
+from crewlet.features.alarms.lasting import Lasting
 from crewlet.features.feature import Host, Parts
 from crewlet.features.operation import Nothing, Rows, Verbs
 from crewlet.features.peers import ask_peer
@@ -37,6 +38,7 @@ class NodeAlarms:
 
     def __init__(self, host: Host) -> None:
         self.host = host
+        self._lasting: list[Lasting] = []
         self._last: dict[str, list[Alarm]] = {}
 
     @cached_property
@@ -45,8 +47,14 @@ class NodeAlarms:
 
         return Survey(self.host)
 
+    def lasting(self, code: str, what: str, fix: str) -> Lasting:
+        """Return an alarm that a later feature raises by reporting its failures."""
+        self._lasting.append(Lasting(code, what, fix, self.host.clock))
+        return self._lasting[-1]
+
     def of_node(self, facts: NodeFacts) -> list[Alarm]:
-        return self._dated("node", rules.node_alarms(facts), facts.now)
+        own = (replace(alarm, node=facts.node) for one in self._lasting if (alarm := one.alarm()))
+        return self._dated("node", rules.ordered([*rules.node_alarms(facts), *own]), facts.now)
 
     def of_fleet(self, facts: FleetFacts) -> list[Alarm]:
         return self._dated("fleet", rules.fleet_alarms(facts), facts.now)

@@ -28,7 +28,6 @@ RESERVED: Final = (
     log_spec("artifacts", "CREWLET_ARTIFACTS_LOG"),
     log_spec("artifact_data", "CREWLET_ARTIFACT_DATA_LOG"),
     log_spec("vectors", "CREWLET_TRACKER_VECTORS", "each value derives from another log"),
-    log_spec("usage", "CREWLET_USAGE_LOG", "no node can vouch that another node's day is complete"),
 )
 """Logs that the contract names and no feature has yet. Such a feature takes its entry with it."""
 

@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from crewlet.events import types
+from crewlet.storage.record.added import AddedPage, Cursor, added, last_row
 from crewlet.storage.record.conditions import LATEST, Conditions, conditions_of, span_of
 from crewlet.storage.record.day_files import FAILURES, DayFiles
 from crewlet.storage.record.rows import (
@@ -283,6 +284,16 @@ class Reader:
         finally:
             period.apply(changes)
         return True
+
+    def heads(self) -> dict[int, Cursor]:
+        return {day: last for day in self._between(0) if (last := self._on(day, last_row))}
+
+    def origins(self, day: int) -> list[str]:
+        return self._select(day, "SELECT node FROM origin", {}, lambda row: str(row[0]))
+
+    def added(self, day: int, after: Cursor, types: Sequence[str], span: range) -> AddedPage | None:
+        page = self._on(day, lambda db: added(db, after, types, span))
+        return AddedPage([], after, more=False) if page is None and not after.no else page
 
     # -- days -------------------------------------------------------------------------
 

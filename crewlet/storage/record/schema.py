@@ -155,5 +155,8 @@ def read_row(values: Sequence[Any]) -> EventRow:
 
 def read_event(values: Sequence[Any]) -> StoredEvent:
     """Return the event for the values of COLUMNS and the body. Raises zlib.error if damaged."""
-    body = values[-1]
-    return StoredEvent(read_row(values), Raw(zlib.decompress(body) if body[:1] == _ZLIB else body))
+    return StoredEvent(read_row(values), Raw(uncompressed(values[-1])))
+
+
+def uncompressed(body: bytes) -> bytes:
+    return zlib.decompress(body) if body[:1] == _ZLIB else body

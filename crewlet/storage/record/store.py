@@ -17,6 +17,7 @@ import structlog
 from actors.ports import Clock
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode, encode, types
+from crewlet.storage.record.added import AddedPage, Cursor
 from crewlet.storage.record.backlog import Backlog
 from crewlet.storage.record.day_files import DayFiles, DaysInMemory
 from crewlet.storage.record.gaps import Gaps
@@ -192,6 +193,22 @@ class EventStore:
         """
         low, high = micros(since), micros(until)
         return await self._read(lambda reader: reader.spend(self._periods, seat, low, high))
+
+    async def heads(self) -> dict[int, Cursor]:
+        """Return the last row of each file, by its UTC day in days since 1970."""
+        return await self._read(Reader.heads)
+
+    async def origins(self, day: int) -> list[str]:
+        """Return the nodes that published the events of a file."""
+        return await self._read(lambda reader: reader.origins(day))
+
+    async def added(
+        self, day: int, after: Cursor, types: Sequence[str], span: range
+    ) -> AddedPage | None:
+        """Return the next events of these types and microseconds that a file has received.
+
+        Return None if the file no longer has the row `after`."""
+        return await self._read(lambda reader: reader.added(day, after, types, span))
 
     async def _read(self, read: Callable[[Reader], T]) -> T:
         if self._stopped:

@@ -25,6 +25,7 @@ from crewlet.storage.statelog.refusals import BadParams, ReadRefused
 from crewlet.storage.statelog.register import DomainSpec
 from crewlet.storage.statelog.service import READ_CODES
 
+MAX_BYTES: Final = 512 * 2**20
 MAX_RECORD_BYTES: Final = 900_000
 """Below the 1 MiB that a NATS server takes by default."""
 
@@ -38,7 +39,9 @@ log = structlog.get_logger(__name__)
 class DerivedLog:
     """One node's access. The first call creates the stream. Every call may raise a LogError."""
 
-    def __init__(self, domain: DomainSpec, logs: StateLogs, clock: Clock, max_bytes: int) -> None:
+    def __init__(
+        self, domain: DomainSpec, logs: StateLogs, clock: Clock, max_bytes: int = MAX_BYTES
+    ) -> None:
         if domain.no_barrier is None:
             raise ValueError(f"the derived log {domain.name} must declare NoBarrier")
         self.name, self.stream = domain.name, domain.stream

@@ -35,7 +35,7 @@ function options({ series, bars, height, width }) {
     height,
     padding: [8, 24, 0, 0],
     cursor: { y: false, drag: { x: false, y: false } },
-    scales: { y: { range: (_plot, _min, max) => [0, Math.max(4, (max ?? 0) * 1.1)] } },
+    scales: { y: { range: (_plot, _min, max) => [0, (max > 0 && max < 1 ? max : Math.max(4, max ?? 0)) * 1.1] } },
     series: [{ label: "Time", value: when }, ...series.map(line)],
     axes: [
       { ...axis, grid: { show: false }, values: ticks, space: 90, size: 26 },

@@ -1,0 +1,1 @@
+"""Usage: what each seat did and spent on each day, kept in a derived log."""

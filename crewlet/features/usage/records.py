@@ -1,0 +1,89 @@
+"""The records of the usage log. Later versions may add fields and dimensions. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import date, datetime
+from operator import ge
+from typing import Final, Generic, TypeAlias, TypeVar
+
+from msgspec import Struct, field
+from msgspec.structs import astuple
+
+from crewlet.storage.history.spend import OTHER
+from crewlet.storage.record.added import Cursor
+
+KEEP_DAYS: Final = 181
+MAX_ENTRIES: Final = 200
+"""Of one list in a record. The others are summed as `(other)`."""
+
+PROGRESS: Final = "progress"
+"""The last segment of the subject of a node's `Progress`."""
+
+T = TypeVar("T")
+
+
+class Amounts(Struct, omit_defaults=True, gc=False):
+    """Integers only, so that the order of addition is free. The first fields decide the rank."""
+
+    nano_usd: int = 0
+    input_tokens: int = 0
+    output_tokens: int = 0
+    turns: int = 0
+    reads: int = 0
+    loads: int = 0
+    fires: int = 0
+    requests: int = 0
+    cached_tokens: int = 0
+    unpriced_requests: int = 0
+    turn_ms: int = 0
+
+    def __add__(self, other: Amounts) -> Amounts:
+        return Amounts(*map(int.__add__, astuple(self), astuple(other)))
+
+    def covers(self, other: Amounts) -> bool:
+        return all(map(ge, astuple(self), astuple(other)))
+
+
+NOTHING: Final = Amounts()
+
+Entries: TypeAlias = dict[str, Amounts]
+
+
+class SeatDay(Struct, Generic[T], frozen=True, kw_only=True):
+    """What one node's event store has of one seat and day. `by` has the entries by dimension.
+
+    `through` is the time of the latest event that it counts, in microseconds since 1970."""
+
+    day: date
+    seat: str
+    through: int
+    total: Amounts
+    by: dict[str, T]
+
+
+class Progress(Struct, frozen=True, kw_only=True):
+    """How far a node has published each file of its event store, as of `at`.
+
+    `starts` keeps the first microsecond of the days that it has counted, so that no event is in
+    two days after a change of the time zone."""
+
+    node: str
+    at: datetime
+    cursors: dict[int, Cursor] = field(default_factory=dict)
+    starts: dict[date, int] = field(default_factory=dict)
+
+
+def add_to(entries: Entries, more: Mapping[str, Amounts]) -> None:
+    for key, amounts in more.items():
+        entries[key] = entries[key] + amounts if key in entries else amounts
+
+
+def largest(entries: Entries, most: int) -> Entries:
+    """Return the `most` largest entries in order, and then the sum of the rest as `(other)`."""
+    keys = sorted(entries.keys() - {OTHER})
+    keys.sort(key=lambda key: astuple(entries[key]), reverse=True)
+    kept = {key: entries[key] for key in keys[:most]}
+    if len(kept) < len(entries):
+        kept[OTHER] = sum((one for key, one in entries.items() if key not in kept), NOTHING)
+    return kept
