@@ -24,6 +24,7 @@ from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.server.leaf_monitor import LinkWatch
 from crewlet.broker.server.log_monitor import LogTail
 from crewlet.broker.settings import StreamSettings, checked, leaf_link, membership
+from crewlet.broker.snapshots import STAGED
 from crewlet.errors import BrokerRefused
 
 FOLDER: Final = "broker"
@@ -53,6 +54,7 @@ class EmbeddedBroker(JetStreamBroker):
         domain: str = "",
         lease_ttl_s: float = DEFAULT_TTL_S,
         seal: str = "",
+        staged: Path | None = None,
     ) -> None:
         super().__init__(
             replace(server.address, name=node_id, domain=domain),
@@ -64,6 +66,7 @@ class EmbeddedBroker(JetStreamBroker):
             patience_s=0.0 if settings.alone else CLUSTER_S,
             lease_ttl_s=lease_ttl_s,
             seal=seal,
+            staged=staged,
         )
         self._server = server
         server.on_moved = lambda url: self.set_servers([url])
@@ -217,6 +220,7 @@ async def open_broker(
                     patience_s=CLUSTER_S if settings.replicas > 1 else 0.0,
                     lease_ttl_s=lease_ttl_s,
                     seal=seal,
+                    staged=data_dir / STAGED,
                 )
             )
         case "memory":
@@ -238,7 +242,7 @@ async def _embedded(
     tail = LogTail(server.log)  # from before its first line
     await server.start()
     broker = (
-        EmbeddedBroker(server, settings, node_id, lease_ttl_s=lease_ttl_s, seal=seal)
+        EmbeddedBroker(server, settings, node_id, "", lease_ttl_s, seal, data_dir / STAGED)
         if leaf is None
         else LeafBroker(server, settings, node_id, tail, lease_ttl_s, seal)
     )

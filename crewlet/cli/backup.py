@@ -1,14 +1,15 @@
-"""`crewlet backup` and `crewlet restore`: copies of the tracker and the pages."""
+"""`crewlet backup` and `crewlet restore`: a copy of all that a fleet stores."""
 
 from __future__ import annotations
 
 import contextlib
 import json
+import shutil
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 import msgspec
@@ -17,13 +18,12 @@ from crewlet.cli.exits import REFUSED, USAGE, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import data_option, examples, output_option
 from crewlet.cli.output import Output, encode
-from crewlet.cli.retention import NO_LOGS, size_text
+from crewlet.cli.retention import size_text
 from crewlet.cli.table import columns_of
-from crewlet.version import __version__
 
 if TYPE_CHECKING:
     from crewlet.storage.statelog.domain import Domain
-    from crewlet.storage.statelog.retention.backup import BackedUpLog, Manifest
+    from crewlet.storage.statelog.retention.backup import Manifest
 
 _FOLDER: Final = click.Path(file_okay=False, path_type=Path)
 _COLUMNS: Final = columns_of("log position until bytes")
@@ -32,72 +32,94 @@ NEXT_STEPS: Final = (
     "Start the node and run `crewlet retention status`. If it shows `wrong_stream` or "
     "`below_floor`, the broker cannot continue this copy: run `crewlet retention re-anchor LOG`."
 )
+_LOGS_ONLY: Final = (
+    "Only the state logs were restored. Waiting messages, budgets, pauses, approvals, tokens, "
+    "memory, conversation logs and the files of artifacts are as the broker has them: lost, if it "
+    "was lost. {why}"
+)
+_LOST: Final = """\
+Start this node first, then the fleet's other nodes with empty data folders. A broker that still has
+its streams is left as it is. Otherwise this is lost or set back:
+- all that happened after {began:%Y-%m-%d %H:%M:%S %Z}; ask the vendors for later webhooks
+- turns that ran or waited then run again, and may repeat what they have done since
+- money that was spent since then is not counted in the budgets
+- tokens that were revoked and people who were disabled since then are valid again
+- commits that were not pushed, and the sessions of agent programs"""
 
 
 @click.command(epilog=examples("backup backups/monday", "backup --verify backups/monday"))
 @click.argument("folder", type=_FOLDER)
 @click.option("--verify", is_flag=True, help="Only check an existing backup; needs no node.")
+@click.option("--no-events", is_flag=True, help="Leave out the history of events.")
 @data_option
 @output_option
-def backup(folder: Path, verify: bool, data: Path, out: Output) -> None:
-    """Copy the tracker and the pages of a running node into a new folder.
+def backup(folder: Path, verify: bool, no_events: bool, data: Path, out: Output) -> None:
+    """Copy all that a running node or fleet stores into a new folder.
 
-    Each copy is consistent, and is checked after it is written. Messages, pauses, runs and events
-    are not part of it.
+    It has the state logs, waiting messages, budgets, pauses, approvals, memory, conversation logs,
+    revisions and tokens. Each file is checked after it is written.
     """
     from crewlet.storage.statelog.retention import backup as backups
 
-    _print(backups.verify(folder, _domains()) if verify else _back_up(data, folder), out)
+    if verify:
+        manifest = backups.verify(folder, _domains())
+    else:
+        manifest = _back_up(data, folder, events=not no_events)
+    _print(manifest, out)
+    if manifest.began is not None:
+        span_s = (manifest.created - manifest.began).total_seconds()
+        _warn(f"the parts are not of one instant: they were copied within {span_s:.1f} s")
 
 
-def _back_up(data: Path, folder: Path) -> Manifest:
+def _back_up(data: Path, folder: Path, *, events: bool) -> Manifest:
     from crewlet.storage.statelog.retention import backup as backups
 
     if folder.exists() and any(folder.iterdir()):
         raise Failed(f"{folder} is not empty; name a new folder", USAGE)
-    logs = [json.loads(row)["log"] for row in ask(data, "retention.status")]
-    if not logs:
-        raise Failed(f"{NO_LOGS}; archive the data folder instead", REFUSED)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    faults: dict[str, str] = {}
+    scratch = None
     try:
-        copied = [_copy(data, log, folder) for log in logs]
-        entries = tuple(entry for entry, _ in copied)
-        node, now = copied[0][1]["node"], datetime.now(UTC)
-        backups.write_manifest(
-            folder, backups.Manifest(version=__version__, node=node, created=now, logs=entries)
-        )
+        for row in ask(data, "backup.collect", {"events": events}, follow=True):
+            step = json.loads(row)
+            scratch, faults[step["part"]] = Path(step["dir"]), step["fault"]
+            if sys.stderr.isatty():
+                click.echo(f"copied {step['part']}, {size_text(step['bytes'])}", err=True)
+        if scratch is None:
+            raise Failed("this node stores nothing on disk, so there is nothing to copy", REFUSED)
+        _move(scratch, folder)
         manifest = backups.verify(folder, _domains())
     except BaseException:
-        for path in (folder / backups.MANIFEST, *(backups.file_of(folder, log) for log in logs)):
-            path.unlink(missing_ok=True)
+        for path in folder.iterdir():
+            path.unlink()
         raise
-    for entry, snapshot in copied:
-        if snapshot["fault"]:
-            _warn(f"the copy of {entry.log} does not fit its log: {snapshot['fault']}")
+    finally:
+        if scratch is not None:
+            shutil.rmtree(scratch, ignore_errors=True)
+    for entry in manifest.logs:
+        if faults[entry.log]:
+            _warn(f"the copy of {entry.log} does not fit its log: {faults[entry.log]}")
             continue
-        done = {key: snapshot[key] for key in ("log", "identity", "position")}
+        done = {"log": entry.log, "identity": entry.identity, "position": entry.position}
         try:
-            list(ask(data, "retention.backed-up", done))
+            list(ask(data, "retention.backed-up", msgspec.to_builtins(done)))
         except Failed as error:
             _warn(f"the backup of {entry.log} is whole, but the fleet has not noted it: {error}")
     return manifest
 
 
-def _copy(data: Path, log: str, folder: Path) -> tuple[BackedUpLog, Mapping[str, Any]]:
+def _move(source: Path, target: Path) -> None:
     from crewlet.storage.statelog.retention import backup as backups
     from crewlet.storage.statelog.retention import files
 
-    [row] = ask(data, "retention.snapshot", {"log": log})
-    snapshot = json.loads(row)
-    source = Path(snapshot["path"])
-    try:
-        size = source.stat().st_size
-        with _progress(log, size) as progress:
-            digest = files.copy(source, backups.file_of(folder, log), progress)
-    finally:
-        source.unlink(missing_ok=True)
-    entry = msgspec.convert({**snapshot, "bytes": size, "sha256": digest}, backups.BackedUpLog)
-    return entry, snapshot
+    for path in sorted(source.iterdir(), key=lambda one: one.name == backups.MANIFEST):
+        try:
+            path.rename(target / path.name)
+        except OSError:  # another file system
+            with _progress(path.name, path.stat().st_size) as progress:
+                files.copy(path, target / path.name, progress)
+    files.sync(target)
+    files.sync(target.absolute().parent)
 
 
 @click.command(epilog=examples("restore backups/monday --data /var/lib/acme"))
@@ -107,10 +129,10 @@ def _copy(data: Path, log: str, folder: Path) -> tuple[BackedUpLog, Mapping[str,
 @data_option
 @output_option
 def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Output) -> None:
-    """Put a backup of the state logs into a stopped node's data folder.
+    """Put a backup into a stopped node's data folder, and list what is lost.
 
-    The backup is checked first. When it starts, the node applies the later records if the broker
-    still has them.
+    An empty folder gets everything, and its node fills an empty broker when it starts. With
+    --replace or --log only the state logs are restored, and a broker is never overwritten.
     """
     from crewlet.node.data_folder import DataFolder
     from crewlet.node.state_logs import FOLDER
@@ -119,7 +141,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     domains = _domains()
     manifest = backups.verify(folder, domains)
     entries = tuple(entry for entry in manifest.logs if only in (None, entry.log))
-    if not entries:
+    if only is not None and not entries:
         names = ", ".join(entry.log for entry in manifest.logs)
         raise Failed(f"the backup has no log {only!r}; it has: {names}", USAGE)
     held = DataFolder(data)
@@ -127,6 +149,11 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     try:
         for entry in () if replace else entries:
             backups.check_replaceable(data / FOLDER, domains[entry.log])
+        # A restore that was cut off is run again with --replace.
+        whole = only is None and (not replace or not any(data.glob("*/jetstream")))
+        if whole and manifest.streams:
+            with _progress("streams", sum(one.bytes for one in manifest.streams)) as progress:
+                backups.stage(folder, manifest, data, progress)
         for entry in entries:
             with _progress(entry.log, entry.bytes) as progress:
                 aside = backups.restore(folder, entry, data / FOLDER, datetime.now(UTC), progress)
@@ -134,8 +161,13 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
                 _warn(f"the previous copy of {entry.log} is now {aside}")
     finally:
         held.release()
-    _print(msgspec.structs.replace(manifest, logs=entries), out)
-    click.echo(NEXT_STEPS, err=True)
+    streams = manifest.streams if whole else ()
+    _print(msgspec.structs.replace(manifest, logs=entries, streams=streams), out)
+    if streams:
+        click.echo(_LOST.format(began=manifest.began), err=True)
+    else:
+        why = "For those, restore into an empty data folder." if manifest.streams else ""
+        click.echo(f"{_LOGS_ONLY.format(why=why).strip()}\n{NEXT_STEPS}", err=True)
 
 
 def _domains() -> Mapping[str, Domain]:
@@ -148,7 +180,10 @@ def _print(manifest: Manifest, out: Output) -> None:
     if out.format != "table":
         out.one(encode(manifest))
         return
-    rows = ({**msgspec.to_builtins(one), "position": str(one.position)} for one in manifest.logs)
+    rows = [{**msgspec.to_builtins(one), "position": str(one.position)} for one in manifest.logs]
+    if streams := manifest.streams:
+        size, until = sum(one.bytes for one in streams), max(one.at for one in streams)
+        rows.append({"log": f"{len(streams)} streams", "until": until, "bytes": size})
     out.rows(map(encode, rows), _COLUMNS)
 
 

@@ -85,6 +85,7 @@ class RetentionSettings(Struct, frozen=True, kw_only=True):
     min_age_days: float = 7.0
     wait_for_backup: bool = False
     mode: str = "normal"
+    backup_dir: str = ""
 
 
 class NodeSettings(Struct, frozen=True, kw_only=True):
@@ -228,6 +229,10 @@ _RETENTION: Final = {
         choices=MODES,
         example="maintenance",
         about="With `maintenance` the node appends to no state log; `seal` also stops the trim.",
+    ),
+    "backup_dir": Key(
+        example="/var/backups/crewlet",
+        about="Folder in which `POST /backup` makes a new folder for each backup.",
     ),
 }
 

@@ -67,7 +67,6 @@ _RESERVED: Final[dict[str, Category]] = {
     "decision_resolved": "decision",
     "contribution_requested": "decision",
     "contribution_received": "decision",
-    "backup_requested": "lifecycle",
 }
 """Reserved for extensions. The engine publishes none of them, and stores them if an extension does.
 Its own seats discuss decisions in chat and request them through work items."""

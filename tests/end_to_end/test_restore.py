@@ -52,7 +52,8 @@ def test_a_lost_data_folder_comes_back_as_of_the_backup(company):
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
     shutil.rmtree(company.data)
-    run(company, "restore", folder)
+    for log in ("tracker", "pages"):  # without the broker's streams
+        run(company, "restore", folder, "--log", log)
     with company.running() as node:
         until(lambda: states(node) == ["wrong_stream"] * 2)
         assert "--yes" in run(company, "retention", "re-anchor", "tracker", code=3)

@@ -8,9 +8,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Container, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Container,
+    Sequence,
+)
 from datetime import datetime
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 import structlog
@@ -30,8 +39,8 @@ from actors.ports import (
 )
 from crewlet.broker.coordination.monotonic import MonotonicStore
 from crewlet.broker.coordination.protocol import DEFAULT_TTL_S, refuse_older_nodes
-from crewlet.broker.coordination.store import BUCKETS, Store
-from crewlet.broker.jetstream import names, receipts
+from crewlet.broker.coordination.store import BUCKETS, Bucket, Store
+from crewlet.broker.jetstream import names, receipts, snapshots
 from crewlet.broker.jetstream.api import NOT_FOR_ACCOUNT, Api, ApiError, as_port_errors, decoded
 from crewlet.broker.jetstream.blobs import JetStreamBlobs
 from crewlet.broker.jetstream.broadcast import Broadcast
@@ -45,6 +54,7 @@ from crewlet.broker.jetstream.publish import DurablePublisher
 from crewlet.broker.jetstream.pull import EXPIRY_S, SHARED_EXPIRY_S, Pull, Pulls
 from crewlet.broker.jetstream.reconnect import LeaderChanges, ReconnectRecovery
 from crewlet.broker.jetstream.requests import RequestReply
+from crewlet.broker.jetstream.restore import Restore
 from crewlet.broker.jetstream.rewind import RewindDetector
 from crewlet.broker.jetstream.seat_cleanup import MAX_PENDING, SeatCleanup
 from crewlet.broker.jetstream.seat_listing import list_seats, peek_seat
@@ -58,6 +68,7 @@ from crewlet.broker.jetstream.streams import Topology
 from crewlet.broker.jetstream.topic_groups import TopicGroups
 from crewlet.broker.port import Answer, DeadLetter, Listen, Subscription, Waiting
 from crewlet.broker.settings import EVENT_RETENTION_HOURS
+from crewlet.broker.snapshots import StreamCopy
 from crewlet.broker.subjects import is_seat_mailbox, namespace_of
 from crewlet.errors import BrokerRefused
 
@@ -110,7 +121,7 @@ class JetStreamBroker:
     With `memory`, streams are kept in memory. `exclusive` means that only this process can reach
     the server, so every delivery in flight is this client's. `patience_s` is how long `start` waits
     for a cluster that lacks a leader or members. `lease_ttl_s` and `seal` go to
-    `refuse_older_nodes` before a migration."""
+    `refuse_older_nodes` before a migration. `staged` is the folder of a backup to restore."""
 
     def __init__(
         self,
@@ -124,6 +135,7 @@ class JetStreamBroker:
         patience_s: float = 0.0,
         lease_ttl_s: float = DEFAULT_TTL_S,
         seal: str = "",
+        staged: Path | None = None,
     ) -> None:
         self._connection = NatsConnection(address)
         self._api = Api(self._connection)
@@ -134,6 +146,7 @@ class JetStreamBroker:
             event_retention_hours=event_retention_hours,
             ack_window_s=ack_window_s,
         )
+        self._restore_of_backup = Restore(self._api, self._topology, staged)
         self._history = History(self._connection, self._api)
         self._dead_letters = DeadLetters(self._api, self._history)
         self._settler = Settler(self._connection, self._dead_letters)
@@ -207,9 +220,16 @@ class JetStreamBroker:
         """Implements `crewlet.broker.coordination.upgrade.Versioned`."""
         await self._migration.upgrade()
 
+    def snapshot(
+        self, folder: Path, *, events: bool, forget: Sequence[tuple[Bucket, str]]
+    ) -> AsyncGenerator[StreamCopy]:
+        """Implements `crewlet.broker.snapshots.HasSnapshots`."""
+        return snapshots.snapshot(self._api, folder, events=events, forget=forget)
+
     async def _begin(self) -> None:
         await self._connection.open(CONNECT_S)
         try:
+            self._restore_of_backup.announce()
             if not self._exclusive:
                 await self._connection.check_subscriptions(LEAST_SUBSCRIPTIONS, PROBE_S)
             self._elections.listen()  # another node may have made replicated streams
@@ -226,6 +246,9 @@ class JetStreamBroker:
     async def _provision(self) -> None:
         with as_port_errors():
             info, buckets = await self._account_info(), (*BUCKETS, names.ATTEMPTS_BUCKET)
+            await self._restore_of_backup.run()
+            if not self._exclusive:
+                await self._restore_of_backup.wait_for_another()
             await self._topology.fit(info, buckets)
             self._leaves = bool(info.get("domain"))  # leaves can only reach a JetStream domain
             await self._migration.run()

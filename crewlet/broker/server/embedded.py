@@ -50,6 +50,11 @@ GOGC: Final = "40"
 """The garbage that the server's heap may hold, in percent of its data. With Go's default of 100, a
 finished turn costs up to 820 bytes."""
 
+LARGE_STORE_GOGC: Final = "10"
+LARGE_STORE_BYTES: Final = 2**30
+"""After a kill the server reads its whole store, and keeps that garbage for minutes. With 300,000
+turns, the lower setting saves 80 MiB and costs 2 s of CPU."""
+
 BACKOFF_S: Final = (0.05, 5.0)
 _ANYWHERE: Final = ("0.0.0.0", "::", "[::]")  # noqa: S104 - compared, not bound
 HEALTHY_S: Final = 30.0
@@ -239,6 +244,8 @@ class EmbeddedServer:
             (self._folder / server_files.CONFIG).unlink(missing_ok=True)
 
     async def _fork(self) -> asyncio.subprocess.Process:
+        stored = await asyncio.to_thread(server_files.stored_bytes, self._folder)
+        gogc = GOGC if stored < LARGE_STORE_BYTES else LARGE_STORE_GOGC
         output = os.open(
             self._folder / server_files.OUTPUT, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600
         )
@@ -250,7 +257,7 @@ class EmbeddedServer:
                 *(str(self._program), "-c", server_files.CONFIG),
                 cwd=self._folder,
                 # Do not pass on the node's environment: it may hold vendor keys.
-                env={"TMPDIR": os.environ.get("TMPDIR", "/tmp"), "GOGC": GOGC},  # noqa: S108
+                env={"TMPDIR": os.environ.get("TMPDIR", "/tmp"), "GOGC": gogc},  # noqa: S108
                 stdin=stdin,
                 stdout=output,
                 stderr=output,

@@ -47,6 +47,11 @@ def find_program() -> Path:
     )
 
 
+def stored_bytes(folder: Path) -> int:
+    """The size of the messages of a server that is not running."""
+    return sum(path.stat().st_size for path in folder.glob("jetstream/*/streams/*/msgs/*.blk"))
+
+
 def find_python() -> str:
     """Find an interpreter for launch.py. Raises BrokerRefused if none exists.
 

@@ -15,6 +15,15 @@ class OrgStarted(Body, frozen=True, kw_only=True):
     seats: tuple[str, ...] = ()
 
 
+@event_type("backup_requested", "lifecycle", "{node} copied {streams} streams into {dir}")
+class BackupRequested(Body, frozen=True, kw_only=True):
+    """A backup has ended. `dir` is on the disk of the event's node."""
+
+    dir: str
+    finished: bool
+    streams: int
+
+
 @event_type("org_stopped", "lifecycle", "{node} stopped {company}")
 class OrgStopped(Body, frozen=True, kw_only=True):
     """The node has drained. `interrupted` lists conversations whose turns it did not wait for."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
+from actors.admin import Refused
 from actors.fleet.lease import SeatLease
 from crewlet.broker.logs import HasStateLogs, StateLogs
 from crewlet.broker.port import CompanyBroker
@@ -43,6 +44,15 @@ class NodeRetention:
         """None while the node has no running copy of the domain."""
         keeper = self._keepers.get(domain)
         return keeper if keeper and keeper.replica is self.service.replica(domain) else None
+
+    def copy_to_back_up(self, domain: str) -> LogKeeper:
+        """Raises Refused if this node has no rows of the domain that are worth a backup."""
+        if (keeper := self.keeper(domain)) is None:
+            raise Refused("no_copy", f"this node runs no copy of {domain}; use a data node")
+        own = keeper.position()
+        if keeper.replica.health().closed or (own.finding and not own.seq):
+            raise Refused("no_copy", f"this node has no copy of {domain} to back up: {own.error}")
+        return keeper
 
     async def trim(self, lease: SeatLease) -> None:
         """The singleton. It needs no fence: the floor is a conditional write and never falls."""

@@ -236,10 +236,8 @@ class RetentionVerbs:
 
     @VERBS.add("retention.snapshot", OfLog, target=_the_log, people_only=True)
     async def snapshot(self, args: OfLog, caller: Caller) -> Rows:
-        keeper = self._keeper(args.log)
-        own, health = keeper.position(), keeper.replica.health()
-        if health.closed or (own.finding and not own.seq):
-            raise Refused("no_copy", f"this node has no copy of {args.log} to back up: {own.error}")
+        keeper = self._retention.copy_to_back_up(self._domain(args.log).name)
+        own = keeper.position()
         path = keeper.scratch.path(f"backup-{secrets.token_hex(6)}")
         at = await keeper.replica.snapshot(path)
         yield SnapshotRow(

@@ -1,22 +1,29 @@
-"""A backup: a folder with one snapshot per log, and a manifest that is written last."""
+"""A backup: a folder with a file for each log and each stream, and a manifest that comes last."""
 
 from __future__ import annotations
 
 import contextlib
+import shutil
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 from msgspec import Meta, Struct
 
+from crewlet.broker import snapshots
+from crewlet.broker.snapshots import StreamCopy
 from crewlet.errors import CrewletError, NodeRefused
 from crewlet.storage.statelog import store
+from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.retention import files
 from crewlet.storage.statelog.schema import UnusableFile
+
+if TYPE_CHECKING:
+    from crewlet.storage.statelog.retention.keeper import LogKeeper
 
 FORMAT: Final = 1
 MANIFEST: Final = "manifest.json"
@@ -40,11 +47,15 @@ class BackedUpLog(Struct, frozen=True, kw_only=True):
 
 
 class Manifest(Struct, frozen=True, kw_only=True):
+    """The parts are of moments between `began` and `created`. Version 0.2 copied no streams."""
+
     format: int = FORMAT
     version: str
     node: str
     created: datetime
     logs: tuple[BackedUpLog, ...]
+    began: datetime | None = None
+    streams: tuple[StreamCopy, ...] = ()
 
 
 class _Format(Struct):
@@ -56,6 +67,28 @@ def file_of(folder: Path, log: str) -> Path:
     return folder / f"{log}.db"
 
 
+def make_folder(folder: Path) -> None:
+    folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    folder.mkdir(mode=0o700)
+
+
+async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
+    """Copy a running log's rows. Also return why they do not fit the log, if so."""
+    name, own = keeper.replica.domain.name, keeper.position()
+    path = file_of(folder, name)
+    at = await keeper.replica.snapshot(path)
+    await keeper.scratch.run(files.sync, path)
+    entry = BackedUpLog(
+        log=name,
+        position=at.position,
+        identity=at.identity,
+        until=moment(at.at_us) if at.seq else None,
+        bytes=path.stat().st_size,
+        sha256=await keeper.scratch.run(files.sha256, path),
+    )
+    return entry, own.error if own.finding else ""
+
+
 def write_manifest(folder: Path, manifest: Manifest) -> None:
     with files.create_private(folder / MANIFEST) as file:
         file.write(msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
@@ -65,7 +98,7 @@ def write_manifest(folder: Path, manifest: Manifest) -> None:
 
 def verify(folder: Path, domains: Mapping[str, Domain]) -> Manifest:
     """Check each file's digest, its structure and the position inside it. Raises BadBackup."""
-    manifest = _read_manifest(folder)
+    manifest = read_manifest(folder)
     for entry in manifest.logs:
         path = file_of(folder, entry.log)
         if entry.log not in domains:
@@ -78,7 +111,32 @@ def verify(folder: Path, domains: Mapping[str, Domain]) -> Manifest:
             raise BadBackup(f"the backup of {entry.log} is unusable: {error}") from None
         if inside.position != entry.position:
             raise BadBackup(f"{path} ends at {inside.position}, not at {entry.position}")
+    for copy in manifest.streams:
+        path = snapshots.file_of(folder, copy.stream)
+        try:
+            if files.sha256(path) != copy.sha256:
+                raise BadBackup(f"{path} is damaged: its digest is not that in the manifest")
+        except OSError as error:
+            raise BadBackup(f"the backup of {copy.stream} is unusable: {error}") from None
     return manifest
+
+
+def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int], None]) -> None:
+    """Leave the streams in a stopped node's data folder, for its next start."""
+    staged = data / snapshots.STAGED
+    shutil.rmtree(staged, ignore_errors=True)
+    staged.mkdir(mode=0o700)
+    for copy in manifest.streams:
+        source, target = (snapshots.file_of(one, copy.stream) for one in (folder, staged))
+        if files.copy(source, target, progress) != copy.sha256:
+            raise BadBackup(f"the backup of {copy.stream} changed while it was read")
+    identities = tuple(one.identity for one in manifest.logs)
+    plan = snapshots.Plan(created=manifest.created, streams=manifest.streams, logs=identities)
+    with files.create_private(partial := staged / "partial") as file:
+        file.write(msgspec.json.encode(plan))
+    files.sync(partial)
+    partial.rename(staged / snapshots.PLAN)
+    files.sync(staged)
 
 
 def check_replaceable(state: Path, domain: Domain) -> None:
@@ -121,7 +179,7 @@ def restore(
     return aside
 
 
-def _read_manifest(folder: Path) -> Manifest:
+def read_manifest(folder: Path) -> Manifest:
     path = folder / MANIFEST
     try:
         text = path.read_bytes()

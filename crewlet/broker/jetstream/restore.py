@@ -1,0 +1,190 @@
+"""Puts the streams of a backup into an empty broker, while the fleet's other nodes wait.
+
+They wait while the stream MARKER exists. Before a new cluster can store one, they learn of the
+restore by a request to its node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+import time
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+import structlog
+
+from actors.ports import Unavailable
+from crewlet.broker.jetstream import names, snapshot_file
+from crewlet.broker.jetstream.api import NOT_YET, STREAM_MISSING, Api, ApiError, decoded, timestamp
+from crewlet.broker.jetstream.batch_write import TTL
+from crewlet.broker.jetstream.connection import NoResponders
+from crewlet.broker.jetstream.rewind import PROBE
+from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
+from crewlet.broker.jetstream.snapshot_file import Chunk, Head, Late, Reached
+from crewlet.broker.jetstream.snapshots import our_streams
+from crewlet.broker.jetstream.state_log_streams import IDENTITY_KEY
+from crewlet.broker.jetstream.streams import Topology
+from crewlet.broker.jetstream.subscription import NatsMessage, Route
+from crewlet.broker.snapshots import PLAN, Plan, file_of
+from crewlet.errors import BrokerRefused
+
+MARKER: Final = "CREWLET_RESTORE"
+QUESTION: Final = "crewlet.RESTORE.running"
+ASK_S: Final = 1.0
+LOOK_S: Final = 0.05
+SAY_S: Final = 5.0
+WAIT_S: Final = 120.0
+PIECE_BYTES: Final = 16 * 1024
+"""The server gives up a restore if it takes five seconds to store one piece."""
+
+log = structlog.get_logger(__name__)
+
+
+class Restore:
+    """`folder` is where `crewlet restore` leaves streams; without a plan in it, nothing is."""
+
+    def __init__(self, api: Api, topology: Topology, folder: Path | None) -> None:
+        self._api, self._topology, self._folder = api, topology, folder
+        self._plan: Plan | None = None
+        self._answering: Route | None = None
+        self._said = time.monotonic()
+
+    def announce(self) -> None:
+        """Call it as soon as the client is connected."""
+        if self._folder is not None and (self._folder / PLAN).exists():
+            self._plan = msgspec.json.decode((self._folder / PLAN).read_bytes(), type=Plan)
+            self._answering = self._api.connection.route(QUESTION, self._answer)
+
+    def _answer(self, question: NatsMessage) -> None:
+        self._api.connection.send(question.reply, b"yes")
+
+    async def run(self) -> None:
+        """Restore, if there is a plan. Raises BrokerRefused and Unavailable; it can run again."""
+        if self._plan is None or self._folder is None or self._answering is None:
+            return
+        if await self._begin(self._plan):
+            await self._restore_all(self._plan, self._folder)
+        (self._folder / PLAN).unlink()
+        await asyncio.to_thread(shutil.rmtree, self._folder)
+        self._api.connection.drop(self._answering)
+        self._plan = None
+
+    async def wait_for_another(self) -> None:
+        """Return when no other node restores."""
+        while self._plan is None and await self._is_running():
+            self._say("broker_waits_for_restore", note="keep the restored node running")
+            await asyncio.sleep(ASK_S)
+
+    async def _is_running(self) -> bool:
+        marker, seats = await asyncio.gather(self._info(MARKER), self._info(names.AGENT))
+        if marker is not None or seats is not None:
+            return marker is not None
+        with contextlib.suppress(Unavailable):
+            await self._api.connection.request(QUESTION, wait_s=ASK_S)
+            return True
+        return False
+
+    async def _begin(self, plan: Plan) -> bool:
+        """Return False if the broker continues the backup's history, and so has newer data."""
+        if await self._info(MARKER) is None:
+            if (seats := await self._info(names.AGENT)) is not None:
+                if timestamp(seats["created"]) > plan.created and not await self._has_logs(plan):
+                    raise BrokerRefused(
+                        "the broker has streams that were made after the backup, and a restore "
+                        "overwrites nothing: stop all nodes, empty the broker and start this node "
+                        f"first; or delete {self._folder} to keep the broker as it is"
+                    )
+                log.warning("restore_kept_the_broker", note="it is newer than the backup")
+                return False
+            await self._topology.ensure(self._topology.unlimited(MARKER, "crewlet.RESTORE.marker"))
+        for stream in await our_streams(self._api):  # those of a restore that was cut off
+            if stream != MARKER:
+                await self._api.call(f"STREAM.DELETE.{stream}", wait_s=WAIT_S)
+        return True
+
+    async def _has_logs(self, plan: Plan) -> bool:
+        configs = [one["config"] async for one in self._api.pages("STREAM.LIST", "streams")]
+        return any(one.get("metadata", {}).get(IDENTITY_KEY) in plan.logs for one in configs)
+
+    async def _restore_all(self, plan: Plan, folder: Path) -> None:
+        # The seats' stream is last, so a node that finds it and no marker finds all.
+        for copy in sorted(plan.streams, key=lambda one: one.stream == names.AGENT):
+            try:
+                await self._restore(copy.stream, file_of(folder, copy.stream), copy.bytes)
+            except NoResponders as error:  # which the start would take for a missing JetStream
+                raise Unavailable(f"the broker gave up the restore of {copy.stream}") from error
+            except ApiError as error:
+                if error.code in NOT_YET:
+                    raise
+                raise BrokerRefused(f"the broker cannot restore {copy.stream}: {error}") from error
+        await self._api.call(f"STREAM.DELETE.{MARKER}")
+        log.warning(
+            "broker_restored",
+            backup=plan.created.isoformat(timespec="seconds"),
+            streams=len(plan.streams),
+            note="tokens that were revoked and people who were disabled since are valid again",
+        )
+
+    async def _restore(self, stream: str, path: Path, size: int) -> None:
+        with path.open("rb") as file:
+            head = snapshot_file.read(file)
+            assert isinstance(head, Head)
+            ours = self._topology.unlimited(stream, "")
+            config = head.config | {key: ours[key] for key in ("num_replicas", "storage")}
+            request = {"config": config, "state": head.state}
+            inbox = (await self._api.call(f"STREAM.RESTORE.{stream}", request))["deliver_subject"]
+            while isinstance(frame := snapshot_file.read(file), Chunk):
+                for start in range(0, len(frame.data), PIECE_BYTES):
+                    await self._send(inbox, frame.data[start : start + PIECE_BYTES])
+                self._say("broker_restoring", stream=stream, percent=100 * file.tell() // size)
+            await self._send(inbox, b"")
+            await self._until_replicated(stream, head)
+            last = head.state["last_seq"]
+            while isinstance(frame, Late | Reached):
+                if stream == OWNERSHIP:  # its sequences are stored elsewhere, so they must not move
+                    await self._advance(last, frame.sequence - isinstance(frame, Late))
+                if isinstance(frame, Late):
+                    await self._api.ask(frame.subject, frame.body, headers=frame.headers)
+                last, frame = frame.sequence, snapshot_file.read(file)
+        for subject in head.forget:
+            await self._api.call(f"STREAM.PURGE.{stream}", {"filter": subject})
+
+    async def _until_replicated(self, stream: str, head: Head) -> None:
+        """A cluster confirms a restore before the stream has its leader, replicas and consumers."""
+        verbs = [f"STREAM.INFO.{stream}", *(f"CONSUMER.INFO.{stream}.{c}" for c in head.durables)]
+        deadline = time.monotonic() + WAIT_S
+        while verbs:
+            with contextlib.suppress(ApiError, Unavailable):
+                cluster = (await self._api.call(verbs[0], wait_s=ASK_S)).get("cluster")
+                if cluster is None or cluster.get("leader"):
+                    deadline = time.monotonic() + WAIT_S
+                    if all(one["current"] for one in (cluster or {}).get("replicas", ())):
+                        del verbs[0]
+                        continue
+            if time.monotonic() > deadline:
+                raise Unavailable(f"the restored stream {stream} has no leader")
+            self._say("broker_restoring", stream=stream, note="its replicas catch up")
+            await asyncio.sleep(LOOK_S)
+
+    async def _send(self, inbox: str, piece: bytes) -> None:
+        if answer := (await self._api.connection.request(inbox, piece, wait_s=WAIT_S)).data:
+            decoded(answer)
+
+    async def _advance(self, last: int, through: int) -> None:
+        while last < through:
+            last = (await self._api.ask(PROBE, b"", headers={TTL: "60"}))["seq"]
+
+    async def _info(self, stream: str) -> dict[str, Any] | None:
+        try:
+            return await self._api.call(f"STREAM.INFO.{stream}")
+        except ApiError as error:
+            if error.code == STREAM_MISSING:
+                return None
+            raise
+
+    def _say(self, event: str, **fields: object) -> None:
+        if time.monotonic() - self._said >= SAY_S:
+            self._said = time.monotonic()
+            log.warning(event, **fields)

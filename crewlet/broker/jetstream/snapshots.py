@@ -1,0 +1,188 @@
+"""Copies the streams of a running fleet with the server's own snapshots.
+
+A snapshot is not of one instant: the server fixes its last sequence first, and reads the messages
+afterwards. A key that is overwritten meanwhile, such as the budget of a working seat, is in it with
+neither value. So the messages after that sequence are copied too, up to a moment without any."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from actors.ports import Unavailable
+from crewlet.broker.coordination import store
+from crewlet.broker.jetstream import names, receipts, snapshot_file
+from crewlet.broker.jetstream.api import Api, ApiError, as_port_errors
+from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
+from crewlet.broker.jetstream.snapshot_file import Chunk, Frame, Head, Late, Reached
+from crewlet.broker.jetstream.streams import SECOND
+from crewlet.broker.jetstream.subscription import NatsMessage, status
+from crewlet.broker.snapshots import StreamCopy, file_of
+
+OURS: Final = ("CREWLET_", "KV_crewlet_", "OBJ_crewlet_")
+SILENCE_S: Final = 30.0
+TRIES: Final = 3
+CHUNK_BYTES: Final = 128 * 1024
+WINDOW_BYTES: Final = 2**20
+"""What may be on its way at a time. A lease's renewal waits behind it."""
+LATE_BATCH: Final = 1000
+LATE_BYTES: Final = 16 * 2**20
+LATE_BATCHES: Final = 1000
+
+_DONE_MARKS: Final = (store.CONFIG, store.SCHEDULES, store.FIRES, store.CLAIMS)
+_FIRST: Final = (
+    *(names.bucket(one.name) for one in _DONE_MARKS),
+    names.ATTEMPTS,
+    OWNERSHIP,
+    names.NOTIFICATIONS,
+    names.AGENT,
+)
+"""A record that work is done is copied before what the work has produced, so that a restore may
+repeat a step of these seconds but skips none. The deletion of mail is such a record too."""
+
+_CONDITIONS: Final = ("Nats-Expected-", "Nats-Batch-")
+
+
+def place_of(stream: str) -> tuple[int, int, str]:
+    """Objects come after the logs that name them, and the trim's floors after the logs."""
+    if stream in _FIRST:
+        return 0, _FIRST.index(stream), stream
+    return 1, stream == names.EVENTS or not stream.startswith("CREWLET_"), stream
+
+
+async def our_streams(api: Api) -> list[str]:
+    found = [name async for name in api.pages("STREAM.NAMES", "streams")]
+    return sorted((name for name in found if name.startswith(OURS)), key=place_of)
+
+
+async def snapshot(
+    api: Api, folder: Path, *, events: bool, forget: Sequence[tuple[store.Bucket, str]]
+) -> AsyncGenerator[StreamCopy]:
+    with as_port_errors():
+        streams = [one for one in await our_streams(api) if events or one != names.EVENTS]
+        leases = None
+        for stream in streams:
+            subjects = tuple(
+                names.keys_beginning(bucket, prefix)
+                for bucket, prefix in forget
+                if names.bucket(names.log_of(bucket)) == stream
+            )
+            messages = await _copy(api, stream, file_of(folder, stream), subjects)
+            if stream == OWNERSHIP:
+                leases = messages, datetime.now(UTC)
+            else:
+                yield await _sealed(folder, stream, messages, datetime.now(UTC))
+        if leases is not None:
+            # Rows of later streams name revisions of leases, and a new lease must be above them.
+            last = (await api.call(f"STREAM.INFO.{OWNERSHIP}"))["state"]["last_seq"]
+            await _write(file_of(folder, OWNERSHIP), [Reached(last)])
+            yield await _sealed(folder, OWNERSHIP, *leases)
+
+
+async def _sealed(folder: Path, stream: str, messages: int, at: datetime) -> StreamCopy:
+    size, digest = await asyncio.to_thread(snapshot_file.seal, file_of(folder, stream))
+    return StreamCopy(stream=stream, at=at, messages=messages, bytes=size, sha256=digest)
+
+
+async def _write(path: Path, frames: list[Frame]) -> None:
+    await asyncio.to_thread(snapshot_file.append, path, frames)
+
+
+async def _copy(api: Api, stream: str, path: Path, forget: tuple[str, ...]) -> int:
+    """Return the number of messages. A snapshot fails if one of its consumers ends meanwhile."""
+    for _ in range(TRIES - 1):
+        with contextlib.suppress(ApiError, Unavailable):
+            return await _copy_once(api, stream, path, forget)
+    return await _copy_once(api, stream, path, forget)
+
+
+async def _copy_once(api: Api, stream: str, path: Path, forget: tuple[str, ...]) -> int:
+    await asyncio.to_thread(path.unlink, missing_ok=True)
+    consumers = [name async for name in api.pages(f"CONSUMER.NAMES.{stream}", "consumers")]
+    durables = tuple(
+        one for one in consumers if names.is_durable(one) or one.startswith(names.SOURCE_PREFIX)
+    )
+    with _inbox(api) as (inbox, heard):
+        request = {
+            "deliver_subject": inbox,
+            "no_consumers": not durables,
+            "chunk_size": CHUNK_BYTES,
+            "window_size": WINDOW_BYTES,
+        }
+        answer = await api.call(f"STREAM.SNAPSHOT.{stream}", request, SILENCE_S)
+        config, state = answer["config"], answer["state"]
+        await _write(path, [Head(config, state, forget, durables)])
+        index = 0
+        while (message := await _next(heard, stream)).data:
+            index += 1
+            if message.reply and not message.reply.endswith(f".{index}"):
+                raise Unavailable(f"a piece of the snapshot of {stream} was lost")
+            await _write(path, [Chunk(message.data)])
+            if message.reply:
+                api.connection.send(message.reply)
+        if status(message) not in ("", "204"):
+            raise Unavailable(f"the snapshot of {stream} failed: {dict(message.headers)}")
+    if config["max_msgs_per_subject"] > 0 or stream == names.AGENT:
+        await _copy_late(api, stream, state["last_seq"] + 1, path)
+    return int(state["messages"])
+
+
+async def _copy_late(api: Api, stream: str, start: int, path: Path) -> None:
+    name = f"{names.PROBE_PREFIX}{secrets.token_hex(8)}"
+    config = {
+        "name": name,
+        "deliver_policy": "by_start_sequence",
+        "opt_start_seq": start,
+        "ack_policy": "none",
+        "mem_storage": True,
+        "num_replicas": 1,
+        "inactive_threshold": int(SILENCE_S) * SECOND,
+    }
+    await api.call(f"CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+    request: dict[str, Any] = {"batch": LATE_BATCH, "max_bytes": LATE_BYTES, "no_wait": True}
+    subject, delivered = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", 0
+    for _ in range(LATE_BATCHES):
+        late: list[Frame] = []
+        with _inbox(api) as (inbox, heard):
+            api.connection.send(subject, msgspec.json.encode(request), inbox)
+            while len(late) < LATE_BATCH and not status(message := await _next(heard, stream)):
+                delivered += 1
+                late.append(_late(message, delivered))
+        await _write(path, late)
+        if status(message) in ("404", "408"):  # the server had no further message
+            await api.call(f"CONSUMER.DELETE.{stream}.{name}")
+            return
+    raise Unavailable(f"{stream} changes faster than it can be copied; try again later")
+
+
+def _late(message: NatsMessage, number: int) -> Late:
+    receipt = receipts.read(message.reply)
+    if receipt is None or receipt.turn != number:
+        raise Unavailable("a message was lost on its way into the backup")
+    headers = {k: v for k, v in message.headers.items() if not k.startswith(_CONDITIONS)}
+    return Late(receipt.sequence, message.subject, headers, message.data)
+
+
+@contextlib.contextmanager
+def _inbox(api: Api) -> Iterator[tuple[str, asyncio.Queue[NatsMessage]]]:
+    heard: asyncio.Queue[NatsMessage] = asyncio.Queue()
+    route = api.connection.route(api.connection.new_inbox(), heard.put_nowait)
+    try:
+        yield route.subject, heard
+    finally:
+        api.connection.drop(route)
+
+
+async def _next(heard: asyncio.Queue[NatsMessage], stream: str) -> NatsMessage:
+    try:
+        async with asyncio.timeout(SILENCE_S):
+            return await heard.get()
+    except TimeoutError:
+        raise Unavailable(f"the broker sent nothing of {stream} for {SILENCE_S:g} s") from None

@@ -1,0 +1,1 @@
+"""One backup of all that a fleet cannot make again."""

@@ -1,0 +1,172 @@
+"""Makes a backup of the running fleet in a folder of this node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import shutil
+from collections.abc import AsyncGenerator, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import structlog
+from msgspec import Struct
+
+from actors.admin import Caller, Refused
+from actors.tasks import cancel_and_wait
+from crewlet.broker.snapshots import HasSnapshots, StreamCopy
+from crewlet.events import Event, Trace
+from crewlet.events.bodies import BackupRequested
+from crewlet.features.feature import Host
+from crewlet.features.operation import Rows, Verbs, this_node
+from crewlet.features.retention.keepers import NodeRetention
+from crewlet.storage.statelog.retention.rows import OF_NODES, LastBackup, now_us
+from crewlet.version import __version__
+
+if TYPE_CHECKING:
+    from crewlet.storage.statelog.retention.backup import BackedUpLog
+
+SCRATCH: Final = "backup.partial"
+"""The folder beside the copies in which `crewlet backup` collects its files."""
+ANSWER_S: Final = 20.0
+
+log = structlog.get_logger(__name__)
+
+
+class Wanted(Struct, frozen=True, forbid_unknown_fields=True):
+    """`events`: also copy the history of events, which is often the largest part."""
+
+    events: bool = True
+
+
+class Step(Struct, frozen=True, kw_only=True):
+    """A finished file in `dir`. `fault` says why the copy of a log does not fit the log."""
+
+    dir: str
+    part: str
+    bytes: int
+    fault: str = ""
+
+
+class Begun(Struct, frozen=True, kw_only=True):
+    """A backup on the disk of `node`. If it is not `finished`, the node goes on copying."""
+
+    dir: str
+    node: str
+    finished: bool
+
+
+VERBS: Final = Verbs["Backups"]()
+
+
+class Backups:
+    def __init__(self, host: Host, retention: NodeRetention) -> None:
+        self._host, self._retention = host, retention
+        self._busy = False
+        self._storing: asyncio.Task[None] | None = None
+
+    async def stop(self) -> None:
+        await cancel_and_wait(self._storing)
+
+    @VERBS.add("backup.collect", Wanted, target=this_node, people_only=True)
+    async def collect(self, args: Wanted, caller: Caller) -> Rows:
+        """The caller moves the files away, because the node's user may not reach their place."""
+        if (state := self._host.state_logs.folder) is None:
+            raise Refused("no_folder", "this node has no data folder, so it stores nothing")
+        with self._alone():
+            scratch = state.with_name(SCRATCH)
+            await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
+            async with contextlib.aclosing(self._make(scratch / secrets.token_hex(4), args)) as run:
+                async for step in run:
+                    yield step
+
+    @VERBS.add(
+        "backup",
+        Wanted,
+        target=this_node,
+        people_only=True,
+        route="POST /backup",
+        about="Back up the fleet into the node's `retention.backup_dir`",
+        row=Begun,
+    )
+    async def store(self, args: Wanted, caller: Caller) -> Rows:
+        if not (parent := self._host.settings.retention.backup_dir):
+            raise Refused("no_folder", "set `retention.backup_dir` in this node's file")
+        folder = Path.cwd() / parent / f"{self._host.clock.now():%Y%m%dT%H%M%S.%fZ}"
+        task = asyncio.create_task(self._store(folder, args), name="backup")
+        task.add_done_callback(_log_failure)
+        if self._storing is None or self._storing.done():
+            self._storing = task
+        if (await asyncio.wait({task}, timeout=ANSWER_S))[0]:
+            task.result()
+        yield Begun(dir=str(folder), node=self._host.node_id, finished=task.done())
+
+    async def _store(self, folder: Path, args: Wanted) -> None:
+        from crewlet.storage.statelog.retention import backup
+
+        with self._alone():
+            faults = {step.part: step.fault async for step in self._make(folder, args)}
+        now = now_us(self._host.clock)
+        for one in backup.read_manifest(folder).logs:
+            if faults[one.log]:
+                log.warning("backup_copy_unfit", log=one.log, problem=faults[one.log])
+                continue
+            generation, seq = one.position.mark
+            noted = LastBackup(identity=one.identity, generation=generation, seq=seq, at_us=now)
+            await self._retention.rows.note_backup(one.log, noted)
+
+    @contextlib.contextmanager
+    def _alone(self) -> Iterator[None]:
+        if self._busy:
+            raise Refused("busy", "this node is making a backup; wait until it has ended")
+        self._busy = True
+        try:
+            yield
+        finally:
+            self._busy = False
+
+    async def _make(self, folder: Path, args: Wanted) -> AsyncGenerator[Step]:
+        """A copy comes before its log, so that the restored log continues it."""
+        from crewlet.storage.statelog.retention import backup  # it imports SQLite's driver
+
+        host, began, finished = self._host, self._host.clock.now(), False
+        logs: list[BackedUpLog] = []
+        streams: list[StreamCopy] = []
+        try:
+            await asyncio.to_thread(backup.make_folder, folder)
+            for domain in host.state_logs.domains():
+                keeper = self._retention.copy_to_back_up(domain.name)
+                entry, fault = await backup.copy_of(keeper, folder)
+                logs.append(entry)
+                yield Step(dir=str(folder), part=entry.log, bytes=entry.bytes, fault=fault)
+            if isinstance(host.broker, HasSnapshots):
+                copies = host.broker.snapshot(folder, events=args.events, forget=OF_NODES)
+                async with contextlib.aclosing(copies):
+                    async for copy in copies:
+                        streams.append(copy)
+                        yield Step(dir=str(folder), part=copy.stream, bytes=copy.bytes)
+            manifest = backup.Manifest(
+                version=__version__,
+                node=host.node_id,
+                created=host.clock.now(),
+                logs=tuple(logs),
+                began=began,
+                streams=tuple(streams),
+            )
+            await asyncio.to_thread(backup.write_manifest, folder, manifest)
+            finished = True
+        except OSError as error:
+            raise Refused("not_written", f"{folder} cannot be written: {error.strerror}") from None
+        finally:
+            body = BackupRequested(dir=str(folder), finished=finished, streams=len(streams))
+            host.queue.record_soon(
+                Event.new(body.TYPE, at=host.clock.now(), trace=Trace.root(), body=body)
+            )
+            if not finished:
+                await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+
+
+def _log_failure(task: asyncio.Task[None]) -> None:
+    if not task.cancelled() and (error := task.exception()) is not None:
+        log.error("backup_failed", problem=str(error))

@@ -1,0 +1,117 @@
+"""Copies of a real server's streams while they change, and their restore into another server."""
+
+import asyncio
+import contextlib
+import functools
+import os
+from datetime import UTC, datetime
+
+import msgspec
+import pytest
+
+from actors.delivery import Mailbox
+from crewlet import topics
+from crewlet.broker import open_broker
+from crewlet.broker.coordination.store import PAUSES, RUNS, TOKENS
+from crewlet.broker.jetstream import restore, snapshots
+from crewlet.broker.jetstream.snapshot_file import Chunk
+from crewlet.broker.settings import StreamSettings
+from crewlet.broker.snapshots import PLAN, STAGED, Plan
+from crewlet.errors import BrokerRefused
+
+pytestmark = pytest.mark.certifies(276)
+
+INBOX = topics.inbox_of("dev")
+SHARED = Mailbox("crewlet.jobs.new", "workers")
+
+
+def in_loop(test):
+    return functools.wraps(test)(lambda **fixtures: asyncio.run(test(**fixtures)))
+
+
+@contextlib.asynccontextmanager
+async def running(data):
+    data.mkdir(exist_ok=True)
+    settings = StreamSettings(store_dir="stream", sync="interval")
+    broker = await open_broker(settings, node_id="a", data_dir=data)
+    try:
+        yield broker
+    finally:
+        await broker.stop()
+
+
+async def stage(broker, data, forget=()):
+    (folder := data / STAGED).mkdir(parents=True)
+    streams = [one async for one in broker.snapshot(folder, events=True, forget=forget)]
+    plan = Plan(created=datetime.now(UTC), streams=tuple(streams))
+    (folder / PLAN).write_bytes(msgspec.json.encode(plan))
+
+
+@in_loop
+async def test_a_key_that_is_overwritten_during_the_snapshot_is_kept(tmp_path, monkeypatch):
+    async with running(tmp_path / "old") as broker:
+        for bucket in (RUNS, TOKENS):
+            for number in range(40):  # more than the server reads ahead
+                await broker.store.put(bucket, f"filler.{number}", os.urandom(200_000))
+            await broker.store.put(bucket, "spent", b"0")
+        write, spent = snapshots._write, {}
+
+        async def spending(path, frames):
+            bucket = {"KV_crewlet_runs": RUNS, "KV_crewlet_ownership": TOKENS}.get(path.stem)
+            if bucket and frames and isinstance(frames[0], Chunk) and bucket not in spent:
+                for number in range(20):
+                    spent[bucket] = await broker.store.put(bucket, "spent", b"%d" % number)
+            if bucket is RUNS:
+                spent["later"] = await broker.store.put(TOKENS, "later", b"")
+            await write(path, frames)
+
+        monkeypatch.setattr(snapshots, "_write", spending)
+        await stage(broker, tmp_path / "new")
+    async with running(tmp_path / "new") as broker:
+        assert (await broker.store.get(RUNS, "spent")).value == b"19"
+        kept = await broker.store.get(TOKENS, "spent")
+        assert (kept.value, kept.revision) == (b"19", spent[TOKENS])
+        assert await broker.store.put(TOKENS, "new", b"") > spent["later"]
+
+
+@in_loop
+async def test_a_restore_that_was_cut_off_goes_on_and_has_the_waiting_mail(tmp_path, monkeypatch):
+    async with running(tmp_path / "old") as broker:
+        for mailbox in (INBOX, SHARED):
+            await broker.ensure(mailbox)
+            await broker.publish(mailbox.topic, b"waits", message_id="1")
+        for key in ("dev", "gone.a"):
+            await broker.store.put(PAUSES, key, b"paused")
+        await stage(broker, tmp_path / "new", forget=[(PAUSES, "gone.")])
+    whole = restore.Restore._restore
+
+    async def cut_off(self, stream, *rest):
+        if stream == "KV_crewlet_runs":
+            raise asyncio.CancelledError
+        await whole(self, stream, *rest)
+
+    with monkeypatch.context() as patch, pytest.raises(asyncio.CancelledError):
+        patch.setattr(restore.Restore, "_restore", cut_off)
+        async with running(tmp_path / "new"):
+            pass
+    async with running(tmp_path / "new") as broker:
+        for mailbox in (INBOX, SHARED):
+            assert [one.body for one in await broker.peek(mailbox, 10)] == [b"waits"]
+        assert [one.key for one in await broker.store.list(PAUSES)] == ["dev"]
+    assert not (tmp_path / "new" / STAGED).exists()
+
+
+@in_loop
+async def test_a_restore_overwrites_no_broker(tmp_path):
+    async with running(tmp_path / "old") as broker:
+        await stage(broker, tmp_path / "old")
+        await stage(broker, tmp_path / "aside")
+        await broker.store.put(PAUSES, "dev", b"after the backup")
+    async with running(tmp_path / "old") as broker:
+        assert (await broker.store.get(PAUSES, "dev")).value == b"after the backup"
+    async with running(tmp_path / "other"):
+        pass
+    (tmp_path / "aside" / STAGED).rename(tmp_path / "other" / STAGED)
+    with pytest.raises(BrokerRefused, match="made after the backup"):
+        async with running(tmp_path / "other"):
+            pass
