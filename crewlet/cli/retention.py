@@ -28,7 +28,7 @@ _UNITS: Final = {"": 1, "b": 1, "kib": 2**10, "mib": 2**20, "gib": 2**30, "tib":
 _SIZE: Final = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,6})?) ?([a-z]*)")
 
 _COPIES: Final = columns_of(
-    "node state position lag retained reported_at:reported", spare="reported_at"
+    "node state position lag retained size reported_at:reported", spare="reported_at"
 )
 _RECORDS: Final = columns_of("seq at kind by scope")
 _GATES: Final = columns_of("log node outcome position")
@@ -76,6 +76,7 @@ def status(data: Path, out: Output) -> None:
         sink.write_text(("\n" if number else "") + table.pairs(_summary(log)))
         copies = [
             {**_with_token(copy), "lag": "unknown" if copy["lag"] is None else copy["lag"]}
+            | {"size": "" if copy.get("bytes") is None else size_text(copy["bytes"])}
             for copy in log["nodes"]
         ]
         out.rows(map(encode, copies), _COPIES)

@@ -61,6 +61,9 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
     reason = _noted(attempt) if isinstance(outcome, Ack) else outcome.reason
     spend = attempt.context.state.spend()
     used = "" if spend is None else str(spend)
+    item, basis = turn.work_item, turn.work_item_basis
+    if item is None and len(written_to := attempt.context.state.written_to) == 1:
+        item, basis = next(iter(written_to)), "sole_write"
     body = AgentTurnCompleted(
         turn_id=turn.turn_id,
         agent_id=seat.agent_id,
@@ -74,7 +77,8 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         suspended=settlement.run_id or None,
         stopped=settlement.stopped,
         duration_s=(now - attempt.started).total_seconds(),
-        work_item=turn.work_item or UNSET,
+        work_item=item or UNSET,
+        work_item_basis=basis or UNSET,
         spend=UNSET if spend is None else spend,
         traceback=_traceback(attempt) or UNSET,
         summary=end_in_words(seat.handle, settlement.outcome_name, reason)

@@ -47,9 +47,8 @@ stream: {replicas: %d, cluster: {port: %d, peers: [%s]}}
 
 def model(asked):
     text = " ".join(one["text"] for one in asked.messages)
-    if "Merge it" in text and asked.messages[-1]["role"] != "tool" and "merge 13" not in text:
-        if not any(one["calls"] for one in asked.messages):
-            return Answer(calls=[("merge", {"text": "13"})], usage=(1000, 10))
+    if "Merge it" in text and not any(one["calls"] for one in asked.messages):
+        return Answer(calls=[("merge", {"text": "13"})], usage=(1000, 10))
     return Answer("Done.", usage=(1000, 10))
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from crewlet import topics
 from crewlet.errors import NodeRefused
-from crewlet.storage.statelog import applier
+from crewlet.storage.statelog import applier, reads
 from crewlet.storage.statelog.refusals import ReadRefused
 from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.retention import files, re_anchor
@@ -252,6 +252,26 @@ async def test_writes_and_fresh_reads_beside_a_peer_ahead_of_the_log_are_refused
     await {"ahead": ahead, "behind": behind}[winner].re_anchor()
     await beats(2)
     await assert_same(ahead, behind, value=5 if winner == "ahead" else 2)
+
+
+@with_keepers
+async def test_a_linearizable_read_on_a_truncated_log_would_go_back_in_time(fleet, monkeypatch):
+    """The history that makes contract line 254 refuse such a read."""
+    monkeypatch.setattr(reads, "_needs_later_records", lambda *_: False)
+    ahead, behind = await fleet.nodes("ab")
+    await ahead.add(2)
+    copy = fleet.broker.logs.copy(STREAM)
+    await behind.stop()
+    await ahead.add(3)
+    assert await ahead.get("a", "linearizable") == 5
+    fleet.broker.logs.restore(copy)
+    await beats()
+    behind = await fleet.restart(behind)
+    await beats()
+    assert await behind.get("a", "linearizable") == 2
+    await ahead.re_anchor()
+    await beats(2)
+    assert await behind.get("a", "linearizable") == 5
 
 
 @with_keepers

@@ -223,7 +223,8 @@ async def test_once_a_repeat_is_answered_the_late_first_attempt_has_no_effect(fl
     await b.write(BUMP, "k", 1)
     await late[0](expect=None)
     assert await b.get("k") == 6
-    assert (await b.write(SET, "k", 5, op_id=unknown.op_id)).outcome == "applied"
+    with pytest.raises(Rejected, match="use a new id"):
+        await b.write(SET, "k", 5, op_id=unknown.op_id)
 
 
 @with_fleet

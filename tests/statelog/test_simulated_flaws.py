@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from crewlet.storage.statelog import fold
 from crewlet.storage.statelog.decisions import EVICT
+from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.own_records import Eviction, Generation
 from crewlet.storage.statelog.position import NEVER
 from crewlet.testing.statelog import DomainTester
@@ -54,8 +55,31 @@ async def test_a_slow_attempt_has_no_effect_after_its_repeat_was_answered_unchan
     assert (await other.write(SET, "a", 5, op_id=op_id)).outcome == "unchanged"
     await other.write(SET, "a", 7)
     gate.set()
-    assert (await first).outcome == "unknown"
+    with pytest.raises(Rejected, match="use a new id"):
+        await first
     assert await other.get("a") == 7
+
+
+@pytest.mark.certifies(257)
+@pytest.mark.parametrize("lags", [False, True])
+@with_fleet
+async def test_a_request_that_a_frozen_node_reads_after_its_repeat_undoes_nothing(fleet, lags):
+    frozen, other = await fleet.nodes("ab")
+    op_id = fleet.op_id()
+    if lags:
+        frozen.link.hold()
+    await other.write(SET, "a", 5)
+    assert (await other.write(SET, "a", 5, op_id=op_id)).outcome == "unchanged"
+    await other.write(SET, "a", 7)
+    await settle()
+    late = asyncio.create_task(frozen.write(SET, "a", 5, op_id=op_id))
+    await settle()
+    if lags:
+        frozen.link.release()
+    with pytest.raises(Rejected, match="use a new id"):
+        await late
+    assert await other.get("a") == 7
+    assert (await other.write(SET, "a", 5)).outcome == "applied"
 
 
 @with_fleet

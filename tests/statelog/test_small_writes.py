@@ -6,14 +6,14 @@ import threading
 import pytest
 
 from actors.system import SystemClock
-from crewlet.storage import sqlite
+from crewlet.storage.statelog import store as store_module
 from crewlet.storage.statelog.store import Store
 from crewlet.testing.statelog.registers import REGISTERS
 
 
 @pytest.mark.certifies(690)
 def test_the_loop_makes_no_checkpoint_and_the_wal_stays_short(tmp_path, monkeypatch):
-    monkeypatch.setattr(sqlite, "CHECKPOINT_PAGES", 20)
+    monkeypatch.setattr(store_module, "WAL_PAGES", 20)
 
     def commit(db):
         size = (tmp_path / "a.db").stat().st_size

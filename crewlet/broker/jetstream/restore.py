@@ -17,9 +17,8 @@ import structlog
 
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names, snapshot_file
-from crewlet.broker.jetstream.api import NOT_YET, STREAM_MISSING, Api, ApiError, decoded, timestamp
+from crewlet.broker.jetstream.api import STREAM_MISSING, Api, ApiError, decoded, timestamp
 from crewlet.broker.jetstream.batch_write import TTL
-from crewlet.broker.jetstream.connection import NoResponders
 from crewlet.broker.jetstream.rewind import PROBE
 from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
 from crewlet.broker.jetstream.snapshot_file import Chunk, Head, Late, Reached
@@ -35,7 +34,8 @@ QUESTION: Final = "crewlet.RESTORE.running"
 ASK_S: Final = 1.0
 LOOK_S: Final = 0.05
 SAY_S: Final = 5.0
-WAIT_S: Final = 120.0
+WAIT_S: Final = 20.0
+TRIES: Final = 5
 PIECE_BYTES: Final = 16 * 1024
 """The server gives up a restore if it takes five seconds to store one piece."""
 
@@ -111,14 +111,7 @@ class Restore:
     async def _restore_all(self, plan: Plan, folder: Path) -> None:
         # The seats' stream is last, so a node that finds it and no marker finds all.
         for copy in sorted(plan.streams, key=lambda one: one.stream == names.AGENT):
-            try:
-                await self._restore(copy.stream, file_of(folder, copy.stream), copy.bytes)
-            except NoResponders as error:  # which the start would take for a missing JetStream
-                raise Unavailable(f"the broker gave up the restore of {copy.stream}") from error
-            except ApiError as error:
-                if error.code in NOT_YET:
-                    raise
-                raise BrokerRefused(f"the broker cannot restore {copy.stream}: {error}") from error
+            await self._insist(copy.stream, file_of(folder, copy.stream), copy.bytes)
         await self._api.call(f"STREAM.DELETE.{MARKER}")
         log.warning(
             "broker_restored",
@@ -126,6 +119,21 @@ class Restore:
             streams=len(plan.streams),
             note="tokens that were revoked and people who were disabled since are valid again",
         )
+
+    async def _insist(self, stream: str, path: Path, size: int) -> None:
+        """A new cluster may change a stream's leader, and then gives up its restore."""
+        for left in reversed(range(TRIES)):
+            try:
+                await self._restore(stream, path, size)
+            except (ApiError, Unavailable) as error:
+                if not left:
+                    raise BrokerRefused(f"the broker cannot restore {stream}: {error}") from error
+                log.warning("broker_restore_repeated", stream=stream, problem=str(error))
+                with contextlib.suppress(ApiError, Unavailable):
+                    await self._api.call(f"STREAM.DELETE.{stream}")
+                await asyncio.sleep(ASK_S)
+            else:
+                return
 
     async def _restore(self, stream: str, path: Path, size: int) -> None:
         with path.open("rb") as file:

@@ -26,7 +26,7 @@ from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.subscription import NatsMessage, status
 from crewlet.broker.snapshots import StreamCopy, file_of
 
-OURS: Final = ("CREWLET_", "KV_crewlet_", "OBJ_crewlet_")
+OURS: Final = ("CREWLET_", "KV_crewlet_")
 SILENCE_S: Final = 30.0
 TRIES: Final = 3
 CHUNK_BYTES: Final = 128 * 1024
@@ -51,10 +51,10 @@ _CONDITIONS: Final = ("Nats-Expected-", "Nats-Batch-")
 
 
 def place_of(stream: str) -> tuple[int, int, str]:
-    """Objects come after the logs that name them, and the trim's floors after the logs."""
+    """Logs come before the blobs that they name, and before the floors of their trim."""
     if stream in _FIRST:
         return 0, _FIRST.index(stream), stream
-    return 1, stream == names.EVENTS or not stream.startswith("CREWLET_"), stream
+    return 1, not stream.endswith("_LOG"), stream
 
 
 async def our_streams(api: Api) -> list[str]:

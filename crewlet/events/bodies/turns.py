@@ -13,7 +13,7 @@ from crewlet.events.phases import Spend
 
 Guard: TypeAlias = Literal["abandoned", "panic", "scheduled_timeout"]
 
-Basis: TypeAlias = Literal["trigger", "asked_by", "resume"]
+Basis: TypeAlias = Literal["trigger", "asked_by", "resume", "sole_write"]
 """How a turn's work item was chosen. trigger: from the conversation of the turn's trigger.
 asked_by: from the turn that asked the question. resume: from the turn that began the finished long
 run. What a handler writes to other systems is never a basis, because the engine cannot see it."""
@@ -87,6 +87,7 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     suspended: str | None = None
     duration_s: float = 0.0
     work_item: WorkItem | UnsetType = UNSET
+    work_item_basis: Basis | UnsetType = UNSET
     spend: Spend | UnsetType = UNSET
     traceback: str | UnsetType = UNSET
     summary: str = ""

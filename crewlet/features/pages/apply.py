@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import json
 from msgspec.structs import astuple, replace
 
-from crewlet.features.pages import paragraphs, records, rows, rules, wakes
+from crewlet.features.pages import paragraphs, records, rows, rules, versions, wakes
 from crewlet.features.pages.records import Link, PageRecord, PurgeRecord, SpaceRecord
 from crewlet.features.pages.results import receipt
 from crewlet.features.pages.rows import Page
@@ -96,16 +96,10 @@ def _revise(
     if record.owner is not None or record.review_by is not None:
         new = replace(new, review_sent=0, outsiders_seat=by.seat if by.outsider else "")
     if (text := record.text) is not None:
-        known, before = tables.one(
-            "SELECT origins, text FROM body WHERE page = ? AND version = ?",
-            (old.id, old.text_version),
-        ) or ("[]", "")
+        known, before = versions.read(tables, old.id, old.text_version)
         after = before[: text.start] + text.new + before[text.end :]
         origins = paragraphs.origins(before, json.decode(known), after, new.version)
-        tables.execute(
-            "INSERT INTO body VALUES (?, ?, ?, ?)",
-            (new.id, new.version, json.encode(origins).decode(), after),
-        )
+        versions.add(tables, new.id, new.version, json.encode(origins).decode(), after)
         new = replace(new, text_version=new.version, chars=len(after))
         _link(tables, new, text.links)
         passage = wakes.passage(before, after, text)
@@ -150,7 +144,8 @@ def _follow(tables: Tables, record: PageRecord, author: str) -> None:
 
 def _purge(tables: Tables, record: PurgeRecord) -> Applied:
     tables.execute("DELETE FROM page WHERE id = ?", (record.id,))
-    for table in ("revision", "body", "address", "link", "follower"):
+    versions.purge(tables, record.id)
+    for table in ("revision", "address", "link", "follower"):
         tables.execute(f"DELETE FROM {table} WHERE page = ?", (record.id,))
     deletes = ((records.PAGE, record.id), (records.PURGE, record.id))
     return Applied({"id": record.id}, deletes=deletes, forgets=(wakes.conversation(record.id),))

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import json
 from msgspec.structs import replace
 
-from crewlet.features.pages import rows
+from crewlet.features.pages import rows, versions
 from crewlet.features.pages.arguments import GetPage
 from crewlet.features.pages.paragraphs import paragraphs
 from crewlet.features.pages.results import (
@@ -118,9 +118,7 @@ def backlinks(tables: Tables, page: Page) -> list[Page]:
 
 def _authors(tables: Tables, page: Page, body: str, start: int, end: int) -> list[Paragraph]:
     """Return the runs of paragraphs of one version that overlap `start` to `end`."""
-    [(origins,)] = tables.all(
-        "SELECT origins FROM body WHERE page = ? AND version = ?", (page.id, page.text_version)
-    )
+    origins, _ = versions.read(tables, page.id, page.text_version)
     within = [
         (version, offset, text)
         for (offset, text), version in zip(paragraphs(body), json.decode(origins), strict=True)

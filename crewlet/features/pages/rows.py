@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.features.pages import names
+from crewlet.features.pages import names, versions
 from crewlet.storage.statelog.domain import Rejected, Tables
 
 SHOWN: Final = 260
@@ -78,8 +78,7 @@ def holder(tables: Tables, space: str, canonical: str, since: int | None = None)
 
 
 def body(tables: Tables, id: str, text_version: int) -> str:
-    row = tables.one("SELECT text FROM body WHERE page = ? AND version = ?", (id, text_version))
-    return "" if row is None else str(row[0])
+    return versions.read(tables, id, text_version)[1]
 
 
 def text_version(tables: Tables, page: Page, version: int) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
+from crewlet.events.bodies import WorkItem
 from crewlet.features.domains.parts import Access
 from crewlet.features.domains.seats import handle_of, known_handle, own_seat
 from crewlet.features.tracker.arguments import (
@@ -56,8 +57,10 @@ from crewlet.features.tracker.results import (
     ProjectSummary,
     ProjectView,
 )
+from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
+from crewlet.turns.contract.turn import state_of
 
 
 async def list_items(access: Access, args: ListItems) -> Answer[Listing]:
@@ -124,7 +127,7 @@ async def create(access: Access, args: Create) -> Written:
     checked.ask = args.ask and _asked(access, args.ask)
     checked.followers = tuple(handle_of(company, name, by) for name in args.followers)
     checked.mentions = mentioned(company, (args.body, args.question))
-    return await access.write(CREATE, checked)
+    return _noted(access, await access.write(CREATE, checked))
 
 
 async def update(access: Access, args: Update) -> Written:
@@ -140,17 +143,26 @@ async def update(access: Access, args: Update) -> Written:
             set=edit.set and tuple(handle_of(company, name, by) for name in edit.set),
         )
     checked.mentions = mentioned(company, (args.body or "", args.comment))
-    return await access.write(UPDATE, checked)
+    return _noted(access, await access.write(UPDATE, checked))
 
 
 async def comment(access: Access, args: Comment) -> Written:
     checked = AddComment(**asdict(args), mentions=mentioned(access.company, (args.text,)))
     checked.ask = args.ask and _asked(access, args.ask)
-    return await access.write(ADD_COMMENT, checked)
+    return _noted(access, await access.write(ADD_COMMENT, checked))
 
 
 async def purge(access: Access, args: Purge) -> Written:
     return await access.write(PURGE_ITEM, args)
+
+
+def _noted(access: Access, written: Written) -> Written:
+    """A turn that no item woke is charged to the item that it wrote to, if there is only one."""
+    if access.turn is not None and written.outcome == "applied":
+        key = written.result["key"]
+        item = WorkItem(backend=TRACKER, id=key, key=key, project=key.rpartition("-")[0])
+        state_of(access.turn).written_to.add(item)
+    return written
 
 
 async def _check_readable(access: Access, key: str) -> None:

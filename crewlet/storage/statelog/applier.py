@@ -30,6 +30,7 @@ from crewlet.storage.sqlite import CORRUPT
 from crewlet.storage.statelog import fold, schema
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.fold import Batch, Outcome
+from crewlet.storage.statelog.migration import Migration
 from crewlet.storage.statelog.position import Mark, Position
 from crewlet.storage.statelog.progress import Progress
 from crewlet.storage.statelog.reads import Health, Mode
@@ -83,6 +84,8 @@ class Applier:
         self.mode: Mode = "normal"
         self.own_last = 0
         """The sequence of this node's last write."""
+        self.may_migrate = False
+        self._migration: Migration | None = None
         self._domain, self._logs, self._store, self._spec = domain, logs, store, spec
         self._node_id, self._clock = node_id, clock
         self._position = self.checkpoint.position
@@ -278,7 +281,15 @@ class Applier:
         if (floor := self.floor or 0) > self._wakes_floor:
             await self._store.write(lambda db: schema.delete_wakes(db, floor))
             self._wakes_floor = floor
+        if self.may_migrate and self._migration is not None:
+            await self._migrate()
         return True
+
+    async def _migrate(self) -> None:
+        async with self._committing:
+            if self._migration is not None and await self._store.write(self._migration.step):
+                self._migration = None
+        self._work.set()
 
     def _failed(self, error: Exception) -> None:
         problem = str(error) or type(error).__name__
@@ -313,6 +324,7 @@ class Applier:
         batch = await self._store.write(lambda db: fold.apply_retained(db, self._domain))
         self._wrong_stream = self._wrong_stream or batch.checkpoint.wrong_stream
         self._loaded = True
+        self._migration = Migration(self._domain) if self._domain.migrate else None
         self.progress.restart(batch.checkpoint.seq)
         self._publish(batch)
 

@@ -125,6 +125,20 @@ def recall(tables: Tables, stream: str, op: Operation) -> Written | None:
     return None
 
 
+def is_voided(tables: Tables, op: Operation) -> bool:
+    entry = schema.ledger(tables, op.id)
+    return entry is not None and entry.verdict == "void"
+
+
+def used_up(proposal: Proposal, stream: str) -> NoChange:
+    """The decision on an operation that has already been answered with no effect."""
+    message = (
+        f"an earlier call with the operation id {proposal.record.op} was unchanged or rejected, "
+        "and the state has changed since; nothing was written, so use a new id if you still want it"
+    )
+    return NoChange(Rejected("op_used", message), Position(stream, *proposal.record.seen))
+
+
 def void(tables: Tables, domain: Domain, node: str, op: Operation) -> Proposal:
     """The record after which no earlier attempt of an operation can take effect."""
     draft = Draft(kind=own_records.VOID, id="op", scope=(scope.operation_path(op.id),), body=Void())

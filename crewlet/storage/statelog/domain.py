@@ -6,7 +6,7 @@ the same rows from the same records.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeAlias, TypeVar
 
@@ -161,6 +161,8 @@ class Domain:
 
     `schema` creates its tables. `apply` may raise Rejected; its writes are then rolled back.
     `gates` are the kinds that halt the applier, instead of being retained, if it cannot read them.
+    `migrate` changes how a copy stores its rows, once no older node is left. It runs at each start,
+    and records may be applied wherever it yields.
     """
 
     name: str
@@ -173,3 +175,4 @@ class Domain:
     questions: tuple[Question[Any, Any], ...]
     gates: frozenset[str] = frozenset({"purge"})
     corpus: Corpus | None = None
+    migrate: Callable[[Tables], Iterator[None]] | None = None

@@ -146,6 +146,10 @@ class Replica:
             return 0, 0
         return progress.log_bytes, ceiling(progress.log.max_bytes, self.domain.max_record_bytes)
 
+    def size(self) -> int | None:
+        """The bytes of the copy on disk; None if it is in memory."""
+        return self._store.size()
+
     def digest(self) -> str:
         """A digest of the replicated rows. It reads them all on the event loop."""
         return self._store.read_now(lambda tables: schema.digest(tables.db))
@@ -184,6 +188,11 @@ class Replica:
     def set_truncated(self, detail: str) -> None:
         """Refuse writes with `log_truncated`, or no longer if `detail` is empty."""
         self._applier.truncated = detail
+
+    def allow_migration(self) -> None:
+        """No node of an older version is left that could need this copy."""
+        self._applier.may_migrate = True
+        self._applier.changed()
 
     def set_mode(self, mode: Mode) -> None:
         self._applier.mode = mode

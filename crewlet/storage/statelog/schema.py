@@ -20,7 +20,9 @@ from crewlet.storage.statelog.position import NEVER, Mark, Position
 from crewlet.storage.statelog.verdicts import LedgerEntry
 
 VERSION: Final = 1
-"""The file's `user_version`."""
+"""The `user_version` of a new file."""
+NEWEST: Final = 2
+"""The highest one that a domain's migration sets."""
 
 TABLES: Final = """
 CREATE TABLE log_checkpoint (
@@ -169,7 +171,7 @@ def check_usable(db: apsw.Connection, domain: Domain) -> int:
     """Return how many of the domain's statements a file has run, or raise UnusableFile."""
     newer = "a newer version of crewlet wrote the file; upgrade this node"
     version = db.pragma("user_version")
-    if version > VERSION:
+    if version > NEWEST:
         raise UnusableFile(f"{newer} (format {version})")
     try:
         stream, statements = db.execute("SELECT stream, statements FROM log_checkpoint").get

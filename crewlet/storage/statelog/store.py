@@ -25,6 +25,9 @@ T = TypeVar("T")
 READ_S: Final = 2.0
 """The longest transaction of a question. The WAL cannot be reset while one is open."""
 
+WAL_PAGES: Final = 1000
+"""The WAL is moved into the file at this length, and then cut back to it."""
+
 READERS: Final = 3
 READER_CACHE_KIB: Final = 2048
 _STEPS: Final = 10_000
@@ -102,7 +105,7 @@ class Store:
 
         It runs on the event loop unless the thread is busy or the commit may sync the disk, as the
         first one in a WAL and the one that ends a long WAL do."""
-        if self._writer_job is None and 0 < self._wal_pages < sqlite.CHECKPOINT_PAGES:
+        if self._writer_job is None and 0 < self._wal_pages < WAL_PAGES:
             return job(self._connection())
         return await self.write(job)
 
@@ -116,7 +119,7 @@ class Store:
     def _on_commit(self, db: apsw.Connection, name: str, pages: int) -> int:
         """Replaces SQLite's automatic checkpoint, so that the event loop never makes one."""
         self._wal_pages = pages
-        if pages >= sqlite.CHECKPOINT_PAGES and (self._writer is None or self._writer_job):
+        if pages >= WAL_PAGES and (self._writer is None or self._writer_job):
             with contextlib.suppress(apsw.Error):  # the next commit tries again
                 db.wal_checkpoint(name, apsw.SQLITE_CHECKPOINT_PASSIVE)
         return apsw.SQLITE_OK
@@ -134,6 +137,15 @@ class Store:
             return self.read_now(job)
         self._check_open()
         return await _run(self._readers, lambda: self._read(job, within_s))
+
+    def size(self) -> int | None:
+        if not isinstance(self._place, Path):
+            return None
+        size = 0
+        for suffix in ("", "-wal"):
+            with contextlib.suppress(OSError):
+                size += Path(f"{self._place}{suffix}").stat().st_size
+        return size
 
     async def flush(self) -> None:
         """Write the WAL to the disk; commits do not. SQLite holds no lock on that file."""
@@ -179,6 +191,7 @@ class Store:
             self._place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._db = sqlite.open_writer(self._place)
             self._db.pragma("secure_delete", True)  # else purged text stays in free pages
+            self._db.pragma("journal_size_limit", WAL_PAGES * self._db.pragma("page_size"))
             self._db.set_wal_hook(self._on_commit)
             self._wal_pages = 0
         schema.prepare(self._connection(), self._domain)

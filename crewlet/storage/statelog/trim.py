@@ -24,7 +24,7 @@ class NodePosition(Struct, frozen=True, kw_only=True):
 
     `seq` is its checkpoint, and `applied_through` ends before its first retained record. `version`
     is the highest record version that it reads. `finding` is the result of its identity check, and
-    `evicted` lists the nodes that are evicted as of `seq`."""
+    `evicted` lists the nodes that are evicted as of `seq`. `bytes` is its size on disk."""
 
     node: str
     identity: str
@@ -39,6 +39,7 @@ class NodePosition(Struct, frozen=True, kw_only=True):
     error: str = ""
     mode: str = "normal"
     evicted: tuple[str, ...] = ()
+    bytes: int | None = None
 
 
 class Floor(Struct, frozen=True, kw_only=True):

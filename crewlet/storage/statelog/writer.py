@@ -75,6 +75,7 @@ class _Call:
         self.fresh = fresh
         self.unsure: set[str] = set()
         self.confirmed = False
+        self.used_up = False
         self.own_voids: list[Outcome] = []
 
     @property
@@ -132,7 +133,7 @@ class Writer:
             await self._locks.hold(path, lock, CONTEND_S)
         while self._clock.monotonic() < deadline or call.confirmed:
             self._check_fit()
-            decision = self._read(lambda t: decisions.decide(t, self._domain, self._node_id, op))
+            decision = self._read(lambda tables: self._decide(tables, call))
             if isinstance(decision, Written):
                 return decision
             if operation_id.age(op.id, self._clock.now()) > _MAX_AGE:
@@ -152,6 +153,15 @@ class Writer:
             if written is not None:
                 return written
         raise WriteRefused("behind", f"other writes kept this one waiting for {CONTEND_S:g} s")
+
+    def _decide(self, tables: Reading, call: _Call) -> Proposal | NoChange | Written:
+        """After another call's void the id is used up: a late request must not undo newer work."""
+        decision = decisions.decide(tables, self._domain, self._node_id, call.op)
+        if not (call.own_voids or call.used_up or isinstance(decision, Written)):
+            call.used_up = decisions.is_voided(tables, call.op)
+        if call.used_up and isinstance(decision, Proposal):
+            return decisions.used_up(decision, self._domain.stream)
+        return decision
 
     async def _confirm(self, call: _Call) -> Written | None:
         """Bring the copy to the log's end before a decision to append nothing is believed.

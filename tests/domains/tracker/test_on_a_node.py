@@ -212,3 +212,19 @@ def test_a_project_that_left_the_company_is_archived_and_can_still_be_read():
         assert (await node.file_item(project="OLD")).json()["error"] == "unknown_project"
 
     on_fleet(test)
+
+
+@pytest.mark.certifies(167)
+@pytest.mark.parametrize(("keys", "charged"), [(("ENG-1", "eng-1"), 1), (("ENG-1", "ENG-2"), 0)])
+def test_a_turn_that_no_item_woke_is_charged_to_the_only_item_that_it_wrote_to(keys, charged):
+    async def handler(scene, turn):
+        for key in keys if turn.text == "go" else ():
+            await turn.work.comment(key, f"About {key}.")
+
+    async def test(scene):
+        await scene.new()
+        await scene.new()
+        await send(scene, "dev")
+        assert [one.seat for one in (await scene.item()).turns].count("dev") == charged
+
+    in_scene(test, handler)

@@ -122,6 +122,7 @@ class LogKeeper:
             at_us=now_us(self.clock),
             lag=None if health.lag is None else health.lag.records,
             retained=at.retained,
+            bytes=self.replica.size(),
             finding=finding,
             error=error or health.halted or health.problem or health.truncated or self._problem,
             mode=health.mode,

@@ -36,6 +36,7 @@ class NodeCopy(Struct, frozen=True, kw_only=True):
     retained: int
     reported_at: datetime
     error: str
+    bytes: int | None = None
 
 
 class LogStatus(Struct, frozen=True, kw_only=True):
@@ -127,6 +128,7 @@ def _copies(
             retained=row.retained,
             reported_at=moment(row.at_us).replace(microsecond=0),
             error=row.error,
+            bytes=row.bytes,
         )
         for row in positions
     )

@@ -201,7 +201,7 @@ class Audit:
         for op_id, attempts in self.attempts.items():
             op, outcomes = self.truth.operations[op_id], [one.outcome for one in attempts]
             # A repeat cannot know of an effect that a re-anchor has given up.
-            closed = outcomes[-1] in ("rejected", "unchanged") and op_id in kept
+            closed = outcomes[-1] in ("rejected", "unchanged", "used") and op_id in kept
             closed = closed or set(outcomes) == {"refused"}
             if closed and op_id in self.truth.effects and not attempts[0].began < fork_s < math.inf:
                 self._fail("refused", f"{op_id} took effect, but was answered {outcomes}")
@@ -220,6 +220,8 @@ def _calls(op: Operation, attempts: list[Attempt], fork_s: float) -> list[Call]:
     calls: list[Call] = []
     for one in attempts:
         outcome = "unknown" if one.ended >= fork_s else _OUTCOMES.get(one.outcome, "refused")
+        if one.ended < fork_s and one.outcome == "used":
+            calls.clear()
         if one.ended < fork_s and one.outcome in ("rejected", "unchanged"):
             calls.clear()  # `finish` has checked that no earlier attempt took effect
             outcome = "rejected" if name == "swap" else "done" if name == "set" else "refused"

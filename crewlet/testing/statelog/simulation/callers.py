@@ -64,8 +64,8 @@ class Callers:
             written = await machine.write(op, fresh=fresh)
         except WriteRefused as refusal:
             outcome, event = "refused", f"refused.{refusal.code}"
-        except Rejected:
-            outcome = event = "rejected"
+        except Rejected as no:
+            outcome, event = "used" if no.reason == "op_used" else "rejected", "rejected"
         except BadParams:
             outcome = event = "too_old"
         else:

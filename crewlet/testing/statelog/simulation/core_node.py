@@ -129,12 +129,15 @@ class CoreNode(Machine):
             raise
 
     async def _contend(self, op: Operation, unsure: set[str], *, fresh: bool) -> Written:
-        confirmed = False
+        confirmed = used_up = False
         for _ in range(DECISIONS):
             self._check_fit()
             decision = self.applier.copy.decide(self.name, op)
             if isinstance(decision, Written):
                 return decision
+            used_up = used_up or (not confirmed and op.id in self.applier.copy.ledger)
+            if used_up and isinstance(decision, Proposal):
+                decision = decisions.used_up(decision, self.applier.copy.position.stream)
             age_us = operation_id.age(op.id, self.clock.now()).total_seconds() * 1e6
             if age_us > operation_id.MAX_AGE_US:
                 raise BadParams("the operation id is too old")

@@ -1,0 +1,46 @@
+"""Describes one text by the pieces that it shares with another. Stored rows depend on the rules."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+Piece: TypeAlias = str | tuple[int, int]
+"""A text of its own, or the start and the end of a part of the other text."""
+
+SHORTEST_LINE: Final = 16
+
+
+def delta(text: str, other: str) -> list[Piece]:
+    """The pieces of `text`: the common start and end, and between them each common line."""
+    lengths = range(1, min(len(text), len(other)) + 1)
+    head = bisect_left(lengths, True, key=lambda n: not other.startswith(text[:n]))
+    tail = bisect_left(lengths[: len(lengths) - head], True, key=lambda n: text[-n:] != other[-n:])
+    places: dict[str, int] = {}
+    at = head
+    for line in _lines(other[head : len(other) - tail]):
+        places.setdefault(line, at)
+        at += len(line)
+    found: list[list[str] | tuple[int, int]] = [(0, head)]
+    for line in _lines(text[head : len(text) - tail]):
+        last = found[-1]
+        if isinstance(last, tuple) and other.startswith(line, last[1]):
+            found[-1] = (last[0], last[1] + len(line))
+        elif len(line) >= SHORTEST_LINE and line in places:
+            found.append((places[line], places[line] + len(line)))
+        elif isinstance(last, list):
+            last.append(line)
+        else:
+            found.append([line])
+    found.append((len(other) - tail, len(other)))
+    return ["".join(one) if isinstance(one, list) else one for one in found]
+
+
+def rebuilt(pieces: Sequence[Piece], other: str) -> str:
+    return "".join(one if isinstance(one, str) else other[one[0] : one[1]] for one in pieces)
+
+
+def _lines(text: str) -> list[str]:
+    *whole, rest = text.split("\n")  # `splitlines` depends on the Unicode version
+    return [f"{line}\n" for line in whole] + ([rest] if rest else [])
