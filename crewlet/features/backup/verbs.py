@@ -87,6 +87,7 @@ class Backups:
         target=this_node,
         people_only=True,
         route="POST /backup",
+        role="admin",
         about="Back up the fleet into the node's `retention.backup_dir`",
         row=Begun,
     )
