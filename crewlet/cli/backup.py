@@ -40,7 +40,7 @@ _LOGS_ONLY: Final = (
 _LOST: Final = """\
 Start this node first, then the fleet's other nodes with empty data folders. A broker that still has
 its streams is left as it is. Otherwise this is lost or set back:
-- all that happened after {began:%Y-%m-%d %H:%M:%S %Z}; ask the vendors for later webhooks
+- all that happened after {began}; ask the vendors for later webhooks
 - turns that ran or waited then run again, and may repeat what they have done since
 - money that was spent since then is not counted in the budgets
 - tokens that were revoked and people who were disabled since then are valid again
@@ -164,7 +164,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     streams = manifest.streams if whole else ()
     _print(msgspec.structs.replace(manifest, logs=entries, streams=streams), out)
     if streams:
-        click.echo(_LOST.format(began=manifest.began), err=True)
+        click.echo(_LOST.format(began=f"{manifest.began:%F %T %Z}"), err=True)
     else:
         why = "For those, restore into an empty data folder." if manifest.streams else ""
         click.echo(f"{_LOGS_ONLY.format(why=why).strip()}\n{NEXT_STEPS}", err=True)
