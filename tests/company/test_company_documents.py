@@ -61,7 +61,8 @@ def test_every_whole_company_in_the_guide_loads() -> None:
     parse_company(f"name: Octo\nroles: [name: Triage]\n{route}", env={})
 
 
-EXCLUDED = {"handler": ["command", *PROGRAM]}
+POLLING = ["poll", "token", "every_s"]
+EXCLUDED = {"handler": ["command", *PROGRAM], "github": POLLING, "gitea": POLLING}
 
 
 def example(name: str) -> str:

@@ -30,6 +30,19 @@ class Integration(Struct, frozen=True, kw_only=True):
     extra_secrets: Secret | None = None
 
 
+POLLED: Final = ("github", "gitea")
+POLL_S: Final = 60.0
+MAX_POLLED: Final = 20
+
+
+class PolledIntegration(Integration, frozen=True, kw_only=True):
+    """GitHub or Gitea without a webhook: the node asks for changes. `secret` is empty."""
+
+    poll: tuple[str, ...]
+    token: Secret
+    every_s: float = POLL_S
+
+
 SLACK_API: Final = "https://slack.com/api"
 
 
@@ -187,6 +200,33 @@ _SECRETS: Final[Mapping[str, Section]] = {
 }
 
 
+_POLLED: Final = {
+    vendor: {
+        **_SECRETS[vendor],
+        "secret": structs.replace(_SECRETS[vendor]["secret"], required=False),
+        "poll": Key(
+            shape="lines",
+            example="[acme/app]",
+            about="Repositories whose changes the node asks for, in place of a webhook.",
+        ),
+        "token": Key(
+            shape="secret",
+            example=f"${{{vendor.upper()}_TOKEN}}",
+            about="With `poll`: a token that may read their issues and pull requests.",
+        ),
+        "every_s": Key(
+            shape="number",
+            minimum=1,
+            maximum=3600,
+            default=f"{POLL_S:g}",
+            example="30",
+            about="With `poll`: seconds between two polls.",
+        ),
+    }
+    for vendor in POLLED
+}
+
+
 _SLACK: Final = {
     **_SECRETS["slack"],
     "secret": structs.replace(_SECRETS["slack"]["secret"], required=False),
@@ -263,6 +303,7 @@ _GENERIC: Final = {
 
 
 _HEADER: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
+_REPOSITORY: Final = re.compile(r"\w[\w.-]{0,99}/(?!\.\.?$)[\w.-]{1,100}", re.ASCII)
 _SINGLE: Final = ("event", "sender", "conversation", "delivery")
 
 
@@ -275,6 +316,11 @@ def read_integrations(record: SectionValues, report: Report) -> Integrations:
         for vendor, each in found.items()
         if each and (secret := each.secret("secret"))
     }
+    for vendor in POLLED:
+        if (keys := found[vendor]) and (polled := _polled(keys, report)):
+            connected[vendor] = polled
+    if found["gitea"] and found["gitea"].has("poll") and not record.block("api_urls").has("gitea"):
+        report.add(*found["gitea"].at("poll"), "`poll` also needs `api_urls.gitea`")
     if (slack := found["slack"]) and (by_socket := _slack_socket(slack, report)):
         connected["slack"] = by_socket
     return Integrations(
@@ -285,6 +331,26 @@ def read_integrations(record: SectionValues, report: Report) -> Integrations:
             for name, rule in integrations.named("generic").items()
             if (each := _generic(rule, report))
         },
+    )
+
+
+def _polled(record: SectionValues, report: Report) -> PolledIntegration | None:
+    """Check the keys of a vendor that can be polled. Return the integration if it is."""
+    if not record.has("poll"):
+        if not record.has("secret"):
+            report.add(record.mark, record.path, "the key 'secret' is missing, or else 'poll'")
+        for key in filter(record.has, ("token", "every_s")):
+            report.add(*record.at(key), f"`{key}` also needs `poll`")
+        return None
+    repos, token = record.lines("poll"), record.secret("token")
+    if not 0 < len(repos) <= MAX_POLLED or not all(map(_REPOSITORY.fullmatch, repos)):
+        report.add(*record.at("poll"), f"list 1 to {MAX_POLLED} repositories, like acme/app")
+    if not record.has("token"):
+        report.add(*record.at("poll"), "`poll` also needs `token`")
+    for key in filter(record.has, ("secret", "extra_secrets")):
+        report.add(*record.at(key), "with a webhook and `poll`, each change would arrive twice")
+    return (
+        record.onto(PolledIntegration(secret=Secret(""), poll=(), token=token)) if token else None
     )
 
 
@@ -362,6 +428,7 @@ SECTION: Final = CompanySection(
         },
         "integrations": _INTEGRATIONS,
         **_SECRETS,
+        **_POLLED,
         "slack": _SLACK,
         "mattermost": _MATTERMOST,
         "generic": _GENERIC,

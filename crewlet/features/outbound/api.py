@@ -92,7 +92,7 @@ class VendorApi:
 
     def refused(self, reason: str) -> PostFailed:
         """The failure for a token that is wrong or lacks a permission."""
-        fix = f"give the seat's `tokens.{self.vendor}` access, or replace it and restart the node"
+        fix = f"give the seat's `tokens.{self.vendor}` access, or replace it: `crewlet secret set`"
         return PostFailed("setup", reason, fix=fix)
 
     def wrong_url(self, what: str) -> PostFailed:
@@ -129,6 +129,8 @@ class VendorApi:
             content = msgspec.json.decode(data)
         if not response.is_success:
             raise self._failure(response, _detail(content), writes)
+        if method == "GET" and data.strip() == b"null":  # an empty list of Gitea
+            return []
         if not isinstance(content, dict | list):
             failure = self.wrong_url("did not answer with JSON")
             failure.unknown = writes

@@ -1,0 +1,132 @@
+"""Turns an item and its timeline into the webhooks that GitHub would have sent. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from typing import Any, Final
+
+from msgspec import Struct
+
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+AT_ONCE_S: Final = 2.0
+"""A change within this time of a creation is a part of it."""
+
+_CHANGES: Final = frozenset(
+    {"closed", "reopened", "assigned", "unassigned", "labeled", "unlabeled"}
+    | {"review_requested", "review_request_removed", "ready_for_review"}
+)
+_SUBJECTS: Final = ("assignee", "label", "requested_reviewer", "requested_team")
+
+_ADDS: Final = {
+    "assigned": ("assignees", "assignee", "login"),
+    "labeled": ("labels", "label", "name"),
+    "review_requested": ("requested_reviewers", "requested_reviewer", "login"),
+}
+"""For an action: the item's list that it adds to, the added value, and what identifies that."""
+
+_OF_GITEA: Final = {
+    "comment": "commented",
+    "close": "closed",
+    "merge_pull": "closed",
+    "reopen": "reopened",
+    "review": "reviewed",
+}
+_VERDICTS: Final = {"request_changes": "changes_requested", "comment": "commented"}
+
+
+class Delivery(Struct, frozen=True):
+    """`id` is the same in every poll. `at` is in seconds of the vendor's clock."""
+
+    id: str
+    at: float
+    event: str
+    payload: dict[str, Any]
+
+
+def seconds(entry: object, key: str) -> float:
+    """Return a time of the entry, or 0."""
+    stated = fields.moment(entry, key)
+    return datetime.fromisoformat(stated).timestamp() if stated else 0.0
+
+
+def of_gitea(entry: Payload, reviews: Sequence[Payload]) -> Payload:
+    """Return an entry of Gitea's timeline as GitHub's would have it."""
+    kind, removed = fields.text(entry, "type"), bool(entry.get("removed_assignee"))
+    new = {**entry, "event": _OF_GITEA.get(kind, ""), "actor": entry.get("user")}
+    if kind == "assignees":
+        new["event"] = "unassigned" if removed else "assigned"
+    elif kind == "label":
+        new["event"] = "labeled" if entry.get("body") == "1" else "unlabeled"
+    elif kind == "review_request":
+        new["event"] = "review_request_removed" if removed else "review_requested"
+        new["requested_reviewer"] = new.pop("assignee", None)
+        new["requested_team"] = entry.get("assignee_team")
+    elif kind == "review":
+        review = next((one for one in reviews if one.get("id") == entry.get("review_id")), {})
+        state = fields.text(review, "state").lower()
+        new |= {"state": _VERDICTS.get(state, state), "submitted_at": entry.get("created_at")}
+    return new
+
+
+def deliveries(
+    issue: Payload, pull: Payload, timeline: Sequence[Payload], line_comments: Sequence[Payload]
+) -> list[Delivery]:
+    """Return the item's whole history, oldest first. `pull` is empty for an issue."""
+    opening = _change(issue, pull, {"actor": issue.get("user"), **_dated(issue)}, "opened")
+    item = opening.payload["pull_request" if pull else "issue"]
+    item |= {"state": "open", "merged": False} if pull else {"state": "open"}
+    for entry in timeline:
+        # What was added later has an event of its own, and must not wake a seat twice.
+        if entry.get("event") in _ADDS and seconds(entry, "created_at") > opening.at + AT_ONCE_S:
+            listed, added, name = _ADDS[entry["event"]]
+            later = fields.text(entry, added, name)
+            item[listed] = [one for one in fields.items(item, listed) if one.get(name) != later]
+    found = [opening, *_of_timeline(issue, pull, timeline)]
+    for comment in line_comments:
+        found.append(_comment("pull_request_review_comment", comment, {"pull_request": pull}))
+    return sorted(found, key=lambda one: one.at)
+
+
+def _of_timeline(issue: Payload, pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:
+    for entry in timeline:
+        kind = fields.text(entry, "event")
+        if kind == "commented":
+            branches = {key: pull[key] for key in ("head", "base") if key in pull}
+            yield _comment("issue_comment", entry, {"issue": {**issue, **branches}})
+        elif kind == "reviewed" and (at := seconds(entry, "submitted_at")):
+            payload = {"action": "submitted", "review": entry, "pull_request": pull}
+            sent = {**payload, "sender": entry.get("user")}
+            yield Delivery(f"review-{entry.get('id')}", at, "pull_request_review", sent)
+        elif kind in _CHANGES:
+            yield _change(issue, pull, entry, kind)
+
+
+def _change(issue: Payload, pull: Payload, entry: Payload, action: str) -> Delivery:
+    item = {**(pull or issue), "updated_at": entry.get("created_at")}
+    if action in ("closed", "reopened"):
+        item["state"] = "closed" if action == "closed" else "open"
+    payload = {key: entry[key] for key in _SUBJECTS if entry.get(key)}
+    payload |= {"action": action, "sender": entry.get("actor")}
+    event, key = ("pull_request", "pull_request") if pull else ("issues", "issue")
+    at = seconds(entry, "created_at")
+    return Delivery(f"{action}-{entry.get('id')}", at, event, {**payload, key: item})
+
+
+def _comment(event: str, comment: Payload, item: Payload) -> Delivery:
+    """An edited comment may have another user's words, so it must not count as its author's."""
+    at = seconds(comment, "created_at")
+    edited = event == "issue_comment" and seconds(comment, "updated_at") > at + AT_ONCE_S
+    payload = {"action": "edited" if edited else "created", "comment": comment, **item}
+    if edited:
+        payload["changes"] = {"body": {"from": ""}}  # so that its mentions are new
+    # A line comment is dated when it is drafted, and changed when its review is submitted.
+    at = at if event == "issue_comment" else seconds(comment, "updated_at")
+    payload["sender"] = comment.get("user")
+    return Delivery(f"{event}-{comment.get('id')}", at, event, payload)
+
+
+def _dated(issue: Payload) -> Payload:
+    return {key: issue.get(key) for key in ("id", "created_at")}

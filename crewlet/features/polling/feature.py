@@ -1,0 +1,118 @@
+"""What `integrations.VENDOR.poll` adds to a node: one poller for each vendor in the fleet."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import msgspec
+import structlog
+
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError
+from crewlet import sources, topics
+from crewlet.company import Company
+from crewlet.company.sections.integrations import POLL_S, POLLED, PolledIntegration
+from crewlet.errors import CrewletError
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import NotificationSkipped, RawWebhook
+from crewlet.events.ids import derived_id
+from crewlet.features.feature import Host, Parts, Singleton
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.sources.body import RECEIVED
+from crewlet.sources.skip_reasons import SOURCE_DISCONNECTED
+
+if TYPE_CHECKING:
+    from crewlet.features.polling.deliveries import Delivery
+
+log = structlog.get_logger(__name__)
+
+
+async def setup(host: Host) -> Parts:
+    pollers = [VendorPoller(host, vendor) for vendor in POLLED]
+    return Parts(
+        singletons=tuple(Singleton(f"{p.vendor}-poller", p.run, when=p.settings) for p in pollers),
+        follow=tuple(poller.follow for poller in pollers),
+    )
+
+
+class VendorPoller:
+    def __init__(self, host: Host, vendor: str) -> None:
+        self.vendor = vendor
+        self._host = host
+        self._revised = asyncio.Event()
+        self._start = host.clock.now()
+        self._faults: dict[str, str] = {}
+
+    def settings(self, company: Company) -> PolledIntegration | None:
+        found = company.integrations.of(self.vendor)
+        return found if isinstance(found, PolledIntegration) else None
+
+    async def follow(self, company: Company) -> None:
+        self._start = self._host.clock.now()
+        self._revised.set()  # it may have a new token
+
+    async def run(self, lease: SeatLease) -> None:
+        while True:
+            self._revised.clear()
+            settings = self.settings(self._host.company())
+            if settings is not None and (asked_s := await self._poll(settings)):
+                await asyncio.sleep(asked_s)
+                continue
+            try:
+                async with asyncio.timeout(POLL_S if settings is None else settings.every_s):
+                    await self._revised.wait()
+            except TimeoutError:
+                pass
+
+    async def _poll(self, settings: PolledIntegration) -> float:
+        """Return the seconds for which the vendor asks to be left alone."""
+        from crewlet.features.outbound.api import VendorApi, open_client
+        from crewlet.features.polling.poller import RepositoryPoller
+
+        host, login = self._host, f"Bearer {settings.token.reveal()}"
+        url = host.company().posting.url(self.vendor)
+        for repo in settings.poll:
+            try:
+                async with open_client(url) as http:
+                    api = VendorApi(self.vendor, url, login, http, host.clock)
+                    poller = RepositoryPoller(api, repo, host.store, host.clock, self._publish)
+                    await poller.poll(self._start)
+            except PostFailed as failure:
+                fix = f"; check `integrations.{self.vendor}`" * (failure.kind != "outage")
+                self._report(repo, f"{failure}{fix}")
+                if failure.retry_after_s:
+                    return min(max(failure.retry_after_s, settings.every_s), 3600.0)
+            except (CrewletError, BrokerError) as error:
+                log.warning("poll_not_stored", repo=repo, error=str(error))
+            else:
+                self._faults.pop(repo, None)
+        return 0.0
+
+    async def _publish(self, one: Delivery) -> None:
+        vendor, now, id = self.vendor, self._host.clock.now(), f"poll-{one.id}"
+        headers = {f"x-{vendor}-event": one.event, f"x-{vendor}-delivery": id}
+        headers[RECEIVED] = f"{now.timestamp():.3f}"
+        body = sources.published(vendor, msgspec.json.encode(one.payload))
+        event = Event.new(
+            types.RAW_WEBHOOK,
+            id=derived_id(vendor, id),
+            at=now,
+            trace=Trace.root(),
+            source=vendor,
+            body=RawWebhook.of(vendor, id, headers, body),
+        )
+        await self._host.queue.publish(topics.INBOUND, event)
+
+    def _report(self, repo: str, reason: str) -> None:
+        """Once for each cause. The next poll that works delivers what was missed."""
+        if self._faults.get(repo) == reason:
+            return
+        self._faults[repo], vendor = reason, self.vendor
+        log.warning("poll_failed", repo=repo, reason=reason)
+        detail = f"{repo} cannot be polled: {reason}"
+        body = NotificationSkipped(reason=SOURCE_DISCONNECTED, detail=detail, source_type=vendor)
+        now, kind = self._host.clock.now(), types.NOTIFICATION_SKIPPED
+        self._host.queue.record_soon(
+            Event.new(kind, at=now, trace=Trace.root(), source=vendor, body=body)
+        )

@@ -1,0 +1,131 @@
+"""Polls one repository, and publishes what is new as its webhook would.
+
+The cursor is written after the deliveries, whose ids follow from the vendor's. So a crash loses
+none, and a repeated one is dropped like a webhook's redelivery.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
+from typing import Any, Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+
+from actors.ports import Clock
+from crewlet.broker.coordination.store import Bucket, Store
+from crewlet.company.sections.answers import GITEA_API
+from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.polling.deliveries import Delivery, deliveries, of_gitea, seconds
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+POLLS: Final = Bucket("polls", age_s=30 * 24 * 3600.0)
+"""A repository that was not polled for this long starts again from the present."""
+
+OVERLAP_S: Final = 300.0
+"""Each poll looks back this far, because the vendor may list a change late."""
+
+SETTLED_S: Final = 30.0
+"""An item that is read this long after its last change is not read again until the next."""
+
+PAGE: Final = 50
+"""The most that Gitea gives by default."""
+
+MOST: Final = 2000
+"""Entries of one list that are read."""
+
+log = structlog.get_logger(__name__)
+
+
+class Cursor(Struct):
+    """All before `since` is done, and so is what `done` names. Times are the vendor's."""
+
+    since: float
+    done: dict[str, float] = {}
+
+
+class RepositoryPoller:
+    """Its methods raise PostFailed, StoreUnavailable and BrokerError."""
+
+    def __init__(
+        self,
+        api: VendorApi,
+        repo: str,
+        store: Store,
+        clock: Clock,
+        publish: Callable[[Delivery], Awaitable[None]],
+    ) -> None:
+        self._api, self._path = api, f"/repos/{repo}"
+        self._store, self._clock, self._publish = store, clock, publish
+        self._key = hashlib.sha256(f"{api.url} {repo.casefold()}".encode()).hexdigest()[:24]
+        self._is_gitea = api.url.endswith(GITEA_API)
+
+    async def poll(self, start: datetime) -> None:
+        """The first poll only notes `start`: a repository's past wakes no seat."""
+        repository = await self._api.get(self._path)
+        began = (self._clock.now() + self._api.skew).timestamp()
+        if (entry := await self._store.get(POLLS, self._key)) is None:
+            await self._save(Cursor(int((start + self._api.skew).timestamp()) - 1))
+            return
+        cursor = msgspec.json.decode(entry.value, type=Cursor)
+        about = {key: fields.at(repository, key) for key in ("full_name", "html_url", "private")}
+        changed = await self._all("/issues", state="all", since=_iso(cursor.since))
+        for issue in sorted(changed, key=lambda one: seconds(one, "updated_at")):
+            changed_at = seconds(issue, "updated_at")
+            version = f"{fields.number(issue, 'number')}@{changed_at:.0f}"
+            if version in cursor.done:
+                continue
+            found = await self._history(issue, _iso(cursor.since))
+            new = [one for one in found if one.at >= cursor.since and one.id not in cursor.done]
+            for one in new:
+                payload = {**one.payload, "repository": about}
+                await self._publish(Delivery(f"{self._key}-{one.id}", one.at, one.event, payload))
+                cursor.done[one.id] = one.at
+            if changed_at < began - SETTLED_S:
+                cursor.done[version] = changed_at
+            if new:
+                await self._save(cursor)
+        since = max(cursor.since, began - OVERLAP_S)
+        await self._save(Cursor(since, {id: at for id, at in cursor.done.items() if at >= since}))
+
+    async def _history(self, issue: Payload, since: str) -> list[Delivery]:
+        number, is_pull = fields.number(issue, "number"), bool(issue.get("pull_request"))
+        timeline, pulls = f"/issues/{number}/timeline", f"/pulls/{number}"
+        try:
+            pull = await self._api.get(self._path + pulls) if is_pull else {}
+            if not self._is_gitea:
+                lines = await self._all(f"{pulls}/comments", since=since) if is_pull else []
+                return deliveries(issue, pull, await self._all(timeline), lines)
+            # Gitea filters a page after it has cut it, so a short page would not be the last.
+            entries = await self._api.get(self._path + timeline, since=since)
+            reviews = await self._all(f"{pulls}/reviews") if is_pull else []
+            return deliveries(issue, pull, [of_gitea(one, reviews) for one in entries], [])
+        except PostFailed as failure:
+            if failure.kind != "permanent":
+                raise
+            return []  # deleted or moved since it was listed
+
+    async def _all(self, path: str, **query: str) -> list[Payload]:
+        found: list[Any] = []
+        for page in range(1, MOST // PAGE + 1):
+            size = {"limit" if self._is_gitea else "per_page": PAGE}
+            listed = await self._api.get(self._path + path, page=page, **size, **query)
+            if not isinstance(listed, list):
+                raise self._api.wrong_url("did not answer with a list")
+            found += (one for one in listed if isinstance(one, dict))
+            if len(listed) < PAGE:
+                return found
+        log.error("poll_list_cut", path=self._path + path, read=MOST)
+        return found
+
+    async def _save(self, cursor: Cursor) -> None:
+        await self._store.put(POLLS, self._key, msgspec.json.encode(cursor))
+
+
+def _iso(at: float) -> str:
+    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%dT%H:%M:%SZ}"

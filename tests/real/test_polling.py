@@ -1,0 +1,58 @@
+"""A node without a webhook polls a real Gitea."""
+
+import pytest
+
+from tests.end_to_end.harness import Company, json_lines, until
+from tests.real.gitea import gitea, gitea_server  # noqa: F401 - fixtures
+from tests.real.test_gitea import ECHO
+
+# ruff: noqa: F811
+
+COMPANY = """
+name: Acme
+api_urls: {SOURCE: "API"}
+integrations: {SOURCE: {poll: [acme/app], token: "${T_POLL}", every_s: 1}}
+handler: {command: [%(python)s, -S, echo.py]}
+roles:
+  - {name: Fixer, contact: {SOURCE_login: fixer}, tokens: {SOURCE: "${GITEA_FIXER}"}}
+"""
+
+
+@pytest.mark.parametrize("source", ["gitea", "github"])
+def test_changes_arrive_once_also_those_made_while_the_node_was_down(gitea, tmp_path, source):
+    api = gitea.url if source == "gitea" else f"{gitea.url}/api/v1"
+    acme = Company(tmp_path, COMPANY.replace("SOURCE", source).replace("API", api))
+    (tmp_path / "echo.py").write_text(ECHO)
+    env = gitea.env | {"T_POLL": gitea.new_token("triage", "read:issue", "read:repository")}
+
+    def heard():
+        events = json_lines(tmp_path / "events.jsonl")
+        return {f"{e['metadata']['event']}.{e['metadata']['action']}": e for e in events}, len(
+            events
+        )
+
+    node = acme.start(env=env)
+    try:
+        issue = gitea.open_issue("ada", "Bug", "@fixer look")
+        until(lambda: "issues.opened" in heard()[0])
+        gitea.commit("fixer", "fix.txt", "fixed\n", "fix")
+        pull = gitea.open_pull("fixer", "Fix", "fix")
+    finally:
+        node.end()
+    gitea.comment("ada", issue, "Also on phones")
+    gitea.api("ada", "PATCH", f"issues/{issue}", {"assignees": ["fixer"]})
+    gitea.review("reviewer", pull, "REQUEST_CHANGES", "Add a test", [("fix.txt", 1, "Why?")])
+    gitea.api("ada", "PATCH", f"issues/{issue}", {"state": "closed"})
+    node = acme.start(env=env)
+    try:
+        wanted = {"issues.opened", "issue_comment.created", "issues.assigned", "issues.closed"}
+        wanted |= {"pull_request_review.submitted"}
+        until(lambda: set(heard()[0]) >= wanted, 90)
+    finally:
+        node.end()
+        print(heard())
+    events, count = heard()
+    review = events["pull_request_review.submitted"]
+    assert count == len(wanted) and "Also on phones" in events["issue_comment.created"]["body"]
+    assert "changes_requested" in str(review) and "Add a test" in review["body"]
+    assert source == "github" or "Why?" in review["body"]
