@@ -1,12 +1,15 @@
-"""Finds the secrets that a company uses, also those that its file does not name. No I/O."""
+"""Finds the secrets that a company uses, also those that its file does not name."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Final
 
-from crewlet.company import Company
-from crewlet.redaction import is_secret_name
+from crewlet.company import Company, Seat, env_file
+from crewlet.company.sections.models import ModelSpec
+from crewlet.redaction import MIN_LENGTH, is_secret_name
 
 _PROGRAM_PREFIXES: Final = {
     "claude": ("ANTHROPIC", "CLAUDE"),
@@ -21,6 +24,48 @@ _PROVIDER_PREFIXES: Final = {
     "meta": ("MODELAPI",),
 }
 """A provider's variables begin with its name, except for these. Underscores are ignored."""
+
+PROGRAM_KEYS: Final = {
+    "claude": ("ANTHROPIC_API_KEY", "CLAUDE_CODE_OAUTH_TOKEN"),
+    "codex": ("OPENAI_API_KEY", "CODEX_API_KEY"),
+    "gemini": ("GEMINI_API_KEY",),
+}
+PROVIDER_KEYS: Final = {
+    "anthropic": "ANTHROPIC_API_KEY",
+    "openai": "OPENAI_API_KEY",
+    "gemini": "GEMINI_API_KEY",
+}
+
+
+def use_env_file(company: Company, folder: Path) -> list[str]:
+    """Export what the company needs of `.env` in the environment. Return all secrets to hide.
+
+    It needs the variables in `pass_env`, and a vendor's if the file gives its client no key.
+    """
+    stored, prefixes = env_file.read(folder), tuple(_default_prefixes(company))
+    handlers = filter(None, map(company.handler_of, company.agents()))
+    passed = {name for one in handlers if one.program for name in one.program.pass_env}
+    env_file.export(stored, lambda n: n in passed or n.replace("_", "").startswith(prefixes))
+    others = (stored[name] for name in stored.keys() - os.environ.keys() if is_secret_name(name))
+    return [*secrets_of(company, os.environ), *(v for v in others if len(v) >= MIN_LENGTH)]
+
+
+def default_keys(company: Company, seat: Seat, variables: Mapping[str, str]) -> list[str]:
+    """Return the variables from which the seat takes the keys that the file does not name."""
+    handler = company.handler_of(seat)
+    if handler is not None and handler.program is not None and handler.program.key is None:
+        names = PROGRAM_KEYS[handler.program.name]
+        return [name for name in names if variables.get(name)] or [names[0]]
+    used = handler.agent.models if handler is not None and handler.agent else ()
+    providers = (
+        company.models[name].provider for name in used if _is_keyless(company.models[name])
+    )
+    return [PROVIDER_KEYS[provider] for provider in providers if provider in PROVIDER_KEYS]
+
+
+def _is_keyless(model: ModelSpec) -> bool:
+    """The client for `openai` sends no key unless the file names one."""
+    return model.endpoint.key is None and model.provider != "openai"
 
 
 def secrets_of(company: Company, variables: Mapping[str, str]) -> list[str]:
@@ -39,7 +84,6 @@ def _default_prefixes(company: Company) -> Iterator[str]:
         if spec is not None and spec.program is not None and spec.program.key is None:
             yield from _PROGRAM_PREFIXES[spec.program.name]
     for model in company.models.values():
-        # The client for `openai` sends no key unless the file names one.
-        if model.endpoint.key is None and model.provider != "openai":
+        if _is_keyless(model):
             own = model.provider.upper().replace("_", "")
             yield from _PROVIDER_PREFIXES.get(model.provider, (own,))

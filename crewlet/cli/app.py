@@ -16,6 +16,8 @@ from crewlet.cli.backup import backup, restore
 from crewlet.cli.check import check
 from crewlet.cli.commands import OPERATING, SETTINGS
 from crewlet.cli.completion_scripts import VARIABLE, complete_names, completion
+from crewlet.cli.demo import demo
+from crewlet.cli.doctor import doctor
 from crewlet.cli.exits import USAGE, Failed
 from crewlet.cli.groups import OrderedGroup, find, unknown
 from crewlet.cli.init import init
@@ -23,6 +25,8 @@ from crewlet.cli.mcp import mcp
 from crewlet.cli.options import examples
 from crewlet.cli.runner import run_in
 from crewlet.cli.schema import schema
+from crewlet.cli.secret import secret
+from crewlet.cli.service import service
 from crewlet.cli.shell import shell
 from crewlet.cli.simulate import simulate
 from crewlet.cli.up import up
@@ -31,17 +35,46 @@ from crewlet.version import __version__
 
 EPILOG: Final = """\b
 First steps:
-  crewlet up                        run the demo company, data in ./.crewlet
+  crewlet demo                      run a demo company, without a key
   crewlet init                      write a company of your own
-  crewlet send dev "Say hello"      send a task to a seat (in another shell)
-  crewlet events --follow           watch what happens
-  crewlet shell                     inspect and operate the node
+  crewlet up                        run it, data in ./.crewlet
+  crewlet chat dev                  talk to an agent (in another shell)
+  crewlet todo                      see what waits for you
 \b
 Exit codes: 0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer, 130 interrupted.
 """
 
 
-@click.group(cls=OrderedGroup, epilog=EPILOG, context_settings=SETTINGS)
+TOPICS: Final = {
+    "Start": "init up demo doctor secret check dashboard invite service",
+    "Work": "todo approve refuse work page artifact data chat send",
+    "Agents": "seats seat why tell ask channel run budget schedule tools workspace learning lesson "
+    "skill memory mcp",
+    "Inspect": "status top ps tree inflight turn events event trace spend usage alarms inbox "
+    "consumer shell",
+    "Operate": "apply revision",
+}
+"""The order of `--help`. Commands that are not named here go to the end of the last topic."""
+
+
+class _App(OrderedGroup):
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        left = {name: one for name, one in self.commands.items() if not one.hidden}
+        width = max(map(len, left))
+        for topic, listed in TOPICS.items():
+            names = [name for name in listed.split() if name in left]
+            names += [name for name in left if name not in names] * (topic == "Operate")
+            limit = formatter.width - width - 4
+            with formatter.section(topic):
+                formatter.write_dl(
+                    [
+                        (name.ljust(width), left.pop(name).get_short_help_str(limit))
+                        for name in names
+                    ]
+                )
+
+
+@click.group(cls=_App, epilog=EPILOG, context_settings=SETTINGS)
 @click.version_option(__version__, "-V", "--version", message="crewlet %(version)s")
 def app() -> None:
     """Run companies of AI agents: every seat an actor with a durable mailbox."""
@@ -58,7 +91,7 @@ def help_(words: tuple[str, ...]) -> None:
     click.echo(found.get_help(click.Context(found, info_name=path, **SETTINGS)))
 
 
-for _command in (up, init, check, schema, shell, *OPERATING):
+for _command in (up, init, demo, doctor, secret, service, check, schema, shell, *OPERATING):
     app.add_command(_command)
 for _command in (backup, restore, mcp, simulate, version, completion, help_):
     app.add_command(_command)

@@ -25,8 +25,8 @@ Examples:
   crewlet apply acme.yaml --wait
   crewlet apply acme.yaml -o json
 \b
-The node checks the file with its own environment variables. A file that `crewlet check` would
-refuse changes nothing. Nodes load the new revision from the store and use it from their next
+The node checks the file with its own variables, and reads its .env again. A file that is
+refused changes nothing. Nodes load the new revision from the store and use it from their next
 event; they do not wait for running turns. With --wait the output has a row per live node, and
 the exit code tells how many applied the revision: 0 all, 4 some, 3 none.
 """

@@ -67,10 +67,11 @@ def check(
 ) -> int:
     """Check a company file and list all its problems.
 
-    FILE may be `-` for standard input. `${NAME}` is expanded from the environment, and handlers are
-    looked up as in `crewlet up`. Nothing is started or changed, and without --import none of the
-    company's code runs.
+    FILE may be `-` for standard input. `${NAME}` is expanded from the environment and from .env
+    beside the file, and handlers are looked up as in `crewlet up`. Nothing is started or changed,
+    and without --import none of the company's code runs.
     """
+    from crewlet.company import env_file
     from crewlet.company.node_file import read_node_settings
     from crewlet.company.openings import openings
     from crewlet.company.problems import Mark, Report
@@ -82,7 +83,8 @@ def check(
     reports = [read.report]
     if node is not None:
         reports.append(Report(str(node), skip_unset=file_only))
-        settings, company = read_node_settings(node, reports[-1]), read.company
+        env = env_file.variables(Path(file).parent)
+        settings, company = read_node_settings(node, reports[-1], env), read.company
         if settings and company and (fault := storage_fault(company, settings.stream, _logs)):
             reports[-1].add(Mark(), "stream", fault)
     errors = [problem for report in reports for problem in report.problems]
@@ -104,6 +106,7 @@ def check(
 
 def _read(file: str, *, imports: bool, file_only: bool) -> CompanyFile:
     from crewlet.agents.handlers.check_file import check_references, warn_of_missing_handlers
+    from crewlet.company import env_file
     from crewlet.company.load import read_company
     from crewlet.company.problems import Report
     from crewlet.company.yaml import MAX_BYTES
@@ -113,7 +116,8 @@ def _read(file: str, *, imports: bool, file_only: bool) -> CompanyFile:
         read = read_company(path, Report(str(path), skip_unset=file_only))
     else:
         text = sys.stdin.buffer.read(MAX_BYTES + 1) if sys.stdin else b""
-        read = read_company(text, Report(STDIN, skip_unset=file_only))
+        report = Report(STDIN, skip_unset=file_only)
+        read = read_company(text, report, env_file.variables(Path(), report))
     warn_of_missing_handlers(read)
     if not file_only:
         with redirect_stdout(sys.stderr):  # what a module prints must not mix with the rows

@@ -9,7 +9,14 @@ from typing import Final
 
 import click
 
-SYNONYMS: Final = {"ls": "list", "list": "ls", "stop": "drain"}
+SYNONYMS: Final = {
+    "ls": "list",
+    "list": "ls",
+    "stop": "drain",
+    "create": "new",
+    "view": "show",
+    "edit": "set",
+}
 """Words that work in place of a command of the same group."""
 
 HINTS: Final = {

@@ -4,75 +4,198 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, OK, REFUSED, USAGE, Failed
-from crewlet.cli.options import output_option
-from crewlet.cli.output import Output, encode
+from crewlet.cli.options import COMPANY_FILE, output_option
+from crewlet.cli.output import Output, encode, note
 from crewlet.cli.terminal import visible
 from crewlet.wording import argument
 
 if TYPE_CHECKING:
     from crewlet.company import Company
-    from crewlet.company.starter import Starter
 
 EPILOG: Final = """\b
 Examples:
-  crewlet init                        asks, and writes into the current folder
-  crewlet init acme --yes             takes the defaults
+  crewlet init                        asks three questions, and writes into the current folder
+  crewlet init acme --handler agent   takes the key from the environment, and the defaults
+  crewlet init --handler claude --repo https://github.com/acme/app --mission "Fix bugs"
+  crewlet init --template support --provider openai
   crewlet init acme --name Acme --role Developer --role Reviewer --handler command
-  crewlet init --handler openai --base-url http://127.0.0.1:11434/v1 --model qwen3
 \b
 Exit codes: 0 written, 1 a file could not be written, 2 usage, 3 a file exists already.
 """
 
-HANDLERS: Final = click.Choice(("python", "command", "openai"))
+OWN_CODE: Final = ("python", "command", "openai")
+"""The handlers that get only roles, as in the first release."""
+
+PROVIDERS: Final = ("anthropic", "openai", "gemini")
+HANDLERS: Final = click.Choice(("agent", "claude", "codex", "gemini", *OWN_CODE))
+
+_WORKERS: Final = {
+    "anthropic": ("agent", "anthropic"),
+    "openai": ("agent", "openai"),
+    "google": ("agent", "gemini"),
+    **{name: (name, None) for name in ("claude", "codex", "gemini", "python", "command")},
+}
+"""The answers to "Who does the work?", with their handler and provider."""
+
+
+@dataclass(frozen=True)
+class _Options:
+    folder: Path
+    name: str | None
+    roles: tuple[str, ...]
+    handler: str | None
+    template: str | None
+    mission: str | None
+    repo: str | None
+    person: str | None
+    provider: str | None
+    model: str | None
+    base_url: str | None
+
+    @property
+    def wants_team(self) -> bool:
+        return any((self.template, self.mission, self.repo, self.person, self.provider))
 
 
 @click.command(epilog=EPILOG)
 @click.argument("folder", default=".", type=click.Path(file_okay=False, path_type=Path))
-@click.option("--name", help="The company's name; default: the folder's name.")
 @click.option(
-    "--role", "roles", multiple=True, help="An agent's role; repeatable. Default: Developer."
+    "--handler",
+    type=HANDLERS,
+    help="Who does the work: a model, a program or your code. With no option at all: python.",
 )
-@click.option("--handler", type=HANDLERS, help="What runs the turns; default: python.")
-@click.option("--model", help="The model of an openai handler.")
-@click.option("--base-url", metavar="URL", help="The endpoint of an openai handler.")
+@click.option(
+    "--template",
+    type=click.Choice(("software", "support", "research")),
+    help="The kind of work; default: software.",
+)
+@click.option("--mission", metavar="TEXT", help="What the company should do.")
+@click.option("--repo", help="A path or a URL, `new` or `none`; default: this checkout, else new.")
+@click.option("--name", help="The company's name; default: the folder's name.")
+@click.option("--person", metavar="NAME", help="Your name; default: the one that git has.")
+@click.option("--role", "roles", multiple=True, help="An agent's role; repeatable.")
+@click.option(
+    "--provider", type=click.Choice(PROVIDERS), help="An agent's; default: whose key is set."
+)
+@click.option("--model", help="The model's name.")
+@click.option("--base-url", metavar="URL", help="The model's endpoint.")
 @click.option("-y", "--yes", is_flag=True, help="Ask nothing; use the defaults.")
 @output_option
-def init(
-    folder: Path,
-    name: str | None,
-    roles: tuple[str, ...],
-    handler: str | None,
-    model: str | None,
-    base_url: str | None,
-    yes: bool,
-    out: Output,
-) -> int:
-    """Write a new company file and its handler.
+def init(yes: bool, out: Output, **given: Any) -> int:
+    """Write a new company file.
 
-    On a terminal, this asks for what the options leave open. It never overwrites a file.
+    It has you, a lead and a worker, a tracker, pages and a budget. On a terminal, this asks for
+    what the options leave open. Keys go to .env, which git is told to ignore. It never overwrites a
+    file. The handlers python, command and openai get only roles.
     """
-    from crewlet.company.sections.endpoint import BASE_URL
-    from crewlet.company.starter import COMPANY_FILE, Starter
+    options, ask = _Options(**given), _Questions(silent=yes or not _on_terminal())
+    _refuse_existing(options.folder / COMPANY_FILE)
+    if options.handler is None and not options.wants_team:
+        if options.model is not None or options.base_url is not None:
+            options = replace(options, handler="openai")
+        elif ask.silent:
+            options = replace(options, handler="python")
+    if options.handler in OWN_CODE:
+        if options.wants_team:
+            flags = "--template, --mission, --repo, --person and --provider"
+            raise Failed(f"{flags} need --handler agent, claude, codex or gemini", USAGE)
+        _own_code(options, ask, out)
+    else:
+        _team(options, ask, out)
+    return OK
 
-    if model is not None or base_url is not None:
-        if handler not in (None, "openai"):
-            raise Failed("--model and --base-url need --handler openai", USAGE)
-        handler = "openai"
-    _refuse_existing(folder / COMPANY_FILE)
-    ask = _Questions(silent=yes or not _on_terminal())
-    name = ask(name, "Name of the company", folder.resolve().name or "Company")
-    if not roles:
+
+def _team(options: _Options, ask: _Questions, out: Output) -> None:
+    from crewlet import logs
+    from crewlet.cli import init_team as here
+    from crewlet.company import env_file
+    from crewlet.company.templates import TEMPLATES, Team
+
+    logs.configure()
+    folder, template = options.folder, TEMPLATES[options.template or "software"]
+    variables = env_file.variables(folder)
+    mission = ask(options.mission, "What should the company do?", template.mission)
+    handler, provider = _worker(options, ask, variables)
+    if handler in OWN_CODE:
+        _own_code(replace(options, handler=handler), _Questions(silent=True), out)
+        return
+    key = here.key_variable(handler, provider, options.base_url or "", variables)
+    keys = {key: variables.get(key) or ("" if ask.silent else here.ask_for_key(key))} if key else {}
+    usual = here.default_repo(folder) if template is TEMPLATES["software"] else here.NONE
+    repo = ask(options.repo, "Which repository? A path, a URL, `new` or `none`", usual)
+    token = here.GIT_TOKEN if repo.startswith(("https://", "http://")) else ""
+    if token:
+        keys[token] = variables.get(token) or ("" if ask.silent else here.ask_for_key(token))
+    team = Team(
+        name=_folders_name(folder) if options.name is None else options.name.strip(),
+        template=template,
+        mission=mission,
+        person=options.person or here.person_here(folder),
+        workers=tuple(map(str.strip, options.roles)) or (template.worker,),
+        handler=handler,
+        provider=provider,
+        model=options.model or "",
+        base_url=options.base_url or "",
+        key=key,
+        repo=here.repo_in_file(repo, folder),
+        token=token,
+    )
+    company = _parsed(team.text(), keys)
+    written = _write(folder, {str(COMPANY_FILE): team.text()})
+    notes = list(here.finish(folder, team, keys, new_repo=repo == here.NEW))
+    written += [folder / env_file.NAME, folder / ".gitignore"]
+    written += [folder / here.NEW_REPO] * (repo == here.NEW)
+    stored = env_file.read(folder)
+    steps = [f"crewlet secret set {name}" for name in keys if not stored.get(name)]
+    task = f"send {company.seats[2].handle} {argument(template.first_task)} --wait"
+    steps += ["crewlet doctor    # tries the key and the sandbox", "crewlet up"]
+    steps += [f"crewlet {task}    # in a second terminal"]
+    _report(out, company, written, steps, [name for name in keys if stored.get(name)])
+    for line in notes:
+        note(visible(line))
+
+
+def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) -> tuple[str, str]:
+    """Return the handler, and the provider of an `agent`."""
+    from crewlet.cli.init_team import workers_found
+
+    found = workers_found(variables)
+    handler, provider = options.handler, options.provider
+    if provider and handler not in (None, "agent"):
+        raise Failed("--provider needs --handler agent", USAGE)
+    if handler is None and provider is None:
+        if not ask.silent:
+            for name, reason in found.items():
+                click.echo(visible(f"  found {name}: {reason}"), err=True)
+            click.echo(
+                "  anthropic, openai and google are models; the others are programs", err=True
+            )
+        first = next(iter(found), "anthropic")
+        handler, provider = _WORKERS[ask(None, "Who does the work?", first, click.Choice(_WORKERS))]
+    with_key = (_WORKERS[name][1] for name in found)
+    return handler or "agent", provider or next(filter(None, with_key), "anthropic")
+
+
+def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
+    from crewlet.company.sections.endpoint import BASE_URL
+    from crewlet.company.starter import KEY_VARIABLE, Starter
+
+    handler, model, base_url = options.handler or "python", options.model, options.base_url
+    if handler != "openai" and (model is not None or base_url is not None):
+        raise Failed("--model and --base-url need a handler that has a model", USAGE)
+    name = ask(options.name, "Name of the company", _folders_name(options.folder))
+    if not (roles := options.roles):
         listed = ask(None, "Roles of its agents, separated by commas", "Developer")
         roles = tuple(filter(str.strip, listed.split(","))) or ("Developer",)
-    handler = ask(handler, "What runs their turns", "python", HANDLERS)
     if handler == "openai":
         base_url = ask(base_url, "URL of the endpoint", BASE_URL)
         if not (model := ask(model, "Name of the model", None)):
@@ -85,14 +208,14 @@ def init(
         base_url=base_url or BASE_URL,
     )
     files = starter.files()
-    company = _parsed(files[COMPANY_FILE])
-    written = _write(folder, files)
-    handles = [seat.handle for seat in company.seats]
-    if out.format == "table":
-        sink.write_text(_next_steps(written, starter, handles[0]))
-    else:
-        out.one(encode({"company": company.name, "seats": handles, "files": [*map(str, written)]}))
-    return OK
+    company = _parsed(files[str(COMPANY_FILE)], [KEY_VARIABLE])
+    steps = [f"export {KEY_VARIABLE}=..."] * starter.needs_key + ["crewlet up"]
+    steps += [f'crewlet send {company.seats[0].handle} "Say hello"    # in a second terminal']
+    _report(out, company, _write(options.folder, files), steps, [])
+
+
+def _folders_name(folder: Path) -> str:
+    return folder.resolve().name or "Company"
 
 
 def _on_terminal() -> bool:
@@ -103,7 +226,7 @@ class _Questions:
     """Takes a value from its option, else from the user, else from its default."""
 
     def __init__(self, *, silent: bool) -> None:
-        self._silent = silent
+        self.silent = silent
 
     def __call__(
         self,
@@ -112,18 +235,17 @@ class _Questions:
         default: str | None,
         choices: click.Choice[str] | None = None,
     ) -> str:
-        if given is None and not self._silent:
+        if given is None and not self.silent:
             given = click.prompt(question, default=default, type=choices, err=True)
         return ((default or "") if given is None else given).strip()
 
 
-def _parsed(text: str) -> Company:
+def _parsed(text: str, keys: Iterable[str]) -> Company:
     """Refuse choices that give an invalid file, before anything is written."""
     from crewlet.company import FileRefused, parse_company
-    from crewlet.company.starter import KEY_VARIABLE
 
     try:
-        return parse_company(text, env={KEY_VARIABLE: "set-later"})
+        return parse_company(text, env=dict.fromkeys(keys, "set-later"))
     except FileRefused as refused:
         reasons = (": ".join(filter(None, (each.path, each.message))) for each in refused.problems)
         raise Failed(visible(f"nothing was written: {'; '.join(reasons)}"), USAGE) from None
@@ -156,17 +278,15 @@ def _write(folder: Path, files: Mapping[str, str]) -> list[Path]:
     return written
 
 
-def _next_steps(written: list[Path], starter: Starter, handle: str) -> str:
-    from crewlet.company.starter import KEY_VARIABLE
-
-    folder = written[0].parent
-    lines = [f"wrote {' and '.join(map(str, written))}", "", "To run the company:"]
-    if folder != Path():
-        lines.append(f"  cd {argument(str(folder))}")
-    if starter.needs_key:
-        lines.append(f"  export {KEY_VARIABLE}=...")
-    lines += [
-        f"  crewlet up {written[0].name}",
-        f'  crewlet send {handle} "Say hello"    # in a second terminal, in the same folder',
-    ]
-    return "".join(f"{visible(line)}\n" for line in lines)
+def _report(
+    out: Output, company: Company, written: list[Path], steps: list[str], keys: list[str]
+) -> None:
+    files, folder = [*map(str, written)], written[0].parent
+    if out.format != "table":
+        handles = [seat.handle for seat in company.seats]
+        out.one(encode({"company": company.name, "seats": handles, "files": files}))
+        return
+    lines = [f"wrote {', '.join(files)}", *(f"{name} is in .env" for name in keys)]
+    steps = [f"cd {argument(str(folder))}"] * (folder != Path()) + steps
+    lines += ["", "To run the company:", *(f"  {step}" for step in steps)]
+    sink.write_text("".join(f"{visible(line)}\n" for line in lines))

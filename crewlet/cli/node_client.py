@@ -32,6 +32,10 @@ class UnknownVerb(Failed):
     """The node runs a version that lacks the verb."""
 
 
+class NoNode(Failed):
+    """No node runs on the data folder."""
+
+
 class NoReply(Failed):
     """The request was sent, and it may have run."""
 
@@ -64,7 +68,7 @@ def ask(
                 raise
             yield from AdminClient(data).call_raw(verb, args, endless=follow, output=output)
     except NotRunning:
-        raise Failed(not_running(data), REFUSED) from None
+        raise NoNode(not_running(data), REFUSED) from None
     except CallFailed as error:
         kind = _FAILURES.get(error.failure.code, Failed)
         raise kind(error.failure.message, error.failure.exit) from None

@@ -14,6 +14,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 DEFAULT_DATA: Final = Path(".crewlet")
 
+COMPANY_FILE: Final = Path("company.yaml")
+
 ON: Final = "crewlet.on"
 """The key of the `--on` value in click's `context.meta`."""
 
@@ -30,6 +32,14 @@ def output_option(function: F) -> F:
         callback=lambda context, option, value: Output(value),
         help="Output format: columns, one JSON document, or one JSON object per line.",
     )(function)
+
+
+def company_argument(function: F) -> F:
+    """The company file, by default that of the current folder."""
+    file = click.Path(exists=True, dir_okay=False, path_type=Path)
+    return click.argument("company", type=file, default=COMPANY_FILE, metavar="[COMPANY.yaml]")(
+        function
+    )
 
 
 def data_option(function: F) -> F:

@@ -16,6 +16,7 @@ from crewlet.cli.page_options import examples, given, page_argument
 from crewlet.cli.state import Json, StateCall, read_options
 from crewlet.cli.table import Column, columns_of
 from crewlet.cli.terminal import visible, visible_lines
+from crewlet.cli.web import open_page, web_option
 
 BATCH: Final = 500
 
@@ -63,9 +64,13 @@ def _print_text(text: str) -> None:
 @click.option("--due", metavar="DATE", help="Only the pages to review by DATE (YYYY-MM-DD).")
 @click.option("--trashed", is_flag=True, help="List the trash instead.")
 @click.option("--recent", is_flag=True, help="Most recently changed first.")
+@web_option
 @read_options
-def ls(call: StateCall, out: Output, **filters: Any) -> None:
+def ls(call: StateCall, out: Output, web: bool, **filters: Any) -> None:
     """List the pages of all spaces, or of one."""
+    if web:
+        open_page(call.data, out, "pages")
+        return
     _print_rows(out, _all(call, "page.ls", given(filters), "pages", "after"), PAGES)
 
 
@@ -73,12 +78,16 @@ def ls(call: StateCall, out: Output, **filters: Any) -> None:
 @page_argument
 @click.option("--version", type=int, metavar="N", help="Show this earlier version.")
 @click.option("--authors", is_flag=True, help="List who wrote each paragraph, in which turn.")
+@web_option
 @read_options
-def show(call: StateCall, out: Output, **args: Any) -> None:
+def show(call: StateCall, out: Output, web: bool, **args: Any) -> None:
     """Print a page, or an earlier version of it.
 
     The text goes to standard output; its version, links and backlinks go to standard error."""
     page = call("page.show", given(args))
+    if web:
+        open_page(call.data, out, "pages", page["id"])
+        return
     if out.format != "table":
         out.one(encode(page))
         return
@@ -152,6 +161,7 @@ page = OrderedGroup(
     "page",
     help="The knowledge base. PAGE is an id or SPACE/Title.",
     short_help="The knowledge base.",
+    epilog="`create` and `view` are other names of `new` and `show`.",
     commands=[
         ls,
         show,

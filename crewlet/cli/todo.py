@@ -11,9 +11,10 @@ import click
 from crewlet.cli.exits import REFUSED, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
-from crewlet.cli.output import Output
-from crewlet.cli.remote_command import DONE, RemoteCommand
+from crewlet.cli.output import Output, encode
+from crewlet.cli.remote_command import DONE
 from crewlet.cli.table import Column, Row
+from crewlet.cli.todo_items import item_rows
 
 EXAMPLE: Final = "approval-3f9c2a71d0"
 
@@ -22,18 +23,24 @@ def _with_subject(row: Row) -> Row:
     return {**row, "about": f"{row['tool']} {row['arguments']}" if row["tool"] else row["text"]}
 
 
-todo = RemoteCommand(
-    words="todo",
-    about="List the questions and failures that wait for a person.",
-    more="`approve` and `refuse` settle an approval, a lesson or a loop, `run answer` a "
-    "question, and `dlq replay` tries failed work again. `run show` prints a call's arguments.",
-    columns=(
-        *(Column("id"), Column("kind"), Column("handle", "seat")),
-        *(Column("conversation", spare=1), Column("about", free=True)),
-    ),
-    shown=_with_subject,
-    examples="todo\ntodo -o json",
-).command()
+_COLUMNS: Final = (
+    *(Column("id"), Column("kind"), Column("handle", "seat")),
+    *(Column("conversation", spare=1), Column("about", free=True)),
+)
+
+
+@click.command(epilog=examples("todo", "todo --person ada -o json"))
+@click.option("--person", metavar="HANDLE", help="Whose items; default: the only human, or yours.")
+@remote_options
+def todo(person: str | None, data: Path, out: Output) -> None:
+    """List the questions, failures and items that wait for a person.
+
+    `approve` and `refuse` settle an approval, a lesson or a loop, `run answer` a question, and
+    `dlq replay` tries failed work again. `run show` prints a call's arguments. The kinds `asked`,
+    `review` and `assigned` are items of the tracker; `work show` prints one.
+    """
+    rows = [*map(json.loads, ask(data, "todo")), *item_rows(data, person)]
+    out.rows(map(encode, map(_with_subject, rows) if out.format == "table" else rows), _COLUMNS)
 
 
 @click.command(epilog=examples(f"approve {EXAMPLE}"))

@@ -8,13 +8,13 @@ from pathlib import Path
 import click
 
 from crewlet.cli.early_signals import stop_was_asked
-from crewlet.cli.options import data_option, output_option
+from crewlet.cli.options import COMPANY_FILE, data_option, output_option
 from crewlet.cli.output import Output, encode
 
 EPILOG = """\b
 Examples:
-  crewlet up                                  the demo company, data in ./.crewlet
-  crewlet up acme.yaml --data /var/lib/acme   your own company
+  crewlet up                                  ./company.yaml, data in ./.crewlet
+  crewlet up acme.yaml --data /var/lib/acme   another file and folder
   crewlet up acme.yaml --node node.yaml       with the node's own settings
 \b
 Ctrl-C, SIGTERM or SIGHUP drains the node: no new turn starts and running turns may finish.
@@ -61,8 +61,9 @@ def up(
 ) -> int:
     """Run a company on this machine until you stop it.
 
-    Without a file, the demo company runs. With -o json or jsonl, the only output is one object with
-    the process id and the data folder.
+    Without a file it takes ./company.yaml. If there is none, or the data folder holds the demo,
+    the demo runs. With -o json or jsonl, the only output is one object with the process id and the
+    data folder.
     """
     if out.format != "table":
         out.one(encode({"pid": os.getpid(), "data": str(data.resolve())}))
@@ -71,4 +72,6 @@ def up(
 
     if (stopped := stop_was_asked()) is not None:
         return stopped
-    return run_foreground(company, node, data, port, quiet, apply=apply, mode=mode)
+    found = company is None and COMPANY_FILE.is_file()
+    file = COMPANY_FILE if found else company
+    return run_foreground(file, node, data, port, quiet, apply=apply, mode=mode, or_demo=found)

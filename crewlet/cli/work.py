@@ -13,6 +13,7 @@ from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import group
 from crewlet.cli.state import Json, StateCall, read_options
 from crewlet.cli.table import columns_of
+from crewlet.cli.web import open_page, web_option
 from crewlet.cli.work_text import change_text, item_text
 from crewlet.cli.work_write import STATES, examples, given
 
@@ -57,12 +58,18 @@ PROJECTS: Final = columns_of("key:project open closed unit lead archived")
 @click.option(
     "-n", "--limit", type=click.IntRange(0), default=100, help="The most items (100); 0 lists all."
 )
+@web_option
 @read_options
-def ls(call: StateCall, out: Output, limit: int, **filters: Any) -> None:
+def ls(call: StateCall, out: Output, limit: int, web: bool, **filters: Any) -> None:
     """List open items, the most urgent first, or search for TEXT.
 
     A search covers titles, bodies and comments, also of closed items. WAITS names open items that
     block one, and the seats that owe it an answer."""
+    if web:
+        if given(filters).keys() - {"unassigned"} or filters["unassigned"]:
+            raise click.UsageError("--web opens the whole board; filter it there")
+        open_page(call.data, out, "work")
+        return
     items = _items(call, given(filters), limit)
     if out.format == "table":
         items = map(_with_questions, items)
@@ -91,10 +98,14 @@ def _with_questions(item: Json) -> Json:
 
 @click.command("show", epilog=examples("show ENG-7", "show ENG-7 -o json | jq -r .body"))
 @click.argument("key")
+@web_option
 @read_options
-def show(call: StateCall, out: Output, key: str) -> None:
+def show(call: StateCall, out: Output, key: str, web: bool) -> None:
     """Show an item with its links, cost and all comments."""
     item = call("work.show", {"key": key, "comments": BATCH})
+    if web:
+        open_page(call.data, out, "work", item["key"])
+        return
     while item["comments"] and (first := item["comments"][0]["number"]) > 1:
         earlier = call("work.show", {"key": key, "comments": BATCH, "comments_before": first})
         item["comments"][:0] = earlier["comments"]
@@ -155,4 +166,6 @@ def projects(call: StateCall, out: Output) -> None:
 
 _COMMANDS: Final = (ls, show, *work_write.EDITING, history, load, projects, work_write.purge)
 
-work = group("work", "The tracker: work items and their comments.", _COMMANDS)
+_ALSO: Final = "`create`, `view` and `edit` are other names of `new`, `show` and `set`."
+
+work = group("work", "The tracker: work items and their comments.", _COMMANDS, _ALSO)

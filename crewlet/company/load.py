@@ -10,6 +10,7 @@ from pathlib import Path
 
 from msgspec import Struct, structs
 
+import crewlet.company.env_file as env_file
 from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.model import FIELDS, Company
 from crewlet.company.problems import FileRefused, Mark, Problem, Report
@@ -40,7 +41,12 @@ class CompanyFile(Struct, frozen=True):
 def read_company(
     source: Path | str | bytes, report: Report, env: Mapping[str, str] | None = None
 ) -> CompanyFile:
-    """Read a company from a path or a text, and add its errors and warnings to `report`."""
+    """Read a company from a path or a text, and add its errors and warnings to `report`.
+
+    Without `env`, a path's variables are the environment's and those of `.env` beside it.
+    """
+    if env is None and isinstance(source, Path):
+        env = env_file.variables(source.parent, report)
     text = read_source(source, report) if isinstance(source, Path) else source
     if text is None:
         return CompanyFile(None, report)

@@ -426,7 +426,9 @@ def _secret(value: str, node: Text) -> object:
             "a secret must not be written into the file; put it into an environment variable "
             "and write ${NAME} here"
         )
-    return Masked(value) if APP_REFERENCE.fullmatch(value) else Secret(value)
+    if APP_REFERENCE.fullmatch(value):
+        return Masked(value)
+    return Secret(value, referenced(node.text)[0])
 
 
 def _misread(node: Text, wanted: str) -> str:

@@ -15,9 +15,11 @@ class Secret:
     It is deliberately not a msgspec type, so a struct that holds one cannot be encoded by accident.
     """
 
-    __slots__ = ("_text",)
+    __slots__ = ("_text", "variable")
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, variable: str = "") -> None:
+        self.variable = variable
+        """The first variable that it came from, for a remedy."""
         self._text = text
 
     def reveal(self) -> str:

@@ -59,7 +59,7 @@ handler:
 
 
 class Starter(Struct, frozen=True, kw_only=True):
-    """The choices for a new company. `handler` is `python`, `command` or `openai`."""
+    """The choices for a company without a tracker. `handler` is `python`, `command` or `openai`."""
 
     name: str
     roles: tuple[str, ...]
@@ -74,18 +74,18 @@ class Starter(Struct, frozen=True, kw_only=True):
 
     def files(self) -> dict[str, str]:
         """Return the text of each file by its name."""
-        handles = _handles(self.roles)
+        handles = handles_for(self.roles)
         roles = "".join(
-            f"  - name: {_scalar(role)}\n    handle: {_scalar(handle)}\n"
+            f"  - name: {scalar(role)}\n    handle: {scalar(handle)}\n"
             for role, handle in zip(self.roles, handles, strict=True)
         )
         block, code = self._handler()
         company = _COMPANY.format(
             file=COMPANY_FILE,
-            name=_scalar(self.name),
+            name=scalar(self.name),
             roles=roles,
             handler=block,
-            first=_scalar(handles[0]),
+            first=scalar(handles[0]),
         )
         return {COMPANY_FILE: company, **code}
 
@@ -96,13 +96,13 @@ class Starter(Struct, frozen=True, kw_only=True):
             return "  command: ./work.sh\n", {"work.sh": _SCRIPT}
         return (
             "  openai:\n"
-            f"    base_url: {_scalar(self.base_url)}\n"
-            f"    model: {_scalar(self.model)}\n"
+            f"    base_url: {scalar(self.base_url)}\n"
+            f"    model: {scalar(self.model)}\n"
             f"    {'' if self.needs_key else '# '}key: ${{{KEY_VARIABLE}}}\n"
         ), {}
 
 
-def _handles(roles: Sequence[str]) -> list[str]:
+def handles_for(roles: Sequence[str]) -> list[str]:
     """Derive a unique handle from each role's name, or else from its number."""
     handles: list[str] = []
     for number, role in enumerate(roles, 1):
@@ -115,7 +115,7 @@ def _handles(roles: Sequence[str]) -> list[str]:
     return handles
 
 
-def _scalar(text: str) -> str:
+def scalar(text: str) -> str:
     """Write a text so that the company file's reader gives it back unchanged."""
     if re.fullmatch(r"\w[\w./-]*([ :][\w./-]+)*", text) and text not in NOTHING:
         return text

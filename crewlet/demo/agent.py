@@ -14,6 +14,7 @@ from crewlet.company.sections.agent import AgentSpec
 from crewlet.company.sections.endpoint import ModelEndpoint
 from crewlet.company.sections.models import ModelSpec, Price
 from crewlet.demo.script import next_step
+from crewlet.demo.step import Step
 from crewlet.turn import Outcome, Turn
 
 ROUND_S: Final = 0.15
@@ -34,7 +35,10 @@ async def _complete(request: httpx.Request) -> httpx.Response:
     await asyncio.sleep(ROUND_S)
     asked = json.loads(request.content)
     offered = [tool["function"]["name"] for tool in asked.get("tools", ())]
-    step = next_step(asked["messages"], offered)
+    return answer_with(next_step(asked["messages"], offered), request)
+
+
+def answer_with(step: Step, request: httpx.Request) -> httpx.Response:
     function = {"name": step.tool, "arguments": json.dumps(step.arguments)}
     call = {"id": f"call_{uuid.uuid4().hex[:12]}", "type": "function", "function": function}
     message = {"role": "assistant", "content": None, "tool_calls": [call]}
@@ -46,8 +50,12 @@ async def _complete(request: httpx.Request) -> httpx.Response:
     return httpx.Response(200, json={"model": MODEL.name, "choices": [choice], "usage": usage})
 
 
+def agent_with(transport: httpx.MockTransport) -> Agent:
+    return Agent(AgentSpec(models=(MODEL.name,)), {MODEL.name: MODEL}, transport)
+
+
 TRANSPORT: Final = httpx.MockTransport(_complete)
-_AGENT: Final = Agent(AgentSpec(models=(MODEL.name,)), {MODEL.name: MODEL}, TRANSPORT)
+_AGENT: Final = agent_with(TRANSPORT)
 
 
 async def work(turn: Turn) -> Outcome:

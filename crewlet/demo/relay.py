@@ -15,6 +15,7 @@ from crewlet.demo.deliveries import describe
 from crewlet.demo.webhooks import post
 
 COMPANY: Final = Path(__file__).with_name("agents.yaml")
+NAME: Final = "Octo Works"
 BOARD: Final = "demo-board.jsonl"
 
 POLL_S: Final = 0.05

@@ -20,6 +20,7 @@ from crewlet.node.node import Node
 from crewlet.sources import vendors
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 from crewlet.wording import counted
+from crewlet.words import word
 
 USUAL: Final = Path(".crewlet")
 """The default data folder, where commands look for a node."""
@@ -82,7 +83,8 @@ class Progress:
             line(f"secret       {secret}")
         if data != USUAL:
             line(f"commands     export CREWLET_DATA={shlex.quote(str(data.resolve()))}")
-        line("try          crewlet seats | crewlet send HANDLE TEXT | crewlet shell")
+        first = company.agents()[0].handle if agents else "HANDLE"
+        line(f"try          crewlet chat {first} | crewlet todo | crewlet seats | crewlet shell")
         line("stop         Ctrl-C")
 
     async def old_questions(self) -> None:
@@ -114,7 +116,7 @@ class Progress:
             self._question(run, spend)
         else:
             text = event.value("answer", str, "") or event.value("reason", str, "")
-            self._console.step(event.timestamp, seat, outcome, text, spend)
+            self._console.step(event.timestamp, seat, word("outcome", outcome), text, spend)
 
     def _asking(self, event: Event, field: str) -> Run | None:
         run_id, runs = event.value(field, str, ""), self._node.runs

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from actors.tasks import Tasks
-from crewlet.company import Company
+from crewlet.company import Company, env_file
 from crewlet.node.revisions.node_status import RevisionStatus
 from crewlet.node.revisions.revision import Revision
 from crewlet.node.seat_handlers import SeatHandlers
@@ -39,6 +39,7 @@ class CurrentCompany:
         self.fixed_facts: dict[str, str] = {}
         self._held: SeatHandlers | None = None
         self._releases = Tasks()
+        self._stored: Mapping[str, str] = {}
         self.folder = Path()
         """Where `build_handlers` looks for relative paths and modules."""
         self.file: Path | None = None
@@ -47,6 +48,14 @@ class CurrentCompany:
     def get(self) -> Company:
         """Return the company. Pass this method to a component that must see later revisions."""
         return self.company
+
+    def variables(self) -> Mapping[str, str]:
+        """Return what `${NAME}` stands for now: the environment, and `.env` in `folder`."""
+        return env_file.variables(self.folder)
+
+    def variables_changed(self) -> bool:
+        """Whether `.env` differs from what it was when the handlers were built."""
+        return env_file.read(self.folder) != self._stored
 
     def load_handlers(self) -> None:
         """Build the handlers of the company that the node was created with."""
@@ -64,6 +73,7 @@ class CurrentCompany:
         await self._releases.stop(CLOSE_S)
 
     def _hold(self, handlers: SeatHandlers) -> None:
+        self._stored = env_file.read(self.folder)
         handlers.hold_connections()
         self._release()
         self.handlers = self._held = handlers

@@ -35,6 +35,7 @@ from crewlet.node.dashboard_lines import dashboard_lines
 from crewlet.node.event_loop import new_event_loop
 from crewlet.node.garbage import collected_seldom
 from crewlet.node.node import Node
+from crewlet.node.revisions.start import OtherCompany
 from crewlet.node.safe_output import safe_output
 from crewlet.node.start_files import check_code, company_file, node_settings
 from crewlet.wording import counted
@@ -68,16 +69,26 @@ def run_foreground(
     *,
     apply: bool = False,
     mode: str | None = None,
+    or_demo: bool = False,
 ) -> int:
     """Run a node until it is asked to stop, and return the exit code.
 
     0: stopped as asked, 1: failed, 2: invalid file, 3: refused. If a handler that cannot be stopped
-    is still running, this flushes the output and exits the process instead of returning."""
+    is still running, this flushes the output and exits the process instead of returning.
+    With `or_demo`, a data folder that holds the demo runs that instead of `company`."""
+
+    def run_demo() -> int:
+        way = "delete that folder, or give another: `crewlet up --data DIR`"
+        Console(quiet).warn(f"{data} holds the demo, so the demo runs; to start {company}, {way}")
+        return run_foreground(None, node_file, data, port, quiet, apply=apply, mode=mode)
+
+    if or_demo and os.path.lexists(data / relay.BOARD):
+        return run_demo()
     try:
         if os.environ.get("CREWLET_MUTANT"):
             raise NodeRefused("CREWLET_MUTANT is set: planted faults are for test runs; unset it")
         _arm_failpoints()
-        settings = _settings(node_file, port, mode)
+        settings = _settings(node_file, port, mode, company.parent if company else None)
         logs.configure(debug=settings.debug)
         file = company_file(company) if company else None
         loaded, secret = (file.accepted(), "") if file else _demo(data, settings)
@@ -91,6 +102,10 @@ def run_foreground(
         node.current.file = company.absolute() if company else None
         code = loop.run_until_complete(_serve_with_gc_policy(node, file, data, quiet, secret))
     except (CrewletError, BrokerError) as error:
+        # A quiet demo, or that of the first release, has left no board.
+        if or_demo and isinstance(error, OtherCompany) and error.name == relay.NAME:
+            _close_loop(loop, OK)
+            return run_demo()
         code = _refused(error)
     _close_loop(loop, code)
     return code
@@ -116,8 +131,10 @@ def _arm_failpoints() -> None:
         raise NodeRefused(f"{failpoints.VARIABLE}: {error}") from None
 
 
-def _settings(path: Path | None, port: int | None, mode: str | None = None) -> NodeSettings:
-    settings = node_settings(path)
+def _settings(
+    path: Path | None, port: int | None, mode: str | None = None, folder: Path | None = None
+) -> NodeSettings:
+    settings = node_settings(path, folder)
     retention = msgspec.structs.replace(settings.retention, mode=mode or settings.retention.mode)
     api = settings.api if port is None else msgspec.structs.replace(settings.api, port=port)
     dashboard = settings.dashboard or DashboardSettings()

@@ -7,9 +7,8 @@ lost notifications. If a revision cannot run on this node, the node keeps its cu
 from __future__ import annotations
 
 import asyncio
-import os
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 import structlog
@@ -183,7 +182,7 @@ class RevisionReconciler:
     def _start_with_active(self, active: Revision) -> None:
         hint = "fix the problem, or replace the revision with a valid file: `crewlet up --apply`"
         try:
-            company = parsed(active)
+            company = parsed(active, self._current.variables())
             handlers = self._current.build_handlers(company)
         except ConfigError as error:
             raise NodeRefused(
@@ -258,6 +257,19 @@ class RevisionReconciler:
             await self._lift()
 
     look = check  # released name
+
+    async def reload(self) -> None:
+        """`check`, and read the running revision again if `.env` has changed since it was read."""
+        await self.check()
+        async with self._lock:
+            if self._current.variables_changed():
+                running = await self.revisions.get(self._current.status.number or None)
+                if running is not None:
+                    status = self._current.status
+                    await self._adopt(running)
+                    if status.wanted:  # a later revision is still refused
+                        self._current.status = status
+                        self._runtime().company_changed(self._current.facts())
 
     async def _repair(self, active: Active | None) -> None:
         """Write what the start of a node writes: a first revision, the roster and the inboxes."""
@@ -334,13 +346,13 @@ class RevisionReconciler:
         """Parse a company file and check that it can run on this node.
 
         Raises ConfigError with every problem. `name` is the file name in its messages."""
-        company = parse_company(text, name=name, env=os.environ)
+        company = parse_company(text, name=name, env=self._current.variables())
         self._current.build_handlers(company)
         return company
 
     async def check_file(self, text: str, name: str) -> tuple[Company, list[Problem]]:
         """`checked`, without blocking the event loop for a large file. Also return the warnings."""
-        file = await _read(text, name)
+        file = await _read(text, name, self._current.variables())
         try:
             company = file.accepted()
         except FileRefused as refused:
@@ -362,7 +374,7 @@ class RevisionReconciler:
             return problem
         where = (
             f" (in the process of node {self._node_id}, not in your shell: "
-            "set it there and restart the node)"
+            "`crewlet secret set NAME` gives it one)"
         )
         return structs.replace(problem, message=problem.message + where)
 
@@ -372,7 +384,8 @@ class RevisionReconciler:
         for known in (self._applying, None if fresh else self._current.company):
             if known is not None and known.source_text == revision.source_text:
                 return known
-        return await parse_text(revision.source_text, f"revision {revision.number}")
+        name = f"revision {revision.number}"
+        return await parse_text(revision.source_text, name, self._current.variables())
 
     async def apply(self, company: Company, after: Active | None, by: str) -> Revision:
         """Activate `company` as the successor of `after`, and switch this node to it.
@@ -383,7 +396,7 @@ class RevisionReconciler:
         if active is not None and active.digest == digest_of(company.source_text):
             self._current.status = self._current.status.afresh()
             await self._events.again()
-            await self.check()
+            await self.reload()
             return active
         now = self._clock.now()
         revision = revision_of(company, after=active, by=by, at=now)
@@ -407,21 +420,21 @@ class RevisionReconciler:
         return difference(before, new)
 
 
-def parsed(revision: Revision) -> Company:
+def parsed(revision: Revision, env: Mapping[str, str] | None = None) -> Company:
     """Parse a revision with this node's environment. Raises ConfigError."""
     name = f"revision {revision.number}"
-    return parse_company(revision.source_text, name=name, env=os.environ)
+    return parse_company(revision.source_text, name=name, env=env)
 
 
-async def parse_text(text: str, name: str) -> Company:
-    return (await _read(text, name)).accepted()
+async def parse_text(text: str, name: str, env: Mapping[str, str]) -> Company:
+    return (await _read(text, name, env)).accepted()
 
 
-async def _read(text: str, name: str) -> CompanyFile:
+async def _read(text: str, name: str, env: Mapping[str, str]) -> CompanyFile:
     """Parse a large file in a thread: it takes seconds, and leases must be renewed meanwhile."""
     if len(text) > THREAD_ABOVE:
-        return await asyncio.to_thread(read_company, text, Report(name))
-    return read_company(text, Report(name))
+        return await asyncio.to_thread(read_company, text, Report(name), env)
+    return read_company(text, Report(name), env)
 
 
 def _has_handler(handlers: SeatHandlers, handle: str) -> bool:

@@ -38,7 +38,7 @@ class RevisionAccess:
         return await self._reconcile.company_of((await self._active(number)).revision)
 
     async def parse(self, text: str) -> Company:
-        return await parse_text(text, NAME)
+        return await parse_text(text, NAME, self._current.variables())
 
     async def check(self, text: str) -> tuple[Company, list[str]]:
         company, warnings = await self._reconcile.check_file(text, NAME)

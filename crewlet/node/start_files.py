@@ -6,16 +6,19 @@ from pathlib import Path
 
 from crewlet import logs
 from crewlet.agents.handlers.check_file import check_references, warn_of_missing_handlers
-from crewlet.company import FileRefused, NodeSettings
+from crewlet.company import FileRefused, NodeSettings, env_file
 from crewlet.company.load import CompanyFile, read_company
 from crewlet.company.node_file import read_node_settings
 from crewlet.company.problems import Report
 
 
-def node_settings(path: Path | None) -> NodeSettings:
-    """Load the node file, or the defaults. Raise FileRefused with all errors."""
+def node_settings(path: Path | None, folder: Path | None = None) -> NodeSettings:
+    """Load the node file, or the defaults. Raise FileRefused with all errors.
+
+    `folder` is that of the company file, whose `.env` the node file may use too.
+    """
     report = Report(str(path) if path else "the environment")
-    settings = read_node_settings(path, report)
+    settings = read_node_settings(path, report, env_file.variables(folder) if folder else None)
     _print_warnings(report)
     if report or settings is None:
         raise FileRefused(report.problems)

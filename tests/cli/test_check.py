@@ -260,8 +260,8 @@ def test_init_writes_a_company_that_answers(crewlet, handler):
 @pytest.mark.field("G13")
 def test_init_asks_on_a_terminal_for_what_the_options_leave_open(crewlet, monkeypatch):
     monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
-    answers = "Dev, Head of QA\nopenai\nhttp://127.0.0.1:11434/v1\nqwen3:8b\n"
-    assert crewlet("init", "--name", "Acme", stdin=answers)[0] == 0
+    answers = "Dev, Head of QA\nhttp://127.0.0.1:11434/v1\nqwen3:8b\n"
+    assert crewlet("init", "--name", "Acme", "--handler", "openai", stdin=answers)[0] == 0
     company = load_company(Path("company.yaml"), env={})
     assert [seat.handle for seat in company.seats] == ["dev", "head-of-qa"]
     assert (company.name, company.handler.openai.model) == ("Acme", "qwen3:8b")

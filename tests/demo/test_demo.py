@@ -81,10 +81,10 @@ def test_the_story_waits_for_a_person_and_goes_on_after_a_no(tmp_path, monkeypat
         run_id = (await printed(r"crewlet run answer qa (\S+) yes"))[1]
         await ask("run.answer", handle="qa", run_id=run_id, text="yes")
         await printed(THE_END)
-        await printed("writer +ack +I finished ENG-1")
+        await printed("writer +done +I finished ENG-1")
         args = {"title": "Add a dark mode", "assignee": "dev"}
         await ask("state.write", verb="work.new", args=args)
-        await printed("dev +ack +I finished ENG-2")
+        await printed("dev +done +I finished ENG-2")
         (item,) = await ask("state.read", verb="work.show", args={"key": "ENG-2"})
         assert [one["new"] for one in item["history"]][-2:] == ["doing", "done"]
         assert [one["by"] for one in item["comments"]] == ["dev"]

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from crewlet.company import parse_company
+from crewlet.company.templates import TEMPLATES, Team
 
 ROOT = Path(__file__).parents[2]
 
@@ -14,10 +15,14 @@ def first_block(page, language):
     return re.search(rf"^```{language}\n(.*?)^```", (ROOT / page).read_text(), re.M | re.S)[1]
 
 
-def test_the_readme_shows_the_company_of_the_first_tutorial():
-    company = first_block("README.md", "yaml")
-    assert company == first_block("docs/start/first-agent.md", "yaml")
-    assert len(company.splitlines()) == 10
+def test_the_readme_shows_a_part_of_the_company_that_init_writes():
+    shown = first_block("README.md", "yaml")
+    names = {"name": "Acme", "mission": "m", "person": "Ada", "workers": ("Dev",), "repo": "./app"}
+    model = {"handler": "agent", "provider": "anthropic", "key": "ANTHROPIC_API_KEY"}
+    written = Team(template=TEMPLATES["software"], **names, **model).text()
+    assert all(line.rstrip("}") in written for line in shown.splitlines())
+    assert len(shown.splitlines()) == 11
+    assert parse_company(shown, env={"ANTHROPIC_API_KEY": "k"}).seat("dev")
 
 
 @pytest.mark.parametrize("page", ["security.md", "which-handler.md"])

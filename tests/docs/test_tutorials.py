@@ -2,6 +2,7 @@
 
 import pytest
 
+from crewlet.agents.workspaces.sandbox import is_confined
 from tests.docs.tutorial import Reader, missing
 from tests.doubles import Answer, Vendor
 
@@ -21,6 +22,8 @@ def results(vendor):
 
 
 def test_your_first_agent(tmp_path):
+    if not is_confined("auto"):
+        pytest.skip("the company of `init` needs a sandbox")
     read = ("workspace_read", {"path": "calc.py"})
     with Vendor(*calls(read, EDIT, PUSH), FIXED).serving() as vendor:
         Reader(tmp_path, vendor).follow("first-agent.md")

@@ -115,6 +115,7 @@ class Reader:
 
     def run(self, block):
         self.commands = block
+        block = block.replace("crewlet init ", f"crewlet init --base-url {self.vendor.url} ")
         if RUN_ID.search(block):
             block = RUN_ID.sub(RUN_ID.findall(self.first_terminal.read_text())[-1], block)
         ran = subprocess.run(

@@ -18,7 +18,7 @@ import msgspec
 from msgspec import structs
 
 from crewlet.agents.models.connections import Connections, too_large
-from crewlet.agents.models.errors import naming_the_tool
+from crewlet.agents.models.errors import FIX_KEY, naming_the_tool
 from crewlet.agents.models.exceptions import classified
 from crewlet.agents.models.openai.wire import Completion, normalised
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelError, ModelReply, Usage
@@ -133,6 +133,9 @@ class BaseClient(ABC):
                     self._endpoint = structs.replace(self._endpoint, stream=False)
         names = [tool["function"]["name"] for tool in tools]
         if isinstance(found, ModelError):
+            if found.fix == FIX_KEY and endpoint.key is not None and endpoint.key.variable:
+                fix = f"check `key`; `crewlet secret set {endpoint.key.variable}` replaces it"
+                found = structs.replace(found, fix=fix)
             return naming_the_tool(without_key(found, self._key), names)
         return normalised(found, names, len(messages))
 

@@ -27,7 +27,7 @@ rest may quote the request."""
 RETRY_STATUS: Final = frozenset({408, 425, 429})
 """Statuses that, like 5xx, mean 'try later' and are not the message's fault."""
 
-FIX_KEY: Final = "check `key`; a new value of its variable needs a restart of the node"
+FIX_KEY: Final = "check `key`, or the vendor's own variable; `crewlet secret ls` names it"
 FIX_CREDIT: Final = "add credit to the account"
 FIX_MODEL: Final = "check `model` and `base_url`"
 FIX_TOOLS: Final = "turn on tool calls at the server, or set `tools: false`"

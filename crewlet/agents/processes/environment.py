@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final, Literal
 
 from crewlet import redaction
+from crewlet.company import env_file
 
 _BASIC: Final = re.compile(
     r"PATH|HOME|TMPDIR|LANG|LANGUAGE|LC_\w+|TZ|TERM|USER|LOGNAME|SHELL"
@@ -30,7 +31,7 @@ def child_environment(
     - `basic` is for programs of others and for commands that a model writes. It is an allow-list,
       because the node cannot know which of its other variables are secrets.
     - `all` is for the operator's own commands and for git. It leaves out each variable that holds
-      one of the node's secrets or of `secrets`.
+      one of the node's secrets or of `secrets`, and those that come from `.env`.
 
     The variables in `named` are passed in both cases.
     """
@@ -40,7 +41,9 @@ def child_environment(
     def passes(name: str, value: str) -> bool:
         if name in named or _BASIC.fullmatch(name):
             return True
-        if inherit == "basic" or redaction.OWN_VARIABLE.fullmatch(name):
+        if inherit == "basic" or env_file.is_exported(name, value):
+            return False
+        if redaction.OWN_VARIABLE.fullmatch(name):
             return False
         return not any(_holds(value, secret.strip()) for secret in withheld)
 

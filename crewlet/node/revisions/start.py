@@ -13,6 +13,14 @@ Start: TypeAlias = Literal["file", "apply", "active"]
 """file: use the file. apply: use the file and activate it. active: use the active revision."""
 
 
+class OtherCompany(NodeRefused):
+    """The store holds the company `name`."""
+
+    def __init__(self, name: str, reason: str) -> None:
+        super().__init__(reason)
+        self.name = name
+
+
 def at_start(
     own: Company, active: Revision | None, past: Collection[str], *, alone: bool, forced: bool
 ) -> Start:
@@ -29,9 +37,10 @@ def at_start(
     if active is None:
         return "apply" if own.source_text else "file"
     if own.name != active.company:
-        raise NodeRefused(
+        raise OtherCompany(
+            active.company,
             f"this store holds the company {active.company!r} and its messages; {own.name!r} "
-            "would mix with it: give it a data folder (`--data DIR`) or a broker of its own"
+            "would mix with it: give it a data folder (`--data DIR`) or a broker of its own",
         )
     if not own.source_text:
         return "active"

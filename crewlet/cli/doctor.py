@@ -1,0 +1,85 @@
+"""`crewlet doctor`: tries the keys, models, programs, repositories, sandbox and tool servers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+import msgspec
+
+from crewlet.cli import stdout as sink
+from crewlet.cli.exits import FAILED, OK, Failed
+from crewlet.cli.node_client import NoNode, ask
+from crewlet.cli.options import company_argument, data_option, examples, output_option
+from crewlet.cli.output import Output
+from crewlet.cli.table import columns_of
+from crewlet.cli.terminal import visible
+
+if TYPE_CHECKING:
+    from crewlet.node.doctor import Finding
+
+
+@click.command(
+    epilog=examples(
+        "doctor", "doctor acme.yaml --offline -o json", notes="Exit codes: 0 none failed, 1 some."
+    )
+)
+@company_argument
+@click.option("--offline", is_flag=True, help="Send no request to a model or another server.")
+@data_option
+@output_option
+def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
+    """Try the keys, models, programs, repositories and sandbox.
+
+    Each model gets one request of a few tokens, outside the budgets. Tool servers are tried
+    through the running node.
+    """
+    import asyncio
+
+    from crewlet import logs
+    from crewlet.node.doctor import findings
+
+    found: list[Finding] = []
+
+    def add(one: Finding) -> None:
+        found.append(one)
+        if out.format == "table":
+            lines = [f"{one.state:<8} {one.check}: {one.detail}"]
+            lines += [f"{'':<8} fix: {one.fix}"] * bool(one.fix)
+            sink.write_text("".join(f"{visible(line)}\n" for line in lines))
+
+    async def run() -> None:
+        async for one in findings(company, offline=offline):
+            add(one)
+
+    logs.configure(debug=False)
+    asyncio.run(run())
+    if not offline and any((one.state, one.check) == ("ok", "file") for one in found):
+        for one in _tool_servers(company, data):
+            add(one)
+    if out.format != "table":
+        out.rows(map(msgspec.json.encode, found), columns_of("state check detail fix"))
+    return FAILED if any(one.state == "failed" for one in found) else OK
+
+
+def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
+    from crewlet.company import load_company
+    from crewlet.node.doctor import Finding
+
+    for seat in (seat for seat in load_company(file).agents() if seat.tools):
+        check, fix = f"tools of {seat.handle}", f"`crewlet tools ls {seat.handle}` has the details"
+        try:
+            rows = [*map(json.loads, ask(data, "tools.ls", {"handle": seat.handle}, follow=True))]
+        except NoNode:
+            yield Finding("skipped", "tool servers", "no node runs", "crewlet up, then try again")
+            return
+        except Failed as error:
+            yield Finding("failed", check, str(error), f"crewlet apply {file}")
+            continue
+        errors = [row["problem"] for row in rows if row.get("level") == "error"]
+        yield from (Finding("failed", check, text, fix) for text in errors)
+        if not errors:
+            yield Finding("ok", check, ", ".join(server.name for server in seat.tools))

@@ -1,0 +1,136 @@
+"""What `crewlet init` finds on this machine and asks, and what it writes beside the company."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import click
+
+from crewlet.agents.secrets import PROGRAM_KEYS, PROVIDER_KEYS
+from crewlet.cli.exits import USAGE, Failed
+from crewlet.cli.terminal import visible
+from crewlet.company import env_file
+from crewlet.company.templates import Team
+from crewlet.errors import ConfigError, SeatBlocked
+
+NEW: Final = "new"
+NONE: Final = "none"
+NEW_REPO: Final = "./app"
+GIT_TOKEN: Final = "GIT_TOKEN"  # noqa: S105 - the variable's name
+
+_IGNORED: Final = (env_file.NAME, ".crewlet/")
+
+
+def workers_found(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return each handler or provider that could work here, the readiest first, with the reason."""
+    keys = {name.replace("gemini", "google"): key for name, key in PROVIDER_KEYS.items()}
+    found = {name: f"{key} is set" for name, key in keys.items() if variables.get(key)}
+    for name in PROGRAM_KEYS:
+        if path := shutil.which(name):
+            found[name] = f"the program {path}"
+    return found
+
+
+def key_variable(handler: str, provider: str, base_url: str, variables: Mapping[str, str]) -> str:
+    """An OpenAI-compatible endpoint without TLS is local, as a rule, and needs no key."""
+    if handler == "agent":
+        is_local = provider == "openai" and base_url.startswith("http:")
+        return "" if is_local else PROVIDER_KEYS[provider]
+    names = PROGRAM_KEYS[handler]
+    return next((name for name in names if variables.get(name)), names[0])
+
+
+def person_here(folder: Path) -> str:
+    if name := _git(folder if folder.is_dir() else Path(), "config", "user.name"):
+        return name.split()[0]
+    with suppress(KeyError, OSError):
+        if (login := getpass.getuser()) != "root":
+            return login.capitalize()
+    return "Founder"
+
+
+def default_repo(folder: Path) -> str:
+    """The checkout that holds the company's folder, or the current one."""
+    for place in (folder, Path(), folder / NEW_REPO):
+        if place.is_dir() and (top := _git(place, "rev-parse", "--show-toplevel")):
+            return os.path.relpath(top)
+    return NEW if shutil.which("git") else NONE
+
+
+def repo_in_file(answer: str, folder: Path) -> str:
+    """A path is typed from the current folder, and written from the company's."""
+    if answer in (NONE, ""):
+        return ""
+    if answer == NEW:
+        if os.path.lexists(folder / NEW_REPO):
+            raise Failed(visible(f"{folder / NEW_REPO} exists; name a repository: --repo"), USAGE)
+        return NEW_REPO
+    if ":" in answer.partition("/")[0]:
+        return answer
+    path = Path(os.path.expanduser(answer)).resolve()  # noqa: PTH111 - it never raises
+    if not ((path / ".git").exists() or (path / "HEAD").is_file()):
+        why = f"{answer} is not a git repository; give one, or `{NEW}` or `{NONE}`"
+        raise Failed(visible(why), USAGE)
+    relative = os.path.relpath(path, folder.resolve())
+    return relative if relative.startswith(".") else f"./{relative}"
+
+
+def ask_for_key(name: str) -> str:
+    text = f"{name} (not shown; Enter to set it later)"
+    return str(
+        click.prompt(text, default="", show_default=False, hide_input=True, err=True)
+    ).strip()
+
+
+def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool) -> Iterator[str]:
+    """Write `.gitignore`, `.env` and a new repository. Yield what the user still has to do."""
+    try:
+        _ignore(folder / ".gitignore", (*_IGNORED, *(["/app/"] * new_repo)))
+        if not os.path.lexists(folder / env_file.NAME):
+            (folder / env_file.NAME).touch(0o600)
+        if any(keys.values()) and _git(folder, "ls-files", env_file.NAME):
+            raise ConfigError("git tracks .env; `git rm --cached .env` ends that")
+        for name in filter(keys.get, keys):
+            if env_file.read(folder).get(name) is None:
+                env_file.write(folder, name, keys[name])
+    except (OSError, ConfigError) as error:
+        yield f"no key was stored: {error}"
+    if new_repo:
+        author = ("-c", f"user.name={team.person}", "-c", "user.email=", "-c", "commit.gpgsign=0")
+        _git(folder, "init", "-b", "main", NEW_REPO)
+        _git(folder / NEW_REPO, *author, "commit", "--allow-empty", "-m", "Start")
+    is_local = team.repo and ":" not in team.repo.partition("/")[0]
+    if is_local and not _git(folder / team.repo, "rev-parse", "--verify", "HEAD"):
+        yield f"the repository {team.repo} needs a first commit before an agent can work on it"
+    if team.handler != "agent" and not shutil.which(team.handler):
+        yield f"{team.handler} is not on the PATH; docs/guide/programs.md says how to install it"
+    if team.repo:
+        from crewlet.agents.workspaces.sandbox import is_confined
+
+        try:
+            is_confined("required")
+        except SeatBlocked as error:
+            yield f"{error}: {error.fix}"
+
+
+def _ignore(path: Path, entries: tuple[str, ...]) -> None:
+    old = path.read_bytes() if path.exists() else b""
+    if new := [one for one in entries if one.encode() not in map(bytes.strip, old.splitlines())]:
+        with path.open("ab") as file:
+            file.write(b"\n" * (old[-1:] not in (b"", b"\n")) + "\n".join([*new, ""]).encode())
+
+
+def _git(folder: Path, *words: str) -> str:
+    """Return the output, or '' if git fails or is missing."""
+    argv = ["git", "-C", str(folder), *words]
+    with suppress(OSError, subprocess.SubprocessError):
+        done = subprocess.run(argv, capture_output=True, timeout=30, check=True)
+        return os.fsdecode(done.stdout).strip()
+    return ""

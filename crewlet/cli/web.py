@@ -1,0 +1,37 @@
+"""`--web`: opens a page of the dashboard."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+import click
+
+from actors import syscalls
+from crewlet.cli.node_client import ask
+from crewlet.cli.output import Output, encode
+
+web_option: Final = click.option("--web", is_flag=True, help="Open it in the dashboard instead.")
+
+
+def open_page(data: Path, out: Output, *path: str) -> None:
+    """Print the page's address, and open it if a person with a browser is at the terminal.
+
+    The address has no login code, because other users can read a browser's arguments.
+    """
+    (row,) = ask(data, "dashboard", {"role": "viewer"})
+    route = "/".join(quote(step, safe="") for step in path)
+    url = f"{json.loads(row)['url'].partition('#')[0]}#/{route}"
+    if out.format != "table":
+        out.one(encode({"url": url}))
+        return
+    click.echo(url)
+    has_browser = any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")))
+    if sys.stdout.isatty() and (syscalls.MACOS or has_browser):
+        import webbrowser
+
+        webbrowser.open(url)

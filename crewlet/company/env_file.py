@@ -1,0 +1,162 @@
+"""`.env` beside the company file: variables that the environment does not set.
+
+They stay out of the process's environment, so no handler, program or tool server inherits them.
+The exception is `export`, for those that are read from there on the company file's behalf.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import io
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from actors.syscalls import flush_to_disk
+from crewlet.company.problems import Mark, Report
+from crewlet.errors import ConfigError
+from crewlet.text_files import decoded
+
+if TYPE_CHECKING:
+    from dotenv.parser import Binding
+
+NAME: Final = ".env"
+MAX_BYTES: Final = 256 * 1024
+MAX_VALUE_BYTES: Final = 16 * 1024
+
+_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
+_PLAIN: Final = re.compile(r"[\w.:/@+=,-]+", re.ASCII)
+
+_exported: dict[str, str] = {}
+
+
+def variables(folder: Path, report: Report | None = None) -> dict[str, str]:
+    """Return the environment, filled from the folder's file. `report` is warned of its faults."""
+    return read(folder, report) | inherited()
+
+
+def inherited() -> dict[str, str]:
+    """Return the variables that do not come from the file."""
+    return {name: value for name, value in os.environ.items() if not is_exported(name, value)}
+
+
+def is_exported(name: str, value: str) -> bool:
+    return _exported.get(name) == value
+
+
+def export(values: Mapping[str, str], wanted: Callable[[str], bool]) -> None:
+    """Put the wanted values into the environment, in place of those exported before."""
+    own = inherited()
+    for name in [name for name in _exported if name not in values and name not in own]:
+        del _exported[name]
+        os.environ.pop(name, None)
+    for name in filter(wanted, values.keys() - own.keys()):
+        os.environ[name] = _exported[name] = values[name]
+
+
+def read(folder: Path, report: Report | None = None) -> dict[str, str]:
+    """Return the file's variables. Its faults are only warnings: it may be another program's."""
+    path, found = folder / NAME, {}
+
+    def warn(text: str) -> None:
+        if report is not None:
+            report.warn(Mark(), "", text)
+
+    try:
+        text = _text(path) if os.path.isfile(path) else ""  # noqa: PTH113 - it never raises
+    except ConfigError as error:
+        warn(f"{error}, so it is not used")
+        return {}
+    for line, entry in _entries(text):
+        if entry.key and _VARIABLE.fullmatch(entry.key) and entry.value is not None:
+            if fault := _fault(entry.value):
+                warn(f"line {line} of {path} is not used: {fault}")
+            else:
+                found[entry.key] = entry.value
+        elif entry.error or entry.key:
+            warn(f"line {line} of {path} is not used: write NAME=value")
+    return found
+
+
+def check(name: str, value: str) -> None:
+    """Raise ConfigError unless `write` accepts these. No message repeats either of them."""
+    if _VARIABLE.fullmatch(name) is None:
+        raise ConfigError("a variable's name has only letters, digits and `_`, like GIT_TOKEN")
+    if fault := _fault(value) if value else "the value is empty":
+        raise ConfigError(fault)
+
+
+def write(folder: Path, name: str, value: str) -> Path:
+    """Set one variable and keep all other lines. The file gets mode 0600. Raises ConfigError."""
+    check(name, value)
+    path = folder / NAME
+    try:
+        # In place: a running sandbox hides this inode, and would see a file that replaces it.
+        with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b", buffering=0) as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            os.fchmod(file.fileno(), 0o600)
+            new = _with(_text(path), name, value).encode()
+            if len(new) > MAX_BYTES:
+                raise ConfigError(f"{path} would have more than {MAX_BYTES // 1024} KiB")
+            # The space is taken first, so that a full disk leaves the old lines whole.
+            file.write(b"\n" * (len(new) - file.seek(0, os.SEEK_END)))
+            if file.tell() < len(new):
+                raise ConfigError(f"{path} cannot be written: the disk is full")
+            os.pwrite(file.fileno(), new, 0)
+            file.truncate(len(new))
+            flush_to_disk(file.fileno())
+    except OSError as error:
+        raise ConfigError(f"{path} cannot be written: {error.strerror}") from None
+    return path
+
+
+def _with(text: str, name: str, value: str) -> str:
+    escaped = value.replace("\\", "\\\\").replace("'", "\\'")
+    line = f"{name}={value}\n" if _PLAIN.fullmatch(value) else f"{name}='{escaped}'\n"
+    parts = []
+    for _, entry in _entries(text):
+        old = entry.original.string
+        if entry.key == name:
+            old, line = old[: len(old) - len(old.lstrip())] + line, ""
+        parts.append(old)
+    kept = "".join(parts)
+    new = kept + ("\n" if line and kept and not kept.endswith("\n") else "") + line
+    if {entry.key: entry.value for _, entry in _entries(new)}.get(name) != value:
+        raise ConfigError(f"{NAME} has a quote that is not closed; correct it first")
+    return new
+
+
+def _text(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            data = file.read(MAX_BYTES + 1)
+        if len(data) > MAX_BYTES:
+            raise ConfigError(f"{path} has more than {MAX_BYTES // 1024} KiB")
+        return decoded(data)
+    except OSError as error:
+        raise ConfigError(f"{path} cannot be read: {error.strerror}") from None
+    except UnicodeDecodeError as error:
+        raise ConfigError(f"{path} is not UTF-8 (byte {error.start})") from None
+
+
+def _entries(text: str) -> Iterator[tuple[int, Binding]]:
+    """The parser's own line number is that of the empty lines before an entry."""
+    if text:
+        from dotenv.parser import parse_stream
+
+        for entry in parse_stream(io.StringIO(text)):
+            written = entry.original.string
+            before = written[: len(written) - len(written.lstrip())]
+            yield entry.original.line + before.count("\n"), entry
+
+
+def _fault(value: str) -> str:
+    if len(value.encode(errors="replace")) > MAX_VALUE_BYTES:
+        return f"the value has more than {MAX_VALUE_BYTES // 1024} KiB"
+    if re.search("[\0\ud800-\udfff]", value):
+        return "the value is not text"
+    if re.fullmatch("[\u2018\u201c\u201e].*[\u2019\u201c\u201d]", value):
+        return "the value stands in typographic quotes; write ' or \""
+    return ""

@@ -1,0 +1,131 @@
+"""The company of agents that `crewlet init` writes: a person, a lead and a worker."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.company.model_names import CURRENT
+from crewlet.company.sections.confinement import ALL_REFS
+from crewlet.company.starter import handles_for, scalar
+
+BUDGET: Final = "5 USD"
+
+
+class Template(Struct, frozen=True):
+    project: str
+    mission: str
+    worker: str
+    goal: str
+    first_task: str
+
+
+TEMPLATES: Final = {
+    "software": Template(
+        "ENG",
+        "Build small software that works",
+        "Dev",
+        "Make each change with a test and push it",
+        "Add a README",
+    ),
+    "support": Template(
+        "SUP",
+        "Answer each customer within a day",
+        "Support",
+        "Draft answers from our pages, and ask a person when they do not say",
+        "Draft our refund policy as a page",
+    ),
+    "research": Template(
+        "RES",
+        "Answer open questions, with sources",
+        "Researcher",
+        "Write each finding as a page, and say what is uncertain",
+        "List what we need to know about our market",
+    ),
+}
+
+
+class Team(Struct, frozen=True, kw_only=True):
+    """The choices. `handler` is `agent` or a program; `key` is the variable of an agent's key."""
+
+    name: str
+    template: Template
+    mission: str
+    person: str
+    workers: tuple[str, ...]
+    handler: str
+    provider: str
+    model: str = ""
+    base_url: str = ""
+    key: str = ""
+    repo: str = ""
+    token: str = ""
+    """The variable of the repository's token."""
+
+    def text(self) -> str:
+        lines = [
+            f"name: {scalar(self.name)}",
+            f"mission: {scalar(self.mission)}",
+            f"project: {self.template.project}                  # the tracker",
+            "space: docs                   # the pages",
+            f"budget: {{day: {BUDGET}}}          # for all agents together",
+            "iam: true                     # people act under their own names",
+            "learning: {review: true}      # you review lessons from outside text",
+            *self._handler(),
+            "roles:",
+            *self._roles(),
+        ]
+        return "".join(f"{line}\n" for line in lines)
+
+    def _handler(self) -> Iterator[str]:
+        url = {"base_url": _inline(self.base_url)} if self.base_url else {}
+        if self.handler == "agent":
+            model = {self.provider: _inline(self.model or CURRENT[self.provider])}
+            key = {"key": f'"${{{self.key}}}"'} if self.key else {}
+            yield "models:"
+            yield f"  main: {_table(model | url | key)}"
+            yield "handler: {agent: {models: [main]}}"
+        else:
+            model = {"model": _inline(self.model)} if self.model else {}
+            yield f"handler: {_table({'program': self.handler} | model | url)}"
+
+    def _roles(self) -> Iterator[str]:
+        # The person comes last, so that an agent's handle never depends on who runs `init`.
+        *workers, lead, person = handles_for([*self.workers, "Lead", self.person])
+        human = {"kind": "human", "manages": f"[{_inline(lead)}]"}
+        yield f"  - {_table(_named(self.person, person) | human)}"
+        manages = f"[{', '.join(map(_inline, workers))}]"
+        leads = {"goal": "Split work into items and assign them", "manages": manages}
+        yield f"  - {_table(_named('Lead', lead) | leads)}"
+        for name, handle in zip(self.workers, workers, strict=True):
+            keys = _named(name, handle)
+            keys |= {"goal": scalar(self.template.goal)} if name == self.template.worker else {}
+            keys |= {"workspace": self._workspace()} if self.repo else {}
+            for number, (key, value) in enumerate(keys.items()):
+                yield f"  {' ' if number else '-'} {key}: {value}"
+
+    def _workspace(self) -> str:
+        keys = {"repo": _inline(self.repo), "network": "[registries]", "read": "[]"}
+        keys |= {"token": f'"${{{self.token}}}"'} if self.token else {}
+        if self.handler != "agent" and not self.repo.startswith(("https://", "http://")):
+            keys["push"] = f'["{ALL_REFS}"]'  # only the gateway can limit a program's pushes
+        return f"{_table(keys)}  # a closed sandbox"
+
+
+def _named(name: str, handle: str) -> dict[str, str]:
+    is_derived = name.isascii() and name.lower() == handle
+    return {"name": _inline(name)} | ({} if is_derived else {"handle": _inline(handle)})
+
+
+def _inline(text: str) -> str:
+    """Within braces, a colon needs quotes."""
+    if re.fullmatch(r"[\w./][\w./-]*", text) and text.startswith((".", "/")):
+        return text
+    return f'"{text}"' if ":" in text and scalar(text) == text else scalar(text)
+
+
+def _table(keys: dict[str, str]) -> str:
+    return f"{{{', '.join(f'{key}: {value}' for key, value in keys.items())}}}"

@@ -1,0 +1,56 @@
+"""The company of `crewlet demo --crash`: the `agent` handler, and a model that makes two calls.
+
+The model has no memory. It comments whenever its conversation shows no comment, so only the node's
+log can keep it from commenting twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from typing import Final
+
+import httpx
+
+from crewlet.demo.agent import agent_with, answer_with
+from crewlet.demo.step import Step, reply
+from crewlet.turn import Outcome, Turn
+
+COMPANY: Final = """\
+name: Crash Test
+project: OPS
+roles:
+  - {name: Support, handler: {python: "crewlet.demo.crash:work"}}
+"""
+KEY: Final = "OPS-1"
+
+SAYS: Final = "model: "
+"""Starts each line that the model prints for the command."""
+
+THINKS: Final = "is asked for its second step"
+HANGS: Final = "CREWLET_DEMO_HANGS"
+"""With this variable, the model's second answer never comes."""
+
+_STEPS: Final = (
+    Step("work_comment", {"key": KEY, "text": "I have refunded 480 USD to Kim."}),
+    Step("work_update", {"key": KEY, "state": "done"}),
+    reply("Kim has the refund."),
+)
+
+
+async def _complete(request: httpx.Request) -> httpx.Response:
+    results = sum(one["role"] == "tool" for one in json.loads(request.content)["messages"])
+    if results == 1 and os.environ.get(HANGS):
+        print(f"{SAYS}{THINKS}", flush=True)
+        await asyncio.Event().wait()
+    step = _STEPS[min(results, len(_STEPS) - 1)]
+    print(f"{SAYS}{step.tool} {json.dumps(step.arguments)}", flush=True)
+    return answer_with(step, request)
+
+
+_AGENT: Final = agent_with(httpx.MockTransport(_complete))
+
+
+async def work(turn: Turn) -> Outcome:
+    return await _AGENT(turn)

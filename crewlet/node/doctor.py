@@ -1,0 +1,160 @@
+"""Tries what a company needs from outside, without a node: one finding for each part."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Final, Literal
+
+from msgspec import Struct
+
+from crewlet import redaction
+from crewlet.agents.handlers.check_file import check_references
+from crewlet.agents.models.model import PROBE, Model
+from crewlet.agents.models.reply import ModelError
+from crewlet.agents.secrets import default_keys, use_env_file
+from crewlet.agents.workspaces.credentials import credentials
+from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
+from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.company import Company, env_file
+from crewlet.company.environment import APP_REFERENCE
+from crewlet.company.load import read_company
+from crewlet.company.problems import Report
+from crewlet.company.sections.models import ModelSpec
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.errors import SeatBlocked
+
+WAIT_S: Final = 60.0
+PROBE_TOKENS: Final = 256
+
+
+class Finding(Struct, frozen=True):
+    state: Literal["ok", "warning", "failed", "skipped"]
+    check: str
+    detail: str
+    fix: str = ""
+
+
+async def findings(file: Path, *, offline: bool) -> AsyncIterator[Finding]:
+    """With `offline`, no request leaves the machine."""
+    folder, read = _folder_of(file), read_company(file, Report(str(file)))
+    check_references(read, folder, imports=False)
+    for problem in read.report.problems:
+        yield Finding("failed", "file", str(problem))
+    for warning in read.report.warnings:
+        yield Finding("warning", "file", str(warning))
+    if read.report or (company := read.company) is None:
+        return
+    yield Finding("ok", "file", f"{file} describes {company.name}")
+    redaction.register(use_env_file(company, folder))
+    for found in (*await _env_file(folder), *_programs(company, folder), *_sandbox(company)):
+        yield found
+    repos = {(one.repo, one.token, one.base): one for one in company.workspaces.values()}
+    tries = [
+        *(_model(spec, offline) for spec in company.models.values()),
+        *(_repository(spec, folder, offline) for spec in repos.values() if spec.repo),
+    ]
+    for task in [asyncio.create_task(one) for one in tries]:
+        yield await task
+
+
+def _folder_of(file: Path) -> Path:
+    return file.absolute().parent
+
+
+async def _env_file(folder: Path) -> list[Finding]:
+    path = folder / env_file.NAME
+    if not (stored := env_file.read(folder)):
+        return []
+    found = [
+        Finding("warning", "keys", f"the environment has another {name} than .env", f"unset {name}")
+        for name, value in env_file.inherited().items()
+        if stored.get(name, value) != value
+    ]
+    if path.stat().st_mode & 0o077:
+        found.append(Finding("warning", "keys", "other users can read .env", "chmod 600 .env"))
+    try:
+        arguments = ("ls-files", "--cached", "--others", "--exclude-standard", path.name)
+        if await git(None, "-C", str(path.parent), *arguments):
+            fix = "add .env to .gitignore; if it was committed, replace its keys"
+            found.append(Finding("warning", "keys", "git does not ignore .env", fix))
+    except (GitFailed, SeatBlocked):
+        pass  # no repository
+    return found or [Finding("ok", "keys", f".env is private and sets {', '.join(stored)}")]
+
+
+def _programs(company: Company, folder: Path) -> Iterator[Finding]:
+    found: dict[Finding, None] = {}
+    for seat in company.agents():
+        if (handler := company.handler_of(seat)) is None or (spec := handler.program) is None:
+            continue
+        check, program = f"program {spec.name}", spec.command[0]
+        path = shutil.which(folder / program if "/" in program else program)
+        missing = [key for key in default_keys(company, seat, os.environ) if not os.getenv(key)]
+        if path is None:
+            one = Finding("failed", check, f"{program} is not installed", "docs/guide/programs.md")
+        elif missing and not spec.pass_env:
+            one = Finding("failed", check, "it has no key", f"crewlet secret set {missing[0]}")
+        else:
+            one = Finding("ok", check, f"{path}; its key is tried by the first turn")
+        found[one] = None
+    yield from found
+
+
+def _sandbox(company: Company) -> Iterator[Finding]:
+    modes = {spec.mode for spec in company.workspaces.values() if not spec.wrapper} - {"off"}
+    if modes:
+        try:
+            is_confined("required")
+        except SeatBlocked as error:
+            reason = str(error).removeprefix("the sandbox is required, but ")
+            yield Finding(
+                "failed" if "required" in modes else "warning", "sandbox", reason, error.fix
+            )
+        else:
+            yield Finding("ok", "sandbox", "it confines commands here")
+
+
+async def _model(spec: ModelSpec, offline: bool) -> Finding:
+    check, model = f"model {spec.name}", Model(spec)
+    if offline:
+        return Finding("skipped", check, "not asked, because of --offline")
+    try:
+        async with asyncio.timeout(WAIT_S):
+            reply = await model.client.complete([PROBE], max_tokens=PROBE_TOKENS)
+    except TimeoutError:
+        return Finding("failed", check, f"no answer within {WAIT_S:g} s", "check the network")
+    if isinstance(reply, ModelError):
+        fix = reply.fix or "check its `base_url` and the network, then try again"
+        return Finding("failed", check, redaction.redacted(reply.reason), fix)
+    tokens = reply.usage.input_tokens + reply.usage.output_tokens
+    return Finding("ok", check, f"{spec.endpoint.model} answered a test of {tokens} tokens")
+
+
+def _local(folder: Path, repo: str) -> str:
+    return str(folder / Path(repo).expanduser())
+
+
+async def _repository(spec: WorkspaceSpec, folder: Path, offline: bool) -> Finding:
+    check, token = f"repository {spec.repo}", spec.token.reveal() if spec.token else ""
+    is_local = ":" not in spec.repo.partition("/")[0]
+    if APP_REFERENCE.search(token) or (offline and not is_local):
+        return Finding("skipped", check, "the first turn fetches it")
+    url = _local(folder, spec.repo) if is_local else spec.repo
+    try:
+        async with asyncio.timeout(WAIT_S):
+            heads = await git(
+                None, "ls-remote", url, spec.base or "HEAD", env=credentials(url, token)
+            )
+    except TimeoutError:
+        return Finding("failed", check, f"no answer within {WAIT_S:g} s", "check the network")
+    except (GitFailed, SeatBlocked) as error:
+        blocked = fetch_failed(url, error) if isinstance(error, GitFailed) else error
+        return Finding("failed", check, str(blocked), blocked.fix or "check `workspace.repo`")
+    if not heads:
+        what = f"the branch {spec.base}" if spec.base else "a commit"
+        return Finding("failed", check, f"it lacks {what}", "commit, or correct `workspace.base`")
+    return Finding("ok", check, f"{spec.base or 'HEAD'} is at {heads[:8]}")

@@ -1,0 +1,186 @@
+"""From an empty folder to a running company: `init`, `doctor`, `secret`, `service` and `demo`."""
+
+import json
+import os
+import plistlib
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from actors import syscalls
+from crewlet.cli import init as init_module
+from crewlet.cli import init_team
+from crewlet.company import env_file, load_company
+from tests.cli.test_check import crewlet  # noqa: F401 - a fixture
+from tests.doubles import Failure, Vendor
+
+# ruff: noqa: F811
+
+KEY = "sk-ant-0123456789"
+
+
+@pytest.fixture(autouse=True)
+def plain_machine(monkeypatch, tmp_path_factory):
+    for name in [name for name in os.environ if name.endswith(("_KEY", "_TOKEN", "_HOME"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HOME", str(tmp_path_factory.mktemp("home")))
+    yield
+    env_file.export({}, bool)
+
+
+def company(folder="."):
+    return load_company(Path(folder, "company.yaml"))
+
+
+def git(*words):
+    identity = ("-c", "user.name=A", "-c", "user.email=a@example.org")
+    return subprocess.check_output(["git", *identity, *words], text=True)
+
+
+@pytest.mark.parametrize("handler", ["agent", "claude", "codex", "gemini"])
+def test_init_writes_a_person_a_tracker_pages_a_budget_and_a_closed_sandbox(
+    crewlet, monkeypatch, handler
+):
+    for name in ("ANTHROPIC_API_KEY", "OPENAI_API_KEY", "GEMINI_API_KEY"):
+        monkeypatch.setenv(name, KEY)
+    code, out, err = crewlet("init", "acme", "--handler", handler, "--person", "Ada")
+    assert code == 0 and KEY not in out + err + Path("acme/company.yaml").read_text()
+    made = company("acme")
+    assert [(seat.handle, seat.is_agent) for seat in made.seats] == [
+        *(("ada", False), ("lead", True), ("dev", True))
+    ]
+    assert made.projects and made.spaces and made.restricts_agents
+    assert (made.workspaces["dev"].network, made.workspaces["dev"].read) == (("registries",), ())
+    assert list(env_file.read(Path("acme")).values()) == [KEY]
+    assert Path("acme/.env").stat().st_mode & 0o777 == 0o600
+    assert {".env", ".crewlet/"} <= set(Path("acme/.gitignore").read_text().split())
+    assert git("-C", "acme/app", "log", "--format=%s") == "Start\n"
+
+
+def test_init_asks_three_questions_and_for_a_key_that_it_does_not_find(crewlet, monkeypatch):
+    monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
+    monkeypatch.setattr(init_team, "ask_for_key", {"OPENAI_API_KEY": KEY}.get)
+    code, out, err = crewlet("init", stdin="Sell: {tea}, $5 #1\nopenai\nnone\n")
+    assert code == 0 and err.count("?") == 3 and "secret set" not in out
+    assert (company().mission, company().workspaces) == ("Sell: {tea}, $5 #1", {})
+    assert company().models["main"].endpoint.key.reveal() == KEY
+
+
+@pytest.mark.parametrize("name", ["Lead", "null", "開発", "a: b, c]", "Dev"])
+def test_init_keeps_a_persons_name_and_the_agents_handles(crewlet, name):
+    options = ("--template", "support", "--role=Dev", f"--person={name}")
+    assert crewlet("init", *options)[0] == 0
+    made = load_company(Path("company.yaml"), env={"ANTHROPIC_API_KEY": KEY})
+    assert [made.seats[0].name, *(seat.handle for seat in made.agents())] == [name, "lead", "dev"]
+
+
+def test_init_in_a_checkout_uses_it_and_keeps_its_files(crewlet, monkeypatch):
+    git("init", "-q")
+    Path(".gitignore").write_bytes(b".env\r\ndist")
+    Path(".env").write_text("DATABASE_URL=x")
+    monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
+    _, _, err = crewlet("init", "--handler", "agent")
+    assert company().workspaces["dev"].repo == "." and "needs a first commit" in err
+    assert Path(".gitignore").read_bytes() == b".env\r\ndist\n.crewlet/\n"
+    assert env_file.read(Path()) == {"DATABASE_URL": "x", "ANTHROPIC_API_KEY": KEY}
+
+
+def test_init_puts_no_key_into_a_file_that_git_tracks(crewlet, monkeypatch):
+    git("init", "-q")
+    Path(".env").write_text("PORT=1\n")
+    git("add", ".env")
+    monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
+    _, out, err = crewlet("init", "--handler", "agent")
+    assert Path(".env").read_text() == "PORT=1\n" and "git tracks .env" in err
+    assert "crewlet secret set ANTHROPIC_API_KEY" in out
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        ("--repo", "missing"),
+        ("--repo", "https://ada:pw@example.org/a"),
+        ("--handler", "python", "--template", "support"),
+        ("--handler", "claude", "--provider", "openai"),
+    ],
+)
+def test_init_refuses_a_bad_choice_before_it_writes(crewlet, options):
+    assert crewlet("init", "acme", *options)[0] == 2
+    assert not Path("acme").exists()
+
+
+def test_doctor_names_each_fault_with_its_remedy(crewlet):
+    with Vendor(Failure(401, "invalid x-api-key"), "OK").serving() as vendor:
+        crewlet("init", "--handler", "agent", "--base-url", vendor.url)
+
+        def doctor():
+            code, out, _ = crewlet("doctor", "-o", "json")
+            assert KEY not in out
+            return code, {row["check"]: row for row in json.loads(out)}
+
+        assert "ANTHROPIC_API_KEY is not set" in doctor()[1]["file"]["detail"]
+        assert crewlet("secret", "set", "ANTHROPIC_API_KEY", stdin=f"{KEY}\n")[0] == 0
+        Path(".env").chmod(0o644)
+        shutil.rmtree("app")
+        code, rows = doctor()
+        assert code == 1 and rows["keys"]["fix"] == "chmod 600 .env"
+        assert "`crewlet secret set ANTHROPIC_API_KEY`" in rows["model main"]["fix"]
+        assert rows["repository ./app"]["state"] == "failed"
+        assert doctor()[1]["model main"]["state"] == "ok"
+
+
+@pytest.fixture
+def manager(tmp_path_factory, monkeypatch):
+    """Stands in for `systemctl` and `launchctl`. Returns their calls."""
+    folder = tmp_path_factory.mktemp("bin")
+    for name in ("systemctl", "launchctl"):
+        (folder / name).write_text(f'#!/bin/sh\necho "$@" >> {folder}/calls\nexit ${{T_EXIT:-0}}\n')
+        (folder / name).chmod(0o700)
+    monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
+    return lambda: (folder / "calls").read_text().splitlines()
+
+
+@pytest.mark.parametrize("macos", [False, True])
+def test_a_service_is_installed_and_removed(crewlet, manager, monkeypatch, macos):
+    crewlet("init", "my 100% $x", "--handler", "python")
+    monkeypatch.chdir("my 100% $x")
+    monkeypatch.setattr(syscalls, "MACOS", macos)
+    made = json.loads(crewlet("service", "install", "-o", "json")[1])
+    file = Path(made["file"])
+    if macos:
+        job = plistlib.loads(file.read_bytes())
+        assert job["ProgramArguments"][3:5] == ["up", str(Path("company.yaml").absolute())]
+        assert manager() == [f"bootstrap gui/{os.getuid()} {file}"]
+    else:
+        assert '/my 100%% $x/company.yaml" "--data"' in file.read_text()
+        assert manager() == ["--user daemon-reload", f"--user enable --now {file.name}"]
+    assert crewlet("service", "uninstall")[0] == 0 and not file.exists()
+    monkeypatch.setenv("T_EXIT", "1")
+    assert crewlet("service", "install")[0] == 1 and not file.exists()
+
+
+@pytest.mark.parametrize("handler", ["agent", "claude"])
+def test_a_service_is_refused_a_key_that_only_the_shell_has(crewlet, manager, monkeypatch, handler):
+    crewlet("init", "--handler", handler, "--repo", "none")
+    monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
+    code, _, err = crewlet("service", "install")
+    assert code == 2 and "ANTHROPIC_API_KEY" in err and "crewlet secret set" in err
+
+
+def test_the_crash_demo_ends_with_one_comment(crewlet):
+    code, out, _ = crewlet("demo", "--crash")
+    assert code == 0 and "kill -9" in out and out.count("work_comment") == 1
+    assert "OPS-1 is done, with 1 comment" in out
+
+
+def test_the_help_has_each_command_once_under_five_topics(crewlet):
+    from crewlet.cli.app import app
+
+    lines = crewlet("--help")[1].partition("Start:")[2].partition("First steps")[0].splitlines()
+    assert [line for line in lines if line[:1].isalpha()] == [
+        *("Work:", "Agents:", "Inspect:", "Operate:")
+    ]
+    listed = [line.split()[0] for line in lines if line.startswith("  ") and line[2:3].isalpha()]
+    assert sorted(listed) == sorted(name for name, one in app.commands.items() if not one.hidden)
