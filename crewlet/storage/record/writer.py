@@ -29,7 +29,7 @@ OVERLAP: Final = 2 * MINUTE
 LONGEST_SLEEP: Final = 7 * DAY
 """A shorter jump forward looks like a laptop that slept, which has missed no event of its own."""
 MEMORY_BYTES: Final = 64 * MIB
-TURNS_KEPT: Final = 20_000
+TURNS_KEPT: Final = 4000
 
 FULL: Final = "the disk was almost full"
 GAVE_WAY: Final = "the day was deleted to leave room for mail"
@@ -146,7 +146,8 @@ class Writer:
             if turn not in self._items:
                 sql = "SELECT max(item) FROM event INDEXED BY by_turn WHERE turn = ?"
                 self._items[turn] = db.execute(sql, (turn,)).get or ""
-            return self._items[turn]
+            item = self._items[turn] = self._items.pop(turn)  # a long turn stays among the newest
+            return item
 
         if durable:
             db.pragma("synchronous", "FULL")
