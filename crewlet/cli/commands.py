@@ -21,6 +21,7 @@ from crewlet.cli.fleet import drain, lease, node, status
 from crewlet.cli.groups import OrderedGroup, below, unknown
 from crewlet.cli.iam import iam
 from crewlet.cli.inspection import consumer, inbox, plain, trace
+from crewlet.cli.integrations import integrations
 from crewlet.cli.lesson import lesson
 from crewlet.cli.page import page
 from crewlet.cli.retention import retention
@@ -64,6 +65,7 @@ OPERATING: Final = (
     turn,
     spend,
     usage,
+    integrations,
     webhook,
     dlq,
     tools,

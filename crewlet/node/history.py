@@ -63,4 +63,5 @@ async def start_history(
         lambda: Scatter(core.node_id, local, send, core.clock, members(), record.keep_days),
         core.clock.monotonic,
         unit_of,
+        lambda: core.company.integrations.names(),  # noqa: PLW0108 - a revision replaces it
     )

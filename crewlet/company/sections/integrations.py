@@ -106,6 +106,11 @@ class Integrations(Struct, frozen=True, kw_only=True):
         found: Connection | None = getattr(self, vendor)
         return found
 
+    def names(self) -> list[str]:
+        """Return what `of` finds: the configured vendors and generic sources."""
+        vendors = [vendor for vendor in self.__struct_fields__ if self.of(vendor) is not None]
+        return [*vendors, *(f"{PREFIX}{name}" for name in self.generic)]
+
     def lookups(self) -> dict[str, str]:
         """Return the conversation lookups as `module:function`, by vendor."""
         known = {vendor: self.of(vendor) for vendor in self.__struct_fields__}

@@ -222,6 +222,34 @@ class SpendAnswer(Struct, frozen=True, kw_only=True):
     coverage: Coverage
 
 
+class Dropped(Struct, frozen=True):
+    reason: str
+    count: int
+
+
+class IntegrationRow(Struct, frozen=True, kw_only=True):
+    """`woke` counts the `deliveries` that woke a seat, and `merged` the messages that joined
+    another's turn. `dropped` counts each skipped delivery or recipient, also repeats."""
+
+    integration: str
+    configured: bool
+    deliveries: int
+    woke: int
+    merged: int
+    dropped: int
+    reasons: tuple[Dropped, ...]
+    last_delivery: datetime | None
+
+
+class Integrations(Struct, frozen=True, kw_only=True):
+    """The integrations of the company, and removed ones that had a delivery in the period."""
+
+    since: datetime
+    until: datetime
+    rows: tuple[IntegrationRow, ...]
+    coverage: Coverage
+
+
 class Found(Struct, frozen=True, kw_only=True):
     """What `id` names, the most specific kind first. `kinds` is empty if it names nothing.
 

@@ -35,6 +35,8 @@ from crewlet.storage.record.rows import (
     NoEventStore,
     ReadTooSlow,
     StoredEvent,
+    Tally,
+    micros,
     moment,
 )
 
@@ -201,6 +203,17 @@ class LocalHistory:
         count = fitting(sums, self._room)
         kept = tuple(spend.capped(sums, count))
         return Reply(version=VERSION, sums=kept, omitted=len(sums) - count)
+
+    async def _deliveries(self, question: Question) -> Reply:
+        """The last delivery of each source in `ids` may be older than the period."""
+        wanted = question.filter
+        assert wanted.since is not None and wanted.until is not None
+        tallies = await self._store.deliveries(micros(wanted.since), micros(wanted.until))
+        for source in sorted({*question.ids} - {one.source for one in tallies if one.last}):
+            earlier = Filter(source=source, type=types.INBOUND_DELIVERY, until=wanted.until)
+            rows, _ = await self._store.page(earlier, None, 1, question.floor)
+            tallies += [Tally(source, "quiet", last=row.key.microseconds) for row in rows]
+        return Reply(version=VERSION, tallies=tuple(tallies))
 
     async def _find(self, question: Question) -> Reply:
         id, kinds = question.ids[0], []

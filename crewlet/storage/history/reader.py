@@ -11,7 +11,7 @@ from msgspec.structs import asdict, replace
 
 from actors.admin import Refused
 from crewlet.events import types
-from crewlet.storage.history import answers, merge, spend, turn_detail, turns
+from crewlet.storage.history import answers, integrations, merge, spend, turn_detail, turns
 from crewlet.storage.history.answers import Coverage, EventDetail
 from crewlet.storage.history.arguments import (
     MAX_PAGE,
@@ -58,12 +58,14 @@ class FleetHistory:
         begin: Callable[[], Scatter],
         monotonic: Callable[[], float],
         unit_of: Callable[[str], str] = lambda seat: "",
+        sources: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         self.reads = 0
         self.partial = 0
         self._begin = begin
         self._monotonic = monotonic
         self._unit_of = unit_of
+        self._sources = sources
         self._recent: deque[tuple[float, bool]] = deque(maxlen=10_000)
 
     def recent_reads(self) -> tuple[int, int]:
@@ -235,6 +237,19 @@ class FleetHistory:
             by_seat=spend.groups_of(sums, "seat"),
             by_model=spend.groups_of(sums, "model"),
             by_work_item=spend.groups_of(sums, "work_item"),
+            coverage=self._coverage(read, since, until),
+        )
+
+    async def integrations(self, args: Window) -> answers.Integrations:
+        read, sources = self._begin(), tuple(self._sources())
+        since, until = _period(_filter(args, read), read)[0], _until(args, read)
+        wanted = Filter(since=moment(since), until=moment(until))
+        replies = await read.ask("deliveries", filter=wanted, ids=sources)
+        rows = integrations.rows_of((one for reply in replies for one in reply.tallies), sources)
+        return answers.Integrations(
+            since=moment(since),
+            until=moment(until),
+            rows=tuple(rows),
             coverage=self._coverage(read, since, until),
         )
 

@@ -17,6 +17,7 @@ from crewlet.storage.record.rows import (
     Key,
     StoredEvent,
     Sum,
+    Tally,
 )
 
 VERSION: Final = 1
@@ -43,6 +44,7 @@ Name: TypeAlias = Literal[
     "turn",
     "conversations",
     "spend",
+    "deliveries",
     "find",
 ]
 
@@ -123,6 +125,7 @@ class Reply(Struct, frozen=True, kw_only=True, omit_defaults=True):
     marks: tuple[Mark, ...] = ()
     conversations: tuple[ConversationShare, ...] = ()
     sums: tuple[Sum, ...] = ()
+    tallies: tuple[Tally, ...] = ()
     kinds: tuple[str, ...] = ()
     turn_ids: tuple[str, ...] = ()
     event_ids: tuple[str, ...] = ()

@@ -13,7 +13,7 @@ import apsw
 import msgspec
 from msgspec.structs import replace
 
-from crewlet.events import types
+from crewlet.events import decode, types
 from crewlet.storage.record.added import AddedPage, Cursor, added, last_row
 from crewlet.storage.record.conditions import LATEST, Conditions, conditions_of, span_of
 from crewlet.storage.record.day_files import FAILURES, DayFiles
@@ -26,6 +26,7 @@ from crewlet.storage.record.rows import (
     ReadTooSlow,
     StoredEvent,
     Sum,
+    Tally,
 )
 from crewlet.storage.record.schema import COLUMNS, DAY, TALLIES, packed, read_event, read_row
 from crewlet.storage.record.spend import Change, Period, Periods
@@ -42,6 +43,18 @@ STEPS: Final = 200_000
 
 _WITH_BODY: Final = f"{COLUMNS}, (SELECT json FROM body WHERE body.no = event.no)"
 _AMONG: Final = "IN (SELECT value FROM json_each(:among))"
+
+_OF_TYPE: Final = (
+    "FROM event INDEXED BY by_type WHERE type = :type AND at >= :since AND at < :until"
+)
+_DELIVERED: Final = f"""
+SELECT coalesce(source, ''), iif(summary LIKE '% woke no seat', 'quiet', 'woke'), '', count(*),
+  max(at) {_OF_TYPE} GROUP BY 1, 2"""
+_SKIPPED: Final = f"""
+SELECT source, 'dropped', substr(rest, 1, instr(rest, ': ') - 1), count(*) FROM (
+  SELECT source, substr(summary, instr(summary, ': ') + 2) || ': ' AS rest {_OF_TYPE}
+) WHERE source IS NOT NULL GROUP BY 1, 3"""
+_MERGED: Final = f"SELECT {_WITH_BODY} {_OF_TYPE}"
 
 
 class Reader:
@@ -258,6 +271,24 @@ class Reader:
                     counts[bucket] += count
                     failures[bucket] += failed
         return [Bucket(one * step, counts[one], failures[one]) for one in sorted(counts)]
+
+    def deliveries(self, since: int, until: int) -> list[Tally]:
+        """Deliveries and skips are counted by their summaries, because a body has the webhook."""
+        values = {"since": since, "until": until}
+        tallies: list[Tally] = []
+        for day in self._between(since, until - 1):
+            for sql, type in (
+                (_DELIVERED, types.INBOUND_DELIVERY),
+                (_SKIPPED, types.NOTIFICATION_SKIPPED),
+            ):
+                tallies += [Tally(*row) for row in self._sums(day, sql, values | {"type": type})]
+            merged = Counter[str]()
+            for row in self._sums(day, _MERGED, values | {"type": types.NOTIFICATIONS_COALESCED}):
+                event = decode(bytes(read_event(row).body))
+                source = event.value("partition_key", str, "").partition(":")[0]
+                merged[source] += event.value("count", int, 1) - 1
+            tallies += [Tally(source, "merged", count=count) for source, count in merged.items()]
+        return tallies
 
     def spend(self, periods: Periods, seat: str, since: int, until: int) -> list[Sum]:
         period = periods.take(seat, since, until)

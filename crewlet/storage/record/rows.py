@@ -173,6 +173,18 @@ class Sum(Struct, frozen=True, array_like=True, gc=False):
         )
 
 
+class Tally(Struct, frozen=True, array_like=True):
+    """What became of the deliveries of one source. `last` is the time of its latest delivery.
+
+    `woke` and `quiet` count deliveries, `merged` messages, and `dropped` skips with one reason."""
+
+    source: str
+    kind: Literal["woke", "quiet", "merged", "dropped"]
+    reason: str = ""
+    count: int = 0
+    last: int = 0
+
+
 class Gap(Struct, frozen=True):
     """A period from which events may be missing, and why.
 

@@ -34,6 +34,7 @@ from crewlet.storage.record.rows import (
     RecordHealth,
     StoredEvent,
     Sum,
+    Tally,
     micros,
 )
 from crewlet.storage.record.schema import entry_of
@@ -171,6 +172,10 @@ class EventStore:
     async def counts(self, filter: Filter, step_s: float) -> list[Bucket]:
         """Return the buckets that have rows, oldest first. Raises ReadTooSlow."""
         return await self._read(lambda reader: reader.counts(filter, max(1, round(step_s * 1e6))))
+
+    async def deliveries(self, since: int, until: int) -> list[Tally]:
+        """Count the outcomes of deliveries, for each day. Raises ReadTooSlow."""
+        return await self._read(lambda reader: reader.deliveries(since, until))
 
     async def turn_starts(
         self, filter: Filter, before: Key | None = None, limit: int = 50, floor: int = 0

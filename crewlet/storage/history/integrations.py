@@ -1,0 +1,35 @@
+"""Counts the deliveries of each integration, and what became of them."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+
+from crewlet.sources.native import is_native
+from crewlet.storage.history.answers import Dropped, IntegrationRow
+from crewlet.storage.record.rows import Tally, moment
+
+
+def rows_of(tallies: Iterable[Tally], configured: Iterable[str]) -> Iterator[IntegrationRow]:
+    """One row for each source that is configured or had a delivery, in the order of the names."""
+    counts: dict[str, Counter[tuple[str, str]]] = defaultdict(Counter)
+    last: dict[str, int] = {}
+    for one in tallies:
+        counts[one.source][one.kind, one.reason] += one.count
+        last[one.source] = max(last.get(one.source, 0), one.last)
+    known = set(configured)
+    for source in sorted(known.union(name for name, at in last.items() if at)):
+        if is_native(source):
+            continue
+        own = counts[source]
+        reasons = sorted((-count, why) for (kind, why), count in own.items() if kind == "dropped")
+        yield IntegrationRow(
+            integration=source,
+            configured=source in known,
+            deliveries=own["woke", ""] + own["quiet", ""],
+            woke=own["woke", ""],
+            merged=own["merged", ""],
+            dropped=-sum(count for count, _ in reasons),
+            reasons=tuple(Dropped(why, -count) for count, why in reasons),
+            last_delivery=moment(last[source]) if last.get(source) else None,
+        )
