@@ -79,6 +79,11 @@ def event(event_type: str) -> str:
     return _checked(f"crewlet.events.{event_type}")
 
 
+def live(event_type: str) -> str:
+    """The topic of a type that only its subscribers get. No stream stores it."""
+    return _checked(f"crewlet.live.{event_type}")
+
+
 def config(what: str) -> str:
     """The topic of a notice that tells nodes to read the revisions from the store."""
     return _checked(f"crewlet.config.{what}")

@@ -40,6 +40,7 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
     yield "references", item["references"]
     yield "followers", [", ".join(item["followers"])]
     yield "cost", [_cost(item["cost"])] if item["cost"]["turns"] else []
+    yield "budget", [f"{one['usd']:.2f} USD for {one['key']}" for one in item.get("budgets", ())]
     yield "opened", [f"{item['opened_at']} by {item['opened_by']}"]
     yield "changed", [f"{item['changed_at']} by {item['changed_by']}"]
     yield "version", [str(item["version"])]

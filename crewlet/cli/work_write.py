@@ -32,7 +32,7 @@ _LISTS: Final = {
     "followers": ("follower", "HANDLE"),
     "references": ("reference", "TEXT"),
 }
-_CLEARABLE: Final = ("assignee", "body", "due", "parent", "priority", *_LISTS)
+_CLEARABLE: Final = ("assignee", "body", "budget", "due", "parent", "priority", *_LISTS)
 
 
 def examples(*lines: str) -> str:
@@ -45,6 +45,10 @@ def given(options: Mapping[str, Any]) -> Json:
         if value == "":
             raise click.UsageError(f"the value for {name.replace('_', '-')} is empty")
     return {name: value for name, value in options.items() if value not in (None, ())}
+
+
+def _with_unit(args: Json) -> Json:
+    return {"budget_usd" if name == "budget" else name: value for name, value in args.items()}
 
 
 def _options(*options: Callable[[Callback], Callback]) -> Callable[[Callback], Callback]:
@@ -70,6 +74,9 @@ _fields: Final = _options(
     click.option("-s", "--state", type=click.Choice(STATES), help="How far the work is."),
     click.option("--priority", type=click.Choice(PRIORITIES), help="How urgent it is."),
     click.option("--due", metavar="DATE", help="When it is due (YYYY-MM-DD)."),
+    click.option(
+        "--budget", type=float, metavar="USD", help="The most that it and its parts may cost."
+    ),
     click.option("--parent", metavar="KEY", help="The item that it is a part of."),
 )
 _question: Final = _options(
@@ -134,7 +141,8 @@ def new(call: StateCall, out: Output, body: str | None, file: str | None, **args
     """File a new work item.
 
     It wakes its assignee; without one, the lead of its project."""
-    out.written(call("work.new", {**given(args), "body": _text(body, file) or ""}), WRITTEN)
+    item = {**given(args), "body": _text(body, file) or ""}
+    out.written(call("work.new", _with_unit(item)), WRITTEN)
 
 
 @click.command(
@@ -178,7 +186,7 @@ def set_(call: StateCall, out: Output, key: str, clear: tuple[str, ...], **args:
         changes[name] = None
     if not changes.keys() - {"if_match"}:
         raise click.UsageError("name what to change, such as --state done")
-    out.written(call("work.set", {"key": key, **changes}), WRITTEN)
+    out.written(call("work.set", {"key": key, **_with_unit(changes)}), WRITTEN)
 
 
 @click.command(

@@ -78,10 +78,11 @@ NOT_STORED: Final[dict[str, str]] = {
     "sandbox_answer_given": "`sandbox_run_answered` records an answer that a run has taken",
     "agent_spawned": "it would repeat for each seat at every start and move",
     "agent_terminated": "it would repeat for each seat at every stop and move",
-    "agent_turn_progress": "`agent_phase_completed` has the rounds and tool calls",
-    "budget_meters": "it is a current reading, which `crewlet budget ls` gives",
 }
 """The types that are left out of the event store on purpose, each with its reason."""
+
+LIVE_ONLY: Final = (bodies.AgentTurnProgress.TYPE, bodies.BudgetMeters.TYPE)
+"""Sent to `crewlet.live.TYPE`, and kept by neither the broker nor the event store."""
 
 NOT_IN_FEED: Final = tuple(name for name, one in DECLARED.items() if not one.in_feed)
 """Stored types that the live feed never has. A filter with `feed_only` leaves them out."""

@@ -146,6 +146,34 @@ def test_a_founder_hires_edits_raises_a_budget_and_reverts(open_tab, company, ax
     assert changed_lines() == []
 
 
+def test_an_item_gets_a_budget_and_the_inbox_asks_for_more(open_tab, company, axe):
+    running = company[0]
+    write(running, "work.new", project="LUM", title="Round VAT once", assignee="ada")
+    tab = open_tab(running)
+    main = tab.go("/work/LUM-1")
+    button(main, "Set a budget").click()
+    main.get_by_label("At most (USD)").fill("0.01")
+    button(tab.page.get_by_role("dialog"), "Save").click()
+    shows(main, "$0.00 of $0.01")
+    running.cli("work", "set", "LUM-1", "-a", "backend")
+    shows(main, "Waits for you")
+    looks(tab, "item-budget", axe)
+    button(tab.go("/"), "Approve").click()
+    until(lambda: read(running, "work.show", key="LUM-1")["comments"], 60, why="Backend answers")
+    assert read(running, "work.show", key="LUM-1")["history"][-1]["by"] == "ada"
+    running.cli("work", "set", "LUM-1", "--budget", "3")
+    assert "3.00 USD for LUM-1" in running.text("work", "show", "LUM-1")
+
+
+def test_integrations_are_counted_on_the_page_and_in_the_shell(open_tab, demo, axe):
+    tab = open_tab(demo)
+    shows(tab.go("/integrations"), "github")
+    looks(tab, "integrations", axe)
+    (github,) = demo.cli("integrations")["rows"]
+    assert github["deliveries"] >= github["woke"] > 0
+    assert "github" in demo.text("integrations", "--since", "1h")
+
+
 def test_a_viewer_has_no_form_and_stored_text_stays_text(open_tab, company):
     viewer, operator = open_tab(company[0], "viewer"), open_tab(company[0])
     operator.hostile(keep=("handle", "kind"))

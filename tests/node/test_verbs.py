@@ -99,6 +99,7 @@ GOOD: dict[str, dict[str, object]] = {
     **{f"history.{name}": {"seat": "dev"} for name in ("events", "details", "series", "search")},
     **{f"history.{name}": {"seat": "dev"} for name in ("turns", "conversations", "spend", "usage")},
     **{f"history.{name}": {"id": "e1"} for name in ("event", "trace", "turn", "find")},
+    "history.integrations": {},
     "alarms": {},
     "alarms.local": {},
     "token.create": {"name": "n1"},

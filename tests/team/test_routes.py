@@ -49,6 +49,7 @@ def row(answer):
     return answer.json()["rows"][0]
 
 
+@pytest.mark.certifies(441)
 def test_a_change_is_tried_applied_written_and_reverted(tmp_path):
     def stored(text):
         return codecs.BOM_UTF8 + text.replace("\n", "\r\n").encode()
@@ -82,6 +83,7 @@ def test_a_change_is_tried_applied_written_and_reverted(tmp_path):
     with_file(link, test)
 
 
+@pytest.mark.certifies(442)
 def test_revert_brings_back_no_python_target_and_imports_nothing(tmp_path):
     (tmp_path / "old_target.py").write_text("def work(turn): ...\n")
     (path := tmp_path / "company.yaml").write_text(

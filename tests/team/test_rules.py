@@ -71,6 +71,7 @@ def test_a_role_that_chooses_a_model_keeps_the_rest_of_the_companys_handler():
     assert (agent.models, agent.system) == (("spare",), "Be brief")
 
 
+@pytest.mark.certifies(442)
 @pytest.mark.parametrize(
     ("old", "new", "reason"),
     [

@@ -28,6 +28,8 @@ async def only_turn(node):
     return turn
 
 
+@pytest.mark.certifies(161)
+@pytest.mark.certifies(187)
 def test_the_steps_of_a_running_turn_are_read_on_every_node(monkeypatch):
     vendor = Vendor(
         Answer("Looking.", calls=[("look", {"q": SECRET})]),

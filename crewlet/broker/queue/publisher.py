@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -118,6 +119,13 @@ class Publisher:
         self._broadcasting.broadcast(topic, body)
         self._tell_recorders(stamped, body, None)
         self._tell(topic, stamped)
+
+    def announce(self, event: Event) -> None:
+        """Send a live-only event to those who follow its type now. It may be lost."""
+        if self._broadcasting is not None:
+            with suppress(BrokerError, CrewletError):
+                body = _encoded(event.stamped(self._node_id))
+                self._broadcasting.broadcast(topics.live(event.type), body)
 
     async def _until_known(
         self, topic: str, body: bytes, message_id: str, within_s: float

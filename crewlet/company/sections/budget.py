@@ -15,7 +15,7 @@ from crewlet.company.section import CompanySection, Field, levels
 from crewlet.company.sections.directory import Directory
 from crewlet.company.typos import thousands_doubt
 
-Period: TypeAlias = Literal["day", "week", "month"]
+Period: TypeAlias = Literal["day", "week", "month", "total"]
 Measure: TypeAlias = Literal["USD", "tokens"]
 PERIODS: Final[tuple[Period, ...]] = ("day", "week", "month")
 
@@ -44,9 +44,9 @@ class Limit(Struct, frozen=True):
 
 
 class Budget(Struct, frozen=True):
-    """The limits of one scope. `path` is empty, a unit's path, or a seat's handle."""
+    """The limits of one scope. `path` is empty, a unit's path, a seat's handle or an item's key."""
 
-    kind: Literal["company", "unit", "seat"]
+    kind: Literal["company", "unit", "seat", "item"]
     path: tuple[str, ...]
     limits: tuple[Limit, ...]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET, Struct, UnsetType
 
 from crewlet.events.event_type import Body, event_type
 from crewlet.events.phases import Refusal, Round, Spend, ToolUse
@@ -21,6 +21,40 @@ class _OfPhase(Body, frozen=True, kw_only=True):
 class AgentPhaseStarted(_OfPhase, frozen=True, kw_only=True):
     """A phase of a turn began. `iteration` numbers the phases of one attempt, from 1."""
 
+    summary: str
+
+
+@event_type(
+    "agent_turn_progress", None, not_stored="`agent_phase_completed` has the rounds and tool calls"
+)
+class AgentTurnProgress(_OfPhase, frozen=True, kw_only=True):
+    """A model answered for the `round`-th time in a phase. `spend` is that round's."""
+
+    round: int
+    model: str
+    spend: Spend
+    summary: str
+
+
+class BudgetMeter(Struct, frozen=True, kw_only=True):
+    """One limit in its current window. Amounts are in `unit`."""
+
+    scope: str
+    window: str
+    unit: str
+    limit: float
+    spent: float
+    reserved: float
+    resets_at: datetime
+
+
+@event_type(
+    "budget_meters", None, not_stored="it is a current reading, which `crewlet budget ls` gives"
+)
+class BudgetMeters(Body, frozen=True, kw_only=True):
+    """The budgets as one node has read them. The next report replaces this one."""
+
+    meters: tuple[BudgetMeter, ...]
     summary: str
 
 

@@ -13,7 +13,7 @@ import msgspec
 from crewlet.broker.coordination.store import Bucket, Entry, Store, update_row
 from crewlet.company.sections.budget import Budget
 from crewlet.errors import StoreUnavailable
-from crewlet.features.budgets.account import Account
+from crewlet.features.budgets.account import Account, ItemBudget
 
 BUDGETS: Final = Bucket("budgets", age_s=35 * 24 * 3600.0)
 """Created on first use. An account outlasts its longest window, then expires if it is unused."""
@@ -46,6 +46,8 @@ class AccountStore:
 
 
 def key_of(budget: Budget) -> str:
+    if isinstance(budget, ItemBudget):
+        return f"item.{budget.id}"
     if budget.kind == "unit":  # names of units are free text
         return f"unit.{hashlib.sha256(msgspec.json.encode(budget.path)).hexdigest()[:32]}"
     return ".".join((budget.kind, *budget.path))

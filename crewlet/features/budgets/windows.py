@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, time, timedelta
+from typing import Final
 from zoneinfo import ZoneInfo
 
 from msgspec import Struct
@@ -15,6 +16,10 @@ class Window(Struct, frozen=True):
 
     label: str
     ends: datetime
+
+
+TOTAL: Final = Window("total", datetime(9000, 1, 1, tzinfo=UTC))
+"""The one window of an item's budget."""
 
 
 def windows_at(at: datetime, zone: str) -> dict[Period, Window]:

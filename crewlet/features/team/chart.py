@@ -71,6 +71,8 @@ class Chart(Struct, frozen=True, kw_only=True):
     form: Form
     units: list[Team]
     seats: list[Member]
+    editable: bool = False
+    """Whether this caller may change the file."""
 
 
 def chart_of(company: Company, revision: int, saved: Literal["file", "download"]) -> Chart:

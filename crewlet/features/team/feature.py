@@ -7,10 +7,12 @@ from datetime import datetime
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
 from crewlet.features.feature import Host, Parts
 from crewlet.features.operation import Nothing, Rows, Verbs, this_node
+from crewlet.features.people import includes, is_local
 from crewlet.features.team.chart import Chart, chart_of
 from crewlet.features.team.editor import Edit, Edited, Editor, diff_of
 from crewlet.redaction import redacted
@@ -22,12 +24,12 @@ class Service:
     def __init__(self, host: Host) -> None:
         self.revisions = host.revisions
         self.editor = Editor(host.revisions)
-        self._company = host.company
+        self.company = host.company
         self._drawn: tuple[object, Chart] | None = None
 
     async def chart(self) -> Chart:
         """Parses the file once for each revision."""
-        company, number = self._company(), self.revisions.number
+        company, number = self.company(), self.revisions.number
         key = company.source_text, number, self.editor.file
         if self._drawn is None or self._drawn[0] != key:
             saved: Final = "download" if key[2] is None else "file"
@@ -55,7 +57,11 @@ async def setup(host: Host) -> Parts:
 
 @VERBS.add("company.show", Nothing, route="GET /company", about="The org chart", row=Chart)
 async def show(service: Service, args: Nothing, caller: Caller) -> Rows:
-    yield await service.chart()
+    chart = await service.chart()
+    may = is_local(caller) or includes(
+        caller.role, "admin" if service.company().iam else "operator"
+    )
+    yield replace(chart, editable=may and chart.revision > 0)
 
 
 @VERBS.add(
@@ -67,6 +73,7 @@ async def show(service: Service, args: Nothing, caller: Caller) -> Rows:
     target=this_node,
     title=lambda args: "company.try" if args.dry_run else "company.edit",
     people_only=True,
+    role="admin",
     body_bytes=BODY_BYTES,
 )
 async def edit(service: Service, args: Edit, caller: Caller) -> Rows:

@@ -133,6 +133,20 @@ class Update(Arguments, kw_only=True):
             raise ValueError("give either `take` or `assignee`")
 
 
+Usd: TypeAlias = Annotated[float, Meta(ge=0.01, le=1_000_000)]
+_BUDGET = Meta(description="The most that models may spend on the item and its parts, in USD.")
+
+
+class CreateByPerson(Create, kw_only=True):
+    """No tool has the fields of this class and the next."""
+
+    budget_usd: Annotated[Usd | None, _BUDGET] = None
+
+
+class UpdateByPerson(Update, kw_only=True):
+    budget_usd: Annotated[Usd | UnsetType | None, _BUDGET] = UNSET
+
+
 class Comment(Arguments, kw_only=True):
     key: Key
     text: Annotated[str, Meta(description="Markdown. @handle wakes that colleague.")] = ""

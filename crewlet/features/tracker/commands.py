@@ -12,14 +12,15 @@ from typing import Any, Final
 
 from msgspec import UNSET, Struct, UnsetType, structs
 
+from crewlet.features.tracker import budgets
 from crewlet.features.tracker.apply import result_of
 from crewlet.features.tracker.arguments import (
     Comment,
-    Create,
+    CreateByPerson,
     ListEdit,
     Purge,
     TurnCost,
-    Update,
+    UpdateByPerson,
 )
 from crewlet.features.tracker.comments import check_answer
 from crewlet.features.tracker.edits import MAX_ENTRIES
@@ -54,15 +55,16 @@ from crewlet.features.tracker.records import (
 from crewlet.features.tracker.schema import NAME
 from crewlet.sources.mentions import mentions
 from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
+from crewlet.storage.statelog.envelope import SEAT
 
 
-class CreateItem(Create, kw_only=True):
+class CreateItem(CreateByPerson, kw_only=True):
     """`mentions` has the seats that the texts mention. Without `project`, it is the parent's."""
 
     mentions: tuple[str, ...] = ()
 
 
-class UpdateItem(Update, kw_only=True):
+class UpdateItem(UpdateByPerson, kw_only=True):
     mentions: tuple[str, ...] = ()
 
 
@@ -102,7 +104,8 @@ def _create(tables: Tables, args: CreateItem, deciding: Deciding) -> Draft:
         due=args.due,
         parent=parents[0].id if parents else None,
         blocked_by=SetEdit(add=_ids(blockers)) if blockers else None,
-        tags={kind: SetEdit(add=values) for kind, values in tags.items() if values},
+        tags={kind: SetEdit(add=values) for kind, values in tags.items() if values}
+        | (budgets.edit_for(args.budget_usd) if args.budget_usd else {}),
         mentions=args.mentions,
         comment=question if args.ask else None,
     )
@@ -130,6 +133,8 @@ def _update(tables: Tables, args: UpdateItem, deciding: Deciding) -> Draft | Unc
         changed["blocked_by"] = SetEdit(add=_ids(added), remove=_ids(removed))
         scope.append(BLOCKERS)
     if "parent" in changed:
+        if deciding.by.role == SEAT:
+            budgets.check_stays_covered(tables, item, changed["parent"])
         related += [by_id(tables, one) for one in (item.parent, changed["parent"]) if one]
         scope.append(PARENTS)
     if "state" in changed:
@@ -225,7 +230,8 @@ def _changed_blockers(
 def _tag_edits(args: UpdateItem) -> dict[str, SetEdit]:
     """Return the edits as given. They rest on nothing, so only `apply` knows their effect."""
     given = {"labels": args.labels, "followers": args.followers, "references": args.references}
-    return {kind: SetEdit(**structs.asdict(edit)) for kind, edit in given.items() if edit}
+    edits = {kind: SetEdit(**structs.asdict(edit)) for kind, edit in given.items() if edit}
+    return edits if args.budget_usd is UNSET else edits | budgets.edit_for(args.budget_usd)
 
 
 def _tags_differ(tables: Tables, item: Item, edits: dict[str, SetEdit]) -> bool:

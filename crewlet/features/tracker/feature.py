@@ -39,4 +39,11 @@ async def setup(host: Host) -> Parts:
     host.closers.push_async_callback(costs.stop)
     host.use(WakeSingleton).tasks.append(LostCosts(costs, host.broker, host.clock).run)
     hooks = TurnHooks(prepare=(costs.prepare,))
-    return Parts(hooks=hooks, listeners=(costs.on_event,), provides=(costs,))
+    return Parts(
+        hooks=hooks,
+        listeners=(costs.on_event,),
+        provides=(
+            costs,
+            host.upgrade,
+        ),
+    )

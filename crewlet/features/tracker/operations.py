@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
+from crewlet.broker.coordination.upgrade import FleetUpgrade
 from crewlet.events.bodies import WorkItem
 from crewlet.features.domains.parts import Access
 from crewlet.features.domains.seats import handle_of, known_handle, own_seat
@@ -60,6 +61,7 @@ from crewlet.features.tracker.results import (
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import SEAT
 from crewlet.turns.contract.turn import state_of
 
 
@@ -127,6 +129,8 @@ async def create(access: Access, args: Create) -> Written:
     checked.ask = args.ask and _asked(access, args.ask)
     checked.followers = tuple(handle_of(company, name, by) for name in args.followers)
     checked.mentions = mentioned(company, (args.body, args.question))
+    if checked.budget_usd is not None:
+        await _check_may_budget(access)
     return _noted(access, await access.write(CREATE, checked))
 
 
@@ -143,6 +147,8 @@ async def update(access: Access, args: Update) -> Written:
             set=edit.set and tuple(handle_of(company, name, by) for name in edit.set),
         )
     checked.mentions = mentioned(company, (args.body or "", args.comment))
+    if checked.budget_usd is not UNSET:
+        await _check_may_budget(access)
     return _noted(access, await access.write(UPDATE, checked))
 
 
@@ -163,6 +169,13 @@ def _noted(access: Access, written: Written) -> Written:
         item = WorkItem(backend=TRACKER, id=key, key=key, project=key.rpartition("-")[0])
         state_of(access.turn).written_to.add(item)
     return written
+
+
+async def _check_may_budget(access: Access) -> None:
+    if access.by.role == SEAT:
+        raise Rejected("people_only", "only a person sets the budget of an item")
+    if not await access.use(FleetUpgrade).is_complete():
+        raise Rejected("upgrading", "an older node would ignore this budget: upgrade every node")
 
 
 async def _check_readable(access: Access, key: str) -> None:

@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from crewlet.features.tracker.arguments import Arguments
+from crewlet.features.tracker.budgets import LIMITS, covering
 from crewlet.features.tracker.items import (
     OPEN_STATES,
     Item,
@@ -86,6 +87,7 @@ def _show(tables: Tables, args: Show) -> Detail:
         history=[_entry(row, whole=False) for row in reversed(history)],
         turns=[TurnView(*(*row[:-1], time_text(row[-1]))) for row in reversed(turns)],
         cost=_cost(tables, args),
+        budgets=covering(tables, item),
     )
 
 
@@ -247,6 +249,7 @@ QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
     LIST,
     SEARCH,
     COST,
+    LIMITS,
     SHOW,
     HISTORY,
     CHANGES,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from crewlet.features.tracker.budgets import Limited
 from crewlet.storage.statelog.corpus import Ranking
 
 
@@ -109,10 +110,10 @@ class Cost(Struct, frozen=True):
     cost_usd: float
 
 
-class Detail(Summary, frozen=True, kw_only=True):
+class Detail(Summary, frozen=True, kw_only=True, omit_defaults=True):
     """One item. `comments`, `history` and `turns` have the latest entries, oldest first.
 
-    `cost` and the counts cover all of them."""
+    `cost` and the counts cover all of them. `budgets` has its own and its parents', if any."""
 
     id: str
     body: str
@@ -130,6 +131,7 @@ class Detail(Summary, frozen=True, kw_only=True):
     history: list[Entry]
     turns: list[TurnView]
     cost: Cost
+    budgets: list[Limited] = []
 
 
 class SeatLoad(Struct, kw_only=True):

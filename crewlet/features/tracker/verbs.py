@@ -8,7 +8,13 @@ from typing import Final
 from crewlet.features.domains.parts import DomainParts, Run
 from crewlet.features.operation import Operation
 from crewlet.features.tracker import operations
-from crewlet.features.tracker.arguments import Arguments, Comment, Create, Purge, Update
+from crewlet.features.tracker.arguments import (
+    Arguments,
+    Comment,
+    CreateByPerson,
+    Purge,
+    UpdateByPerson,
+)
 from crewlet.features.tracker.domain import TRACKER
 from crewlet.features.tracker.queries import Changes, ItemHistory, ListItems, LoadOf, Show
 from crewlet.features.tracker.results import Detail, History, Listing, Load, Projects
@@ -59,10 +65,10 @@ VERBS: Final[Mapping[str, Operation[Run]]] = {
         row=History,
     ),
     "work.new": Operation(
-        Create, operations.create, route="POST /work", about="File an item.", etag="version"
+        CreateByPerson, operations.create, route="POST /work", about="File an item.", etag="version"
     ),
     "work.set": Operation(
-        Update,
+        UpdateByPerson,
         operations.update,
         route="PATCH /work/{key}",
         about="Change an item. An absent field stays as it is, and null clears one.",

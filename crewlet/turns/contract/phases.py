@@ -16,7 +16,12 @@ from msgspec import UNSET, Struct, structs
 from actors.tasks import Tasks
 from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.events import Event, Trace, types
-from crewlet.events.bodies import AgentPhaseCompleted, AgentPhaseStarted, AuxiliarySpend
+from crewlet.events.bodies import (
+    AgentPhaseCompleted,
+    AgentPhaseStarted,
+    AgentTurnProgress,
+    AuxiliarySpend,
+)
 from crewlet.events.phases import Refusal, Round, Spend, ToolUse
 from crewlet.redaction import redacted
 
@@ -38,6 +43,9 @@ class PhaseRecorder(Protocol):
 
     def publish(self, event: Event) -> None:
         """Record the event in the background. Call it on the node's loop."""
+
+    def announce(self, event: Event) -> None:
+        """Send an event that is live only. Call it on the node's loop."""
 
     async def priced(self, made: Round) -> Round:
         """Fill in a missing cost."""
@@ -143,6 +151,10 @@ class Phase:
             if not charged:
                 self._uncharged.append(len(self.rounds))
             self.rounds.append(made)
+            count = len(self.rounds)
+        if self._context is not None and self.is_open and not self.auxiliary:
+            with suppress(RuntimeError):  # a handler's thread has outlived the node's loop
+                self._context.loop.call_soon_threadsafe(self._announce_round, count)
 
     def add_tool_call(
         self,
@@ -244,6 +256,18 @@ class Phase:
             summary = f"{self._handle}: phase {self.name} started"
             body = AgentPhaseStarted(**self._names(), summary=summary)
             self._publish(types.AGENT_PHASE_STARTED, body, self.trace, self._started_at)
+
+    def _announce_round(self, count: int) -> None:
+        if self._recorder is not None:
+            made = self.rounds[count - 1]
+            spend = Spend.of([made])
+            summary = f"{self._handle}: round {count} of {self.name}, {spend}"
+            body = AgentTurnProgress(
+                **self._names(), round=count, model=made.model, spend=spend, summary=summary
+            )
+            self._recorder.announce(
+                Event.new(body.TYPE, at=self.now(), trace=self.trace, body=body)
+            )
 
     async def _complete(self, ended_at: datetime) -> None:
         """Price and charge the rounds that the handler reported, and publish the phase."""

@@ -31,6 +31,7 @@ export const ROUTES = [
     { path: "/alarms", file: "alarms", title: "Alarms", icon: "triangle-alert" },
     { path: "/approvals", file: "approvals", title: "Approvals", icon: "shield-check" },
     { path: "/asks", file: "asks", title: "Asks", icon: "circle-question-mark" },
+    { path: "/integrations", file: "integrations", title: "Integrations", icon: "link" },
     { path: "/schedules", file: "schedules", title: "Schedules", icon: "clock" },
     { path: "/turns", file: "turns", title: "Turns", icon: "repeat" },
     { path: "/conversations", file: "conversations", title: "Conversations", icon: "list" },
@@ -57,4 +58,5 @@ export const INBOX_KINDS = {
  *  component `Aside` of `{item}`, which stands below the item's fields.
  *  @type {string[]} */
 export const ITEM_PARTS = [
+  "item-budget",
 ];

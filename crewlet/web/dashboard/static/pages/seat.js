@@ -1,6 +1,6 @@
 // One seat: its role, its state and the reasons for it, the acts on it, and an agent's tabs.
 
-import { useGet, useOperator } from "../api.js";
+import { useGet } from "../api.js";
 import { ActButton, Badge, Card, Empty, Facts, Loaded, Page, Prose } from "../components.js";
 import { Avatar, Coverage, Loading, Person, SeatLink, Table, Tabs, Time } from "../components.js";
 import { duration, number } from "../format.js";
@@ -232,7 +232,7 @@ function Agent(props) {
   const [, ...views] = Object.hasOwn(TABS, query.tab) ? TABS[query.tab] : TABS.turns;
   const actions = seat && html`<${Acts} seat=${seat} working=${Boolean(seat.running)} />
     ${editButton(chart, member)}`;
-  const editsBudget = useOperator() && member && query.edit === "budget";
+  const editsBudget = chart?.editable && member && query.edit === "budget";
   return html`<${Page} title=${seat?.name ?? member?.name ?? handle} about=${seat?.goal}
     lead=${html`<${Avatar} name=${handle} size="lg" />`} actions=${actions}
     coverage=${coverage.use()}>

@@ -1,6 +1,6 @@
 // The company file in the browser: its chart, and the dialog that turns a form into a revision.
 
-import { get, refresh, request, useGet, useOperator } from "../../api.js";
+import { get, refresh, request, useGet } from "../../api.js";
 import { Dialog, Diff, Failure, Icon, Prose, notify } from "../../components.js";
 import { html, useEffect, useState } from "../../lib.js";
 import { reloadRoster } from "../../roster.js";
@@ -114,10 +114,10 @@ export function ChangeDialog({ title, edit, done, onDone, onClose, children }) {
   <//>`;
 }
 
-/** A button that opens `form`, which gets the other properties. Viewers do not see it. */
+/** A button that opens `form`, which gets the other properties. It needs `chart.editable`. */
 export function FormButton({ form, label, name, icon, class: style = "", ...props }) {
   const [open, setOpen] = useState(false);
-  if (!useOperator() || !props.chart?.revision) return null;
+  if (!props.chart?.editable) return null;
   return html`<button type="button" class=${style} aria-label=${name} onClick=${() => setOpen(true)}>
       ${icon && html`<${Icon} name=${icon} />`}${label}
     </button>

@@ -118,7 +118,7 @@ export function Budgets({ handle, chart }) {
     <b class="grow">${whose(budget.scope)}</b>
     <span class="used">${spentOf(budget)}<${Meter} used=${budget.spent} limit=${budget.limit} /></span>
   </li>`;
-  const edit = useOperator() && chart?.revision > 0 &&
+  const edit = chart?.editable &&
     html`<button type="button" onClick=${() => setQuery({ edit: "budget" })}>Change budget</button>`;
   return html`<${Section} title="Budgets" actions=${edit}>
     ${rows.length

@@ -1,0 +1,1 @@
+"""The budgets of the tracker's items (docs/guide/budgets.md)."""
