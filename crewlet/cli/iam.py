@@ -25,7 +25,7 @@ _login = click.argument("login")
 @click.command("ls", epilog=examples("iam ls", "iam ls -o json"))
 @read_options
 def ls(call: StateCall, out: Output) -> None:
-    """List the people."""
+    """List the people and their roles."""
 
     def people() -> Iterator[Json]:
         after = ""
@@ -47,7 +47,7 @@ def ls(call: StateCall, out: Output) -> None:
 @click.option("--email", metavar="ADDRESS", help="The address by which a sign-in finds them.")
 @write_options
 def add(call: StateCall, out: Output, **args: Any) -> None:
-    """Add a person.
+    """Add a person with a role.
 
     `crewlet invite LOGIN` then prints their login link."""
     out.written(call("iam.add", given_only(args)), CHANGED)

@@ -113,6 +113,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     work_tools: Mapping[str, str] = field(default_factory=dict)
     page_tools: Mapping[str, str] = field(default_factory=dict)
     iam: bool = False
+    first_admin: str = ""
     source_text: str = ""
     learning: Mapping[str, Learning] = field(default_factory=dict)
     auxiliary_models: Mapping[str, str] = field(default_factory=dict)

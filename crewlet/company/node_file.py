@@ -22,6 +22,15 @@ from crewlet.company.key import Key, Section
 from crewlet.company.load import read_source
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, shown
 from crewlet.company.reader import SectionReader, SectionValues, is_filter
+from crewlet.company.sign_in import (
+    SIGN_IN_KEYS,
+    SIGN_IN_SECTIONS,
+    JoinSettings,
+    OidcSettings,
+    ProxySettings,
+    read_sign_in,
+    sign_in_faults,
+)
 from crewlet.company.stream_keys import STREAM_SECTIONS
 from crewlet.company.yaml import blame_odd_spaces, read_yaml
 from crewlet.errors import ConfigError
@@ -67,6 +76,13 @@ class DashboardSettings(Struct, frozen=True, kw_only=True):
     host: str = "127.0.0.1"
     port: int | None = None
     url: str = ""
+    oidc: OidcSettings | None = None
+    proxy: ProxySettings | None = None
+    join: JoinSettings | None = None
+
+    def faults(self) -> list[tuple[str, str]]:
+        """The keys of the sign-in that are not valid, each with the reason."""
+        return list(sign_in_faults(self.url, self.oidc, self.proxy, self.join))
 
 
 class NodeIdentity(Struct, frozen=True, kw_only=True):
@@ -240,7 +256,8 @@ NODE_SECTIONS: Final[Mapping[str, Section]] = {
     "node file": _NODE_FILE,
     **STREAM_SECTIONS,
     "api": _API,
-    "dashboard": _DASHBOARD,
+    "dashboard": {**_DASHBOARD, **SIGN_IN_KEYS},
+    **SIGN_IN_SECTIONS,
     "node": _NODE,
     "lease": _LEASE,
     "retention": _RETENTION,
@@ -293,6 +310,8 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
             )
     if settings.dashboard and (url := settings.dashboard.url) and not _is_origin(url):
         raise ConfigError(f"dashboard.url: {shown(url)} is not valid: {_URL_RULE}")
+    if settings.dashboard and (faults := settings.dashboard.faults()):
+        raise ConfigError("dashboard.{}: {}".format(*faults[0]))
     _check_retention(settings.retention)
     if own_broker:
         _check_roles(settings.stream, node.roles)
@@ -352,7 +371,10 @@ def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings
         return None
     if (url := block.line("url")) and not _is_origin(url):
         report.add(*block.at("url"), f"{block.written('url')} is not valid: {_URL_RULE}")
-    return block.onto(DashboardSettings())
+    settings = block.onto(DashboardSettings(), **read_sign_in(block))
+    for key, why in () if report or report.skipped else settings.faults():
+        report.add(*block.at(key), why)
+    return settings
 
 
 def _is_origin(url: str) -> bool:

@@ -30,7 +30,7 @@ def table(keys: Section) -> str:
 def _row(name: str, key: Key) -> str:
     names = " or ".join(f"`{word}`" for word in (name, *key.spellings))
     default = "required" if key.required else key.default or "none"
-    example = f"`{key.example}`" if key.example else f"[below](#{key.of})"
+    example = f"`{key.example}`" if key.example else f"[below](#{key.of.replace(' ', '-')})"
     return f"| {names} | {_value(key)} | {default} | {example} | {key.about} |\n"
 
 

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 
 import pytest
 
 from actors.admin import Caller, Refused
 from crewlet.broker.coordination.upgrade import FleetUpgrade
+from crewlet.company import parse_company
+from crewlet.errors import ConfigError
 from crewlet.features.identity import domain, rules
-from crewlet.node.verbs import dispatcher
+from crewlet.features.people import ROLES, includes
+from crewlet.node.verbs import dispatcher, operations_of
+from crewlet.node.verbs.operator_tools import assistant_tools
 from crewlet.web.api import tokens
 from tests.api.served import client, token
 from tests.doubles import Answer, Vendor
@@ -50,6 +55,44 @@ def test_each_human_seat_gets_an_operator_once():
         assert trail == [("remove", "bob"), ("adopt", "bob"), ("adopt", "ada")]
 
     on_nodes(test, "n1", "n2", company=COMPANY)
+
+
+def test_the_file_can_name_the_first_admin():
+    async def test(node):
+        holder = await node.node.parts.bindings.holder("bob")
+        assert (await iam(node, "show", login=holder.person))["role"] == "admin"
+
+    on_nodes(test, company=f"{COMPANY}first_admin: bob\n")
+    for text, words in ((COMPANY, "dev is an agent"), (WITHOUT_IAM, "without `iam: true`")):
+        with pytest.raises(ConfigError, match=words):
+            parse_company(f"{text}first_admin: {'dev' if text is COMPANY else 'ada'}\n")
+
+
+def test_every_route_with_every_kind_of_login():
+    async def test(node):
+        for role in ROLES:
+            await iam(node, "add", login=role, role=role)
+        clients = {role: await with_token(node, role, role) for role in ROLES}
+        ended = await with_token(node, "ada")
+        await iam(node, "end_all", login="ada")
+        runner, domains = node.node.api.runner, node.node.parts.domains
+        endpoints = [*runner.endpoints, *runner.endpoints_of(*domains.used_by(domains.company()))]
+        for each in endpoints:
+            await asyncio.sleep(0.1)
+            path, body = re.sub(r"\{.+?\}", "x", each.path), {"x": 1} if each.act else None
+            for http in (client(node), ended):
+                assert code(await http.request(each.method, path, json=body)) == UNAUTHORIZED, path
+            for role, http in clients.items():
+                answer = await http.request(each.method, path, json=body)
+                assert (answer.status_code == 403) != includes(role, each.role), (role, path)
+        for http in (client(node), ended):
+            assert code(await http.post("/operator/mcp", json={})) == UNAUTHORIZED
+        own = {each.verb: each.role for each in endpoints if each.path.startswith("/iam/")}
+        for_all = {"iam.ls", "iam.show", "token.create", "token.ls", "token.revoke"}
+        assert own == {verb: "viewer" if verb in for_all else "admin" for verb in own}
+        assert len(own) == 11
+
+    on_nodes(test, company=COMPANY)
 
 
 def test_the_rules_of_people(monkeypatch):
@@ -100,6 +143,7 @@ def test_the_four_read_levels():
     on_nodes(test, "n1", "n2", company=COMPANY)
 
 
+@pytest.mark.certifies(760)
 @pytest.mark.parametrize(
     ("verb", "args"),
     [
@@ -134,6 +178,7 @@ def test_a_persons_logins_end_on_every_node_and_never_return(verb, args):
     on_nodes(test, "n1", "n2", "n3", company=COMPANY)
 
 
+@pytest.mark.certifies(761)
 def test_a_node_that_cannot_tell_answers_503_and_all_else_works(monkeypatch):
     async def test(node):
         ada, machine = await with_session(node, "ada"), await with_token(node, "", name="ci")
@@ -154,6 +199,7 @@ def test_a_node_that_cannot_tell_answers_503_and_all_else_works(monkeypatch):
     on_nodes(test, company=COMPANY)
 
 
+@pytest.mark.certifies(760)
 def test_a_login_never_exceeds_its_persons_role():
     async def test(node):
         bob, narrow = await with_session(node, "bob"), await with_token(node, "bob", "viewer")
@@ -205,11 +251,12 @@ def test_people_manage_their_own_tokens(monkeypatch):
     on_nodes(test, company=COMPANY)
 
 
+@pytest.mark.certifies(762)
 @pytest.mark.parametrize("answers", ["ada", "root"])
 def test_only_an_approver_or_an_admin_answers_over_http(monkeypatch, answers):
     monkeypatch.setattr(loop_rig, "COMPANY", COMPANY)
     asks = Answer("", calls=[("ask_person", {"question": "Which branch?"})])
-    rig = Rig(monkeypatch, Vendor(asks, *["Done."] * 4))
+    rig = Rig(monkeypatch, Vendor(asks, *["Done."] * 5))
 
     async def test(one, two):
         await iam(one, "add", login="root", role="admin")
@@ -223,6 +270,9 @@ def test_only_an_approver_or_an_admin_answers_over_http(monkeypatch, answers):
         for http in others:
             assert code(await http.post("/acts/run.answer", json=said)) == (403, "not_approver")
             assert code(await http.post("/work/ENG-1/comments", json={"text": "Use dev."})) == OK
+        assistant = Caller(-1, "ada", person="ada", seat="ada", role="operator")
+        tools = assistant_tools(one.node.parts, operations_of(one.node.parts), assistant)
+        assert not (await tools.call("work_comment", {"key": "ENG-1", "text": "Use dev."})).failed
         await asyncio.sleep(10)
         assert [each["id"] for each in await one.ask("todo")] == [row["id"]]
         http = await with_session(two, answers)
@@ -252,6 +302,7 @@ def test_the_sockets_user_acts_as_their_person_and_a_turn_changes_no_person(monk
     on_nodes(test, company=COMPANY)
 
 
+@pytest.mark.certifies(763)
 def test_tokens_keep_their_seat_when_identity_is_turned_on(monkeypatch):
     async def seat_of(http):
         made = await http.post("/work", json={"title": "x", "project": "ENG", "assignee": "me"})

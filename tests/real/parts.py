@@ -96,6 +96,7 @@ PARTS = {
     "claude": Part(claude_code, "@anthropic-ai/claude-code@2.1.358"),
     "codex": Part(npm, "@openai/codex@0.177.3"),
     "gemini": Part(npm, "@google/gemini-cli@0.72.0"),
+    "oidc-provider": Part(pip, "oidc-provider-mock==0.3.4 authlib<1.7"),
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),
     "llama.cpp": Part(conda, "llama.cpp=9222=cpu*"),

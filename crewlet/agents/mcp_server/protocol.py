@@ -24,7 +24,12 @@ async def serve(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, served: ServedTools
 ) -> None:
     """Answer requests until the client closes the connection."""
+    server, lines = await server_of(served), cast(Any, _Lines(reader, writer))
+    async with stdio_server(lines, lines) as (incoming, outgoing):
+        await server.run(incoming, outgoing, server.create_initialization_options())
 
+
+async def server_of(served: ServedTools) -> Server[Any]:
     async def list_tools(context: object, params: object) -> types.ListToolsResult:
         return types.ListToolsResult(tools=[described(tool) for tool in await served.tools()])
 
@@ -36,16 +41,13 @@ async def serve(
     instructions = ""
     with suppress(Exception):  # the request for the tools gets the error
         instructions = instructions_of(await served.tools())
-    server = Server(
+    return Server(
         "crewlet",
         version=__version__,
         instructions=instructions or None,
         on_list_tools=list_tools,
         on_call_tool=call_tool,
     )
-    lines = cast(Any, _Lines(reader, writer))
-    async with stdio_server(lines, lines) as (incoming, outgoing):
-        await server.run(incoming, outgoing, server.create_initialization_options())
 
 
 def result_of(result: ToolResult) -> types.CallToolResult:

@@ -1,11 +1,13 @@
-"""`iam`: whether people have logins and roles of their own."""
+"""`iam` and `first_admin`: whether people have logins and roles of their own."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from crewlet.company.key import Key
+from crewlet.company.reader import SectionValues
 from crewlet.company.section import CompanySection, Field
+from crewlet.company.sections.directory import Directory
 
 _IAM: Final = Key(
     shape="flag",
@@ -14,7 +16,27 @@ _IAM: Final = Key(
     about="Give people logins and roles; only approvers and admins then answer requests.",
 )
 
+_FIRST_ADMIN: Final = Key(
+    example="ada",
+    about="The human seat whose person is an admin, not an operator, when `iam` is first set.",
+)
+
+
+def _first_admin(top: SectionValues, directory: Directory) -> str:
+    if not top.line("first_admin"):
+        return ""
+    handle = directory.handle(top.line("first_admin"), top, "first_admin")
+    if handle and directory.by_handle[handle].is_agent:
+        directory.report.add(*top.at("first_admin"), f"{handle} is an agent; name a human seat")
+    elif not top.flag("iam"):
+        directory.report.add(*top.at("first_admin"), "it has no effect without `iam: true`")
+    return handle
+
+
 SECTION: Final = CompanySection(
-    tables={"company": {"iam": _IAM}},
-    fields={"iam": Field(lambda top, _: top.values.get("iam") is True, after_upgrade=True)},
+    tables={"company": {"iam": _IAM, "first_admin": _FIRST_ADMIN}},
+    fields={
+        "iam": Field(lambda top, _: top.flag("iam"), restricts=bool, after_upgrade=True),
+        "first_admin": Field(_first_admin),
+    },
 )

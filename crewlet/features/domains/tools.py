@@ -66,7 +66,10 @@ class AssistantTools:
 
     `of_turn`: the caller is a process of a turn, which gets no tool that its seat might lack."""
 
-    def __init__(self, domains: Domains, name: str, *, of_turn: bool) -> None:
+    def __init__(
+        self, domains: Domains, name: str, *, of_turn: bool, by: Author | None = None
+    ) -> None:
+        self._by = by
         self._domains = domains
         self._name = name
         self._of_turn = of_turn
@@ -78,7 +81,7 @@ class AssistantTools:
         tool = next((tool for tool in self._allowed() if tool.name == name), None)
         if tool is None:
             return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
-        by = operator(self._domains.company(), self._name)
+        by = self._by or operator(self._domains.company(), self._name)
         return await _call(tool, arguments, self._domains, by, "operator")
 
     def _allowed(self) -> list[DomainTool]:

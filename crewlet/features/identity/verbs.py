@@ -19,11 +19,16 @@ ADOPTED_AT_ONCE: Final = 50
 
 
 async def adopt_seats(access: Access) -> None:
-    """Add an operator for each human seat, once in the life of the log."""
+    """Add a person for each human seat, once in the life of the log."""
     if (await access.read(domain.FIND, Find(by="login", value=""))).value.adopted:
         return
     people = [
-        AddPerson(login=seat.handle, role="operator", seat=seat.handle, email=seat.email[:254])
+        AddPerson(
+            login=seat.handle,
+            role="admin" if seat.handle == access.company.first_admin else "operator",
+            seat=seat.handle,
+            email=seat.email[:254],
+        )
         for seat in access.company.seats
         if not seat.is_agent
     ]

@@ -1,11 +1,11 @@
-"""The tools of an operator's assistant: admin verbs that only read, and the domains' tools."""
+"""The tools of an operator's assistant: admin verbs, and the domains' tools."""
 
 from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,11 +15,28 @@ from actors.admin import Caller, Failure, Refused
 from actors.admin.protocol import AnyVerb
 from crewlet.agents.mcp_server.listener import McpSocket, load_protocol
 from crewlet.agents.mcp_server.served import ServedTools
+from crewlet.features.domains.calls import author_of
 from crewlet.features.domains.tool_schema import schema_of
+from crewlet.features.domains.tools import AssistantTools
+from crewlet.features.failures import explained
 from crewlet.features.operation import AnyOperation
+from crewlet.features.people import includes, is_local
+from crewlet.node.parts import NodeParts
+from crewlet.node.verbs.audit import record_act
+from crewlet.node.verbs.dispatcher import VerbDispatcher
 from crewlet.turns.contract.tool import Tool, ToolResult
 
 MAX_RESULT_BYTES: Final = 100_000
+
+ACTS: Final = {
+    "send": "Send a task to an agent. It remembers the earlier tasks of a `conversation`.",
+    "seat.pause": "Pause an agent; its messages wait. `stop_running` also ends its running turn.",
+    "seat.resume": "Resume a paused agent.",
+    "seat.tell": "Send a note to an agent's running turn.",
+    "dlq.replay": "Deliver dead letters again, by their ids. `dry_run` only reports.",
+}
+"""The actions that an operator's token gets over HTTP. An assistant reads strangers' text, so it
+gets none for approvals, lessons, shares or people."""
 
 Explain = Callable[[Exception], Failure | None]
 
@@ -30,13 +47,17 @@ def _tool(verb: str, operation: AnyOperation) -> Tool:
     if (offered := operation.tool_args) is not None:
         fields = schema["properties"]
         schema["properties"] = {k: {**fields[k], "description": v} for k, v in offered.items()}
-    return Tool(name=verb.replace(".", "_"), description=operation.tool, parameters=schema)
+    if verb == "send":
+        del schema["properties"]["sender"]
+    about, name = operation.tool or ACTS[verb], verb.replace(".", "_")
+    return Tool(name=name, description=about, parameters=schema, writes=operation.acts)
 
 
 class OperatorTools:
     """Calls admin verbs as `caller`. A result has one JSON object per line.
 
-    It offers the `operations` that have a `tool`. `more` serves further tools."""
+    It offers the `operations` that have a `tool`, and with `acts` those in ACTS. `more` serves
+    further tools."""
 
     def __init__(
         self,
@@ -45,9 +66,13 @@ class OperatorTools:
         explain: Explain,
         more: ServedTools | None = None,
         operations: Mapping[str, AnyOperation] | None = None,
+        *,
+        acts: bool = False,
     ) -> None:
         offered = sorted((operations or {}).items())
-        self._own = {verb: _tool(verb, one) for verb, one in offered if one.tool}
+        self._own = {
+            verb: _tool(verb, one) for verb, one in offered if one.tool or (acts and verb in ACTS)
+        }
         self._more = more
         self._verbs = verbs
         self._caller = caller
@@ -67,6 +92,8 @@ class OperatorTools:
             return await self._more.call(name, arguments)
         if unknown := sorted(set(arguments) - set(tool.parameters["properties"])):
             return ToolResult(f"{name} has no argument {unknown[0][:64]!r}", failed=True)
+        if verb == "send":  # an agent must not take it for the person's own words
+            arguments = {**arguments, "sender": f"assistant of {self._caller.user}"}
         try:
             return ToolResult(await self._rows(verb, arguments) or "no rows")
         except Exception as error:
@@ -84,6 +111,64 @@ class OperatorTools:
                     text[MAX_RESULT_BYTES:] = b"\n[cut: ask for fewer rows]"
                     break
         return text.decode("utf-8", "ignore").rstrip()
+
+
+class _DomainTools:
+    """The domains' tools for one caller. Each call of a writing tool is recorded."""
+
+    def __init__(
+        self,
+        node: NodeParts,
+        caller: Callable[[], Awaitable[Caller]],
+        *,
+        of_turn: bool,
+        writes: bool,
+    ) -> None:
+        self._node = node
+        self._caller = caller
+        self._of_turn = of_turn
+        self._writes = writes
+
+    async def tools(self) -> Sequence[Tool]:
+        offered = await AssistantTools(self._node.domains, "", of_turn=self._of_turn).tools()
+        return [tool for tool in offered if self._writes or not tool.writes]
+
+    async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        node, caller = self._node, await self._caller()
+        by = author_of(node.company, caller)
+        tools = AssistantTools(node.domains, caller.user, of_turn=self._of_turn, by=by)
+        writes = any(tool.name == name and tool.writes for tool in await self.tools())
+        outcome, reply = "failed", None
+        try:
+            result = await tools.call(name, arguments)
+            outcome = "left" if result.unknown else "refused" if result.failed else "done"
+            with suppress(msgspec.DecodeError):
+                reply = msgspec.json.decode(result.text) if writes else None
+            return result
+        finally:
+            if writes:
+                record_act(node, name, "", outcome, caller, reply)
+
+
+def assistant_tools(
+    node: NodeParts,
+    operations: Mapping[str, AnyOperation],
+    caller: Caller,
+    *,
+    of_turn: bool = False,
+) -> OperatorTools:
+    """The tools for the socket's user, or for a token's role."""
+    caller = msgspec.structs.replace(caller, transport="mcp", is_person=False)
+    dispatcher, local = VerbDispatcher(node, operations), is_local(caller)
+    writes = local or includes(caller.role, "operator")
+    more = _DomainTools(node, lambda: dispatcher.identified(caller), of_turn=of_turn, writes=writes)
+    allowed = {
+        name: one
+        for name, one in operations.items()
+        if local or includes(caller.role, one.role or "viewer")
+    }
+    acts = writes and not local
+    return OperatorTools(dispatcher.verbs(), caller, explained, more, allowed, acts=acts)
 
 
 def _coverage_first(row: object) -> object:

@@ -18,6 +18,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.web.api.authenticator import Authenticator
 from crewlet.web.api.bindings import Bindings
 from crewlet.web.api.origins import Origins
+from crewlet.web.api.proxy import TrustedProxy
 from crewlet.web.api.rate import PER_SECOND
 from crewlet.web.api.refusals import failure_of, status_of, unauthorized
 from crewlet.web.api.tokens import Grant
@@ -99,8 +100,17 @@ class Login:
     Each grant that it returns has the role and the seat that its holder has at that moment."""
 
     def __init__(
-        self, authenticator: Authenticator, company: str, bindings: Bindings | None = None
+        self,
+        authenticator: Authenticator,
+        company: str,
+        bindings: Bindings | None = None,
+        *,
+        proxy: TrustedProxy | None = None,
+        sign_in: str = "",
     ) -> None:
+        self.sign_in = sign_in
+        """The address at which a browser can sign in, if there is one."""
+        self._proxy = proxy
         self.authenticator = authenticator
         self.bindings = bindings
         # Cookies ignore ports, so two companies on one machine need different names.
@@ -110,6 +120,8 @@ class Login:
         """Raises Refused without a valid grant, or if the grant is over its rate."""
         if (header := connection.headers.get("authorization", "")).lower().startswith("bearer "):
             grant = await self.authenticator.check(header[len("bearer ") :].strip(), "token")
+        elif self._proxy is not None and self._proxy.speaks_in(connection):
+            grant = await self._proxy.grant_of(connection)
         else:  # another scheme may be a proxy's own login
             secret = connection.cookies.get(self.cookie, "")
             reads = connection.scope.get("method") in ("GET", "HEAD")

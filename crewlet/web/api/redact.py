@@ -65,3 +65,9 @@ def _cleaned(value: Any, secrets: list[str]) -> Any:
     if isinstance(value, dict):
         return {redacted(key, secrets): _cleaned(item, secrets) for key, item in value.items()}
     return value
+
+
+def redacted_json(text: str) -> str:
+    """Replace secrets in a text that may hold JSON strings, and may be cut anywhere."""
+    secrets = known_secrets()
+    return redacted(text, [*(_escaped(one).decode() for one in secrets), *secrets])

@@ -30,6 +30,7 @@ _BY_CODE: Final = {
     "not_json": 415,
     "too_many": 429,
     "internal": 500,
+    "provider": 502,
     "no_event_store": 503,
     **{code: row.http for code, row in {**READ_REFUSALS, **WRITE_REFUSALS}.items()},
 }

@@ -35,7 +35,13 @@ def _session(grant: Grant) -> Response:
 async def serve_session(login: Login, request: Request) -> Response:
     if request.method == "POST":
         return await _log_in(login, request)
-    grant = await login.grant_of(request)
+    try:
+        grant = await login.grant_of(request)
+    except Refused as refused:
+        if refused.failure.code != "unauthorized" or not login.sign_in:
+            raise
+        details = {"sign_in": login.sign_in}
+        raise Refused("unauthorized", refused.failure.message, details=details) from None
     response = _session(grant)
     if request.method == "DELETE":
         if grant.kind == "proxy":
@@ -47,7 +53,7 @@ async def serve_session(login: Login, request: Request) -> Response:
     elif await login.authenticator.renew(grant):
         # A browser sends no Origin with this request, but it names the page as the referrer.
         page = request.headers.get("referer", "")
-        _set_cookie(login, response, grant, request.cookies[login.cookie], page)
+        set_session_cookie(login, response, grant, request.cookies[login.cookie], page)
     return response
 
 
@@ -64,11 +70,13 @@ async def _log_in(login: Login, request: Request) -> Response:
         raise Refused("unauthorized", why)
     grant, secret = found
     response = _session(await login.current(grant))
-    _set_cookie(login, response, grant, secret, request.headers.get("origin", ""))
+    set_session_cookie(login, response, grant, secret, request.headers.get("origin", ""))
     return response
 
 
-def _set_cookie(login: Login, response: Response, grant: Grant, secret: str, page: str) -> None:
+def set_session_cookie(
+    login: Login, response: Response, grant: Grant, secret: str, page: str
+) -> None:
     """A proxy ends TLS, so only the page's address shows whether the browser uses https."""
     secure = page.lower().startswith("https:")
     response.set_cookie(

@@ -18,6 +18,8 @@ export const ROUTES = [
   { path: "/pages/:id", file: "page", under: "/pages" },
 
   { path: "/team", file: "team", title: "Team", icon: "users", css: true },
+  { path: "/people", file: "people", title: "People", icon: "user", under: "/team",
+    needs: ["iam"] },
   { path: "/seats/:handle", file: "seat", under: "/team", css: true },
 
   { path: "/spend", file: "spend", title: "Spend", icon: "circle-dollar-sign" },

@@ -1,0 +1,66 @@
+"""Takes a trusted proxy's word for who a person is.
+
+The client's address proves nothing, because agents run on the same machine. Only the secret does.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from starlette.requests import HTTPConnection
+
+from actors.admin import Refused
+from actors.ports import Clock
+from crewlet.company.secret import Secret
+from crewlet.company.sign_in import PROXY_SECRET_HEADER, JoinSettings, ProxySettings
+from crewlet.features.people import Visitor
+from crewlet.web.api.bindings import Bindings
+from crewlet.web.api.tokens import SESSION_S, Grant
+
+
+def visitor_of(email: str, subject: str, join: JoinSettings | None) -> Visitor:
+    role = join.role if join is not None and join.covers(email) else None
+    return Visitor(email=email, subject=subject, joins_as=role)
+
+
+class TrustedProxy:
+    def __init__(
+        self, settings: ProxySettings, join: JoinSettings | None, bindings: Bindings, clock: Clock
+    ) -> None:
+        self._header = settings.header
+        self._secret = Secret(settings.secret.reveal().strip())
+        self._join = join
+        self._bindings = bindings
+        self._clock = clock
+
+    def speaks_in(self, connection: HTTPConnection) -> bool:
+        return self._header in connection.headers and self._bindings.company().iam
+
+    async def grant_of(self, connection: HTTPConnection) -> Grant:
+        """Raises Refused. A repeated header may be a client's own, which the proxy passed on."""
+        emails, secrets = (_values(connection, one) for one in (self._header, PROXY_SECRET_HEADER))
+        if len(emails) != 1 or len(secrets) != 1 or Secret(secrets[0]) != self._secret:
+            why = f"{self._header} counts only once, and with the proxy's {PROXY_SECRET_HEADER}"
+            raise Refused("unauthorized", why)
+        reads = connection.scope.get("method") in ("GET", "HEAD")
+        if not reads and "origin" not in connection.headers:  # the proxy's login is a cookie too
+            raise Refused("bad_origin", "through the proxy this request needs an Origin")
+        person = await self._bindings.people.sign_in(visitor_of(emails[0], "", self._join))
+        now = self._clock.now()
+        return Grant(
+            name=f"{person.login}@proxy",
+            kind="proxy",
+            role="admin",
+            digest="",
+            created_by="proxy",
+            created_at=now,
+            expires_at=now + timedelta(seconds=SESSION_S),
+            person=person.login,
+            person_id=person.id,
+            epoch=person.epoch,
+        )
+
+
+def _values(connection: HTTPConnection, name: str) -> list[str]:
+    found = connection.headers.getlist(name)
+    return [one.encode("latin-1").decode(errors="replace") for one in found]

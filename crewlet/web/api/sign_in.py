@@ -1,0 +1,184 @@
+"""`/auth/login` and `/auth/callback`: a browser gets a session through OpenID Connect.
+
+An attempt is a row in the coordination store, so the callback may reach any node. Its `state` is
+the digest of a cookie, so only the browser that began an attempt can end it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import hmac
+import html
+import re
+import secrets
+from collections.abc import Awaitable, Callable
+from datetime import datetime, timedelta
+from functools import partial
+from importlib import import_module
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from actors.admin import Refused
+from actors.ports import Clock
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
+from crewlet.company.node_file import DashboardSettings
+from crewlet.errors import NodeRefused, StoreUnavailable
+from crewlet.web.api.bindings import Bindings
+from crewlet.web.api.guard import Login
+from crewlet.web.api.proxy import visitor_of
+from crewlet.web.api.rate import Rate
+from crewlet.web.api.refusals import failure_of, status_of
+from crewlet.web.api.session_endpoint import set_session_cookie
+from crewlet.web.api.tokens import holder_of
+
+if TYPE_CHECKING:
+    from crewlet.web.api.oidc import Provider
+
+ATTEMPT_S: Final = 600
+ATTEMPTS: Final = Bucket("sign_ins", age_s=ATTEMPT_S, log=OWNERSHIP)
+CODE_S: Final = 60.0
+
+_PLACE: Final = re.compile(r"#/[\w/?&=%.:~+@-]{0,500}", re.ASCII)
+_PAGE: Final = (
+    '<!doctype html><html lang="en"><meta charset="utf-8"><title>crewlet</title>'
+    '<meta name="viewport" content="width=device-width"><meta name="color-scheme" '
+    'content="light dark">{head}<h1>{title}</h1><p>{text}</p><p><a href="{url}">{link}</a></p>'
+)
+
+log = structlog.get_logger(__name__)
+
+
+class Attempt(Struct, frozen=True):
+    """`place` is the dashboard's page to open afterwards."""
+
+    nonce: str
+    verifier: str
+    place: str
+    expires_at: datetime
+
+
+class SignIn:
+    """Raises NodeRefused if Authlib is not installed."""
+
+    def __init__(
+        self,
+        settings: DashboardSettings,
+        login: Login,
+        bindings: Bindings,
+        store: Store,
+        clock: Clock,
+    ) -> None:
+        if find_spec("authlib") is None:
+            raise NodeRefused("`dashboard.oidc` needs Authlib: pip install 'crewlet[oidc]'")
+        self._settings = settings
+        self._login = login
+        self._bindings = bindings
+        self._store = store
+        self._clock = clock
+        self._url = settings.url.rstrip("/")
+        self._cookie = f"{login.cookie}_sign_in"
+        self._rate = Rate()
+        self._loaded: Provider | None = None
+
+    def routes(self) -> list[Route]:
+        steps = {"/auth/login": self._begin, "/auth/callback": self._end}
+        return [Route(path, partial(self._serve, step)) for path, step in steps.items()]
+
+    async def _serve(
+        self, step: Callable[[Request], Awaitable[Response]], request: Request
+    ) -> Response:
+        """A browser gets a refusal as a page."""
+        try:
+            if not self._bindings.company().iam:
+                raise Refused("domain_off", "signing in needs `iam: true` in the company file")
+            if not self._rate.allows(self._clock.monotonic()):
+                raise Refused("too_many", "too many sign-ins at once; try again")
+            return await step(request)
+        except (Refused, StoreUnavailable) as error:
+            if "text/html" not in request.headers.get("accept", ""):
+                raise
+            failure, again = failure_of(error), f"{self._url}/auth/login"
+            text = f"{failure.message} ({failure.code})"
+            return HTMLResponse(
+                _page("Not signed in", text, again, "Try again"), status_of(failure)
+            )
+
+    async def _begin(self, request: Request) -> Response:
+        secret, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
+        url = await (await self._provider()).login_url(_state(secret), nonce, verifier)
+        place = request.query_params.get("to", "")
+        until = self._clock.now() + timedelta(seconds=ATTEMPT_S)
+        attempt = Attempt(nonce, verifier, place if _PLACE.fullmatch(place) else "", until)
+        await self._store.create(ATTEMPTS, _state(secret), msgspec.json.encode(attempt))
+        response = RedirectResponse(url, 303)
+        secure = self._url.startswith("https:")
+        response.set_cookie(
+            self._cookie, secret, ATTEMPT_S, secure=secure, httponly=True, samesite="lax"
+        )
+        return response
+
+    async def _end(self, request: Request) -> Response:
+        attempt, query = await self._take_attempt(request), request.query_params
+        if "code" not in query:
+            said = query.get("error_description") or query.get("error", "no code")
+            raise Refused("unauthorized", f"the provider refused the sign-in: {said[:200]}")
+        provider = await self._provider()
+        subject, email = await provider.account(query["code"], attempt.nonce, attempt.verifier)
+        person = await self._bindings.people.sign_in(
+            visitor_of(email, subject, self._settings.join)
+        )
+        authenticator, holder = self._login.authenticator, holder_of(person)
+        code = await authenticator.tokens.login_code("admin", CODE_S, "sign-in", holder=holder)
+        if (session := await authenticator.log_in(code)) is None:
+            raise Refused("busy", "the session could not be stored; try again", exit=1)
+        log.info("signed_in", person=person.login)
+        # A redirect would belong to the provider's navigation, which carries no Strict cookie.
+        url = f"{self._url}/{attempt.place}"
+        refresh = f'<meta http-equiv="refresh" content="0; url={html.escape(url)}">'
+        response = HTMLResponse(_page("Signed in", person.login, url, "Continue", refresh))
+        response.headers["referrer-policy"] = "no-referrer"
+        response.delete_cookie(self._cookie, httponly=True, samesite="lax")
+        set_session_cookie(self._login, response, *session, self._url)
+        return response
+
+    async def _take_attempt(self, request: Request) -> Attempt:
+        """Use the attempt up. Of two nodes that try at once, one gets it."""
+        state = _state(request.cookies.get(self._cookie, ""))
+        same = hmac.compare_digest(state.encode(), request.query_params.get("state", "").encode())
+        over = Refused("unauthorized", "this sign-in was used, has expired, or began elsewhere")
+        entry = await self._store.get(ATTEMPTS, state) if same else None
+        if entry is None or entry.value == b"used":
+            raise over
+        try:
+            await self._store.update(ATTEMPTS, state, b"used", entry.revision)
+        except Conflict:
+            raise over from None
+        attempt = msgspec.json.decode(entry.value, type=Attempt)
+        if self._clock.now() >= attempt.expires_at:
+            raise over
+        return attempt
+
+    async def _provider(self) -> Provider:
+        if self._loaded is None:
+            oidc = await asyncio.to_thread(import_module, "crewlet.web.api.oidc")
+            callback = f"{self._url}/auth/callback"
+            self._loaded = oidc.Provider(self._settings.oidc, callback, self._clock)
+        return self._loaded
+
+
+def _state(secret: str) -> str:
+    return hashlib.sha256(secret.encode(errors="replace")).hexdigest()
+
+
+def _page(title: str, text: str, url: str, link: str, head: str = "") -> str:
+    return _PAGE.format(
+        head=head, title=title, text=html.escape(text), url=html.escape(url), link=link
+    )
