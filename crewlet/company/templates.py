@@ -73,6 +73,7 @@ class Team(Struct, frozen=True, kw_only=True):
             "space: docs                   # the pages",
             f"budget: {{day: {BUDGET}}}          # for all agents together",
             "iam: true                     # people act under their own names",
+            f"first_admin: {scalar(self._handles()[-1])}",
             "learning: {review: true}      # you review lessons from outside text",
             *self._handler(),
             "roles:",
@@ -92,9 +93,12 @@ class Team(Struct, frozen=True, kw_only=True):
             model = {"model": _inline(self.model)} if self.model else {}
             yield f"handler: {_table({'program': self.handler} | model | url)}"
 
-    def _roles(self) -> Iterator[str]:
+    def _handles(self) -> list[str]:
         # The person comes last, so that an agent's handle never depends on who runs `init`.
-        *workers, lead, person = handles_for([*self.workers, "Lead", self.person])
+        return handles_for([*self.workers, "Lead", self.person])
+
+    def _roles(self) -> Iterator[str]:
+        *workers, lead, person = self._handles()
         human = {"kind": "human", "manages": f"[{_inline(lead)}]"}
         yield f"  - {_table(_named(self.person, person) | human)}"
         manages = f"[{', '.join(map(_inline, workers))}]"

@@ -17,7 +17,7 @@ _IAM: Final = Key(
 )
 
 _FIRST_ADMIN: Final = Key(
-    example="ada",
+    example="boss",
     about="The human seat whose person is an admin, not an operator, when `iam` is first set.",
 )
 
