@@ -25,6 +25,7 @@ COMMANDS: Final = (
     ("seat keep HANDLE", "Keep its messages", "seat.keep"),
     ("seat release HANDLE REASON", "Release", "seat.release"),
     ("node undrain NODE", "Undrain", "node.undrain"),
+    ("secret set NAME", "Set key", "secret.set"),
     ("dlq replay IDS", "Retry", "dlq.replay"),
     ("dlq drop IDS", "Drop", "dlq.drop"),
     ("dlq show ID", "Show the message", "dlq.show"),

@@ -11,7 +11,8 @@ from msgspec import Struct
 class Todo(Struct, frozen=True, kw_only=True):
     """`id` is that of a run, of a dead letter if `kind` is `failed`, or of a proposed `lesson`.
 
-    `people` may answer; operators that are bound to no person may too."""
+    `people` may answer; operators that are bound to no person may too. `event_type` is that of a
+    failed message."""
 
     kind: Literal["approval", "question", "loop", "failed", "lesson"]
     id: str
@@ -24,3 +25,4 @@ class Todo(Struct, frozen=True, kw_only=True):
     arguments: str = ""
     people: tuple[str, ...] = ()
     version: int = 0
+    event_type: str = ""

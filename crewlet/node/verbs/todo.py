@@ -36,6 +36,7 @@ async def todo(node: NodeParts, args: Nothing, caller: Caller) -> Rows:
             conversation="" if event is None else conversation_identity(event),
             since=letter.at,
             text=letter.reason,
+            event_type="" if event is None else event.type,
         )
 
 

@@ -76,7 +76,9 @@ def held(seat: LiveSeat, state: str, detail: str = "", hold: str = "") -> LiveSe
     found = _OUTAGE.fullmatch(detail)
     why, advice = found.groups("") if found else (detail, "")
     remedies = remedies_in(f"`{fix}` `crewlet seat release {seat.handle} {state}`")
-    return replace(seat, why=why, advice=advice, remedies=remedies)
+    # The text also has a provider's words, so no other command in it may become a button.
+    keys = tuple(one for one in remedies_in(advice) if one.verb == "secret.set")
+    return replace(seat, why=why, advice=advice, remedies=keys + remedies)
 
 
 def _braked(seat: LiveSeat, brakes: list[str], outage: str) -> LiveSeat:

@@ -48,7 +48,7 @@ export async function request(method, path, body, headers = {}) {
   }
   if (response.ok) return answer;
   if (response.status === 401 && session.get().state === "in") {
-    session.set({ state: "out", why: "Your session has ended." });
+    leave("Your session has ended.");
   }
   const message = answer?.message ?? `The node answered with status ${response.status}.`;
   throw new ApiError(response.status, answer?.error ?? "failed", message, answer ?? {});
@@ -81,8 +81,9 @@ export function useGet(path, query, { every = 0 } = {}) {
   return useLoad(path && path + queryString(query), get, { every });
 }
 
-/** Like `useGet`, for any `load(key)`. A new `variant` loads again and keeps the data meanwhile. */
-export function useLoad(key, load, { every = 0, variant = null } = {}) {
+/** Like `useGet`, for any `load(key)`. A new `variant` loads again and keeps the data meanwhile.
+ *  With `unseen`, a hidden tab goes on reading. */
+export function useLoad(key, load, { every = 0, variant = null, unseen = false } = {}) {
   /** @type {State<{ key?: string, data?: Json, error?: ApiError }>} */
   const [state, setState] = useState({});
   const [reloads, setReloads] = useState(0);
@@ -92,7 +93,7 @@ export function useLoad(key, load, { every = 0, variant = null } = {}) {
     let timer;
     let wanted = true;
     const later = (ms) => {
-      timer = setTimeout(() => (document.hidden ? later(1000) : read()), ms);
+      timer = setTimeout(() => (document.hidden && !unseen ? later(1000) : read()), ms);
     };
     async function read() {
       const result = await load(key).then(
@@ -134,7 +135,9 @@ export async function logIn(code) {
     session.set({ state: "in", name: login ?? name, role, login, person });
   } catch (error) {
     if (error.status === 401) {
-      session.set({ state: "out", why });
+      session.set({ state: "out", why, signIn: error.details.sign_in });
+    } else if (error.code === "unknown_person") {
+      session.set({ state: "out", why: error.message });
     } else {
       session.set({ state: "unreachable", why: error.message });
       setTimeout(() => logIn(code), RETRY_MS);
@@ -144,5 +147,12 @@ export async function logIn(code) {
 
 export async function logOut() {
   await request("DELETE", "/session");
-  session.set({ state: "out", why: "You have logged out." });
+  leave("You have logged out.");
+}
+
+/** The refusal of /session says where to sign in again. */
+async function leave(why) {
+  session.set({ state: "out", why });
+  const signIn = await get("/session").then(() => null, (error) => error.details.sign_in);
+  if (signIn && session.get().state === "out") session.set({ state: "out", why, signIn });
 }

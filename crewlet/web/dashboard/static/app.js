@@ -1,25 +1,33 @@
 // The frame: login, menu, search, and the page that the route names.
 
 import { logIn, session } from "./api.js";
-import { Empty, Failure, Loading, Notices, Page } from "./components.js";
+import { Empty, Failure, IconButton, Loading, Notices, Page } from "./components.js";
 import { useDomainsOfNode } from "./domains.js";
 import { useInboxOfNode } from "./inbox.js";
 import { html, render, useEffect, useErrorBoundary, useRef, useState } from "./lib.js";
 import { connect, connection } from "./live.js";
 import { Account, Brand, Menu, PhoneTabs } from "./menu.js";
+import { Overlays, fileItem, openSearch, useMayFile } from "./overlays.js";
 import { useRosterOfNode } from "./roster.js";
 import { href, match, navigate, route } from "./router.js";
 import { ROUTES } from "./routes.js";
 
-function LoggedOut({ state, why }) {
+function LoggedOut({ state, why, signIn }) {
   const out = state === "out";
   return html`<main class="gate">
     <div class="card">
       <${Brand} />
       <h1>${out ? "You are logged out" : "Waiting for the node"}</h1>
       ${why && html`<p class="banner warn" role="status">${why}</p>`}
+      ${signIn &&
+      html`<a class="button primary" href="${signIn}?to=${encodeURIComponent(location.hash)}">
+        Sign in
+      </a>`}
       ${out
-        ? html`<p>Run this on the machine of a node, and open the link that it prints:</p>
+        ? html`<p>
+              ${signIn ? "Or run" : "Run"} this on the machine of a node, and open the link that it
+              prints:
+            </p>
             <pre class="json">crewlet dashboard</pre>
             <p class="muted">A link works once and expires after a short time.</p>`
         : html`<p>This page tries again by itself. <code>crewlet up</code> starts a node.</p>`}
@@ -27,27 +35,14 @@ function LoggedOut({ state, why }) {
   </main>`;
 }
 
-function Search() {
-  /** @type {Ref<HTMLInputElement>} */
-  const input = useRef();
-  useEffect(() => {
-    function pressed(event) {
-      if (event.key !== "/" || event.target.closest("input, textarea, select, dialog")) return;
-      event.preventDefault();
-      input.current.focus();
-    }
-    addEventListener("keydown", pressed);
-    return () => removeEventListener("keydown", pressed);
-  }, []);
-  function submit(event) {
-    event.preventDefault();
-    const id = input.current.value.trim();
-    if (id) navigate(href("find", { id }));
-    input.current.value = "";
-  }
-  return html`<form role="search" onSubmit=${submit}>
-    <input ref=${input} type="search" aria-label="Find by id" placeholder="Find by id  ( / )" />
-  </form>`;
+function Tools() {
+  return html`<div class="side-head">
+    <${Brand} />
+    <${IconButton} icon="search" label="Search" title="Search ( / )" onClick=${openSearch} />
+    ${useMayFile() &&
+    html`<${IconButton} icon="square-pen" label="File an item" title="File an item ( C )"
+      onClick=${() => fileItem()} />`}
+  </div>`;
 }
 
 /** Reads what all pages share. It is a component of its own, so that news render no page again. */
@@ -60,7 +55,14 @@ function Readers() {
 }
 
 function Offline() {
-  if (connection.use() !== "lost") return null;
+  const state = connection.use();
+  if (state === "blocked") {
+    return html`<p class="offline banner warn" role="alert">
+      The node answers, but its WebSocket does not open, so news come late. If a proxy is in
+      between, it must pass the headers <code>Upgrade</code> and <code>Connection</code>.
+    </p>`;
+  }
+  if (state !== "lost") return null;
   return html`<p class="offline banner warn" role="alert">
     The connection to the node is lost, so this page may be out of date. Reconnecting…
   </p>`;
@@ -118,8 +120,7 @@ function Frame() {
       <button type="button" class="skip" onClick=${() => main.current.focus()}>
         Skip to the content
       </button>
-      <div class="side-head"><${Brand} /></div>
-      <${Search} />
+      <${Tools} />
       <${Menu} page=${found} />
       <${Account} />
     </header>
@@ -132,6 +133,7 @@ function Frame() {
           <//>`}
     </main>
     <${PhoneTabs} page=${found} />
+    <${Overlays} />
     <${Notices} />
     <${Readers} />
   </div>`;

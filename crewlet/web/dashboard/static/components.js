@@ -7,5 +7,6 @@ export * from "./components/filters.js";
 export * from "./components/icons.js";
 export * from "./components/layout.js";
 export * from "./components/picker.js";
+export * from "./components/remedies.js";
 export * from "./components/table.js";
 export * from "./components/text.js";

@@ -10,12 +10,7 @@ const LEVEL_KEY = "crewlet-read-level";
 
 export const ITEM_KEY = /^[a-z]\w{0,31}-\d{1,12}$/i;
 
-export const LEVELS = new Map([
-  ["stale", "What this node's copy holds, with its lag."],
-  ["session", "No older than what this tab has written or seen."],
-  ["linearizable", "Every write that was acknowledged before the read."],
-  ["consistent_prefix", "The log up to the position, of unknown age."],
-]);
+export const LEVELS = ["stale", "session", "linearizable", "consistent_prefix"];
 
 /** The projects or spaces of each domain that the company uses: `{tracker: ["ENG"]}`. */
 export const domains = store({});
@@ -37,7 +32,7 @@ function storedLevel() {
   }
 }
 
-export const level = store(LEVELS.has(storedLevel()) ? storedLevel() : "stale");
+export const level = store(LEVELS.includes(storedLevel()) ? storedLevel() : "stale");
 
 export function chooseLevel(chosen) {
   level.set(chosen);

@@ -7,6 +7,11 @@ export function number(value) {
   return value == null ? UNKNOWN : NUMBER.format(value);
 }
 
+/** A count for a badge. */
+export function capped(count) {
+  return count > 99 ? "99+" : String(count);
+}
+
 export function counted(count, one, many = `${one}s`) {
   return `${number(count)} ${count === 1 ? one : many}`;
 }
@@ -23,7 +28,7 @@ export function duration(seconds) {
 
 export function money(usd) {
   if (usd == null) return UNKNOWN;
-  const digits = usd > 0 && usd < 1 ? 4 : 2;
+  const digits = usd > 0 && usd < 0.01 ? 4 : 2;
   const options = { minimumFractionDigits: 2, maximumFractionDigits: digits };
   return `$${Number(usd).toLocaleString("en-US", options)}`;
 }

@@ -8,10 +8,10 @@ const EVENTS_KEPT = 400;
 const SECONDS_KEPT = 300;
 const FIRST_RETRY_MS = 500;
 const LAST_RETRY_MS = 8000;
-const NEWS = /^(agent_turn_(started|completed)|dead_letter_stored)$/;
+const NEWS = /^(agent_turn_(started|completed)|dead_letter_stored|sandbox_run_answered)$/;
 const SILENT_MS = 20_000; // frames come at least once a second, so this connection is dead
 
-/** "connecting", "live" or "lost". */
+/** "connecting", "live", "lost", or "blocked" if the node answers but no socket has ever opened. */
 export const connection = store("connecting");
 
 /** The last snapshot with all deltas applied; null before the first one. `seats` is a Map by
@@ -22,8 +22,15 @@ export const live = store(null);
 export const coverage = store(null);
 export const alarms = store([]);
 
+/** Each frame as it arrives, also while the tab is hidden. */
+export const frames = store({});
+
 let latest = null;
 let timer = null;
+
+export function seatsNow() {
+  return latest?.seats ?? new Map();
+}
 
 function applied(state, delta) {
   const { seats = [], removed = [], events = [], series = [], left_out = 0, ...rest } = delta;
@@ -91,11 +98,12 @@ function receive(frame) {
     const missed = frame.missed?.events ?? 0;
     const received = (latest?.received ?? 0) + missed;
     latest = { ...frame, seats, received, leftOut: (latest?.leftOut ?? 0) + missed };
-    if (connection.get() === "lost") refresh();
+    if (["lost", "blocked"].includes(connection.get())) refresh();
     connection.set("live");
   } else if (frame.type === "delta" && latest) {
     latest = applied(latest, frame);
   }
+  frames.set(frame);
   publish();
 }
 
@@ -103,6 +111,7 @@ function receive(frame) {
 export function connect() {
   let socket, retry, watchdog;
   let wait = FIRST_RETRY_MS;
+  let failures = 0;
   function drop() {
     clearTimeout(watchdog);
     clearTimeout(retry);
@@ -111,9 +120,11 @@ export function connect() {
   }
   function lost() {
     drop();
-    connection.set("lost");
-    // A browser hides why a handshake failed. This request notices a session that has ended.
-    get("/session").catch(() => {});
+    if (connection.get() !== "blocked") connection.set("lost");
+    // A browser hides why a handshake failed. This request notices a session that has ended, and
+    // a proxy that passes everything but sockets.
+    const unopened = (state) => () => latest || connection.set(state);
+    get("/session").then(unopened(++failures > 1 ? "blocked" : "lost"), unopened("lost"));
     retry = setTimeout(open, wait * (0.5 + Math.random()));
     wait = Math.min(wait * 2, LAST_RETRY_MS);
   }

@@ -3,6 +3,8 @@
 import { logOut, session } from "./api.js";
 import { Avatar, Dialog, Icon, IconButton, notify } from "./components.js";
 import { domains } from "./domains.js";
+import { dropDrafts } from "./drafts.js";
+import { capped } from "./format.js";
 import { waiting } from "./inbox.js";
 import { html, useEffect, useState } from "./lib.js";
 import { alarms, connection } from "./live.js";
@@ -10,7 +12,12 @@ import { companyName, nameOf, roster } from "./roster.js";
 import { ROUTES } from "./routes.js";
 import { theme, toggleTheme } from "./theme.js";
 
-const CONNECTION = { connecting: "Connecting", live: "Live", lost: "Reconnecting" };
+const CONNECTION = {
+  connecting: "Connecting",
+  live: "Live",
+  lost: "Reconnecting",
+  blocked: "Not live",
+};
 const PHONE_TABS = 3; // and More
 
 export function Brand() {
@@ -34,7 +41,7 @@ function entryOf(page) {
 function Count({ path }) {
   const counts = { "/": waiting.use(), "/alarms": alarms.use().length };
   const tone = path === "/" ? "info" : "bad";
-  return counts[path] > 0 && html` <span class="badge ${tone}">${counts[path]}</span>`;
+  return counts[path] > 0 && html` <span class="badge ${tone}">${capped(counts[path])}</span>`;
 }
 
 function Entry({ page: { path, icon, title }, current, nested = false }) {
@@ -72,7 +79,7 @@ export function Account() {
   const [{ name, role, person }, state] = [session.use(), connection.use()];
   roster.use();
   const [other, icon] = theme.use() === "dark" ? ["Light", "sun"] : ["Dark", "moon"];
-  const leave = () => logOut().catch((error) => notify(error.message, "bad"));
+  const leave = () => logOut().then(dropDrafts, (error) => notify(error.message, "bad"));
   return html`<div class="account">
     <${Avatar} name=${person ?? name} />
     <div class="who">

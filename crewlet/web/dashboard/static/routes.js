@@ -24,7 +24,7 @@ export const ROUTES = [
 
   { path: "/spend", file: "spend", title: "Spend", icon: "circle-dollar-sign" },
 
-  { path: "/activity", file: "turns", title: "Activity", icon: "activity" },
+  { path: "/activity", file: "activity", title: "Activity", icon: "activity" },
   { path: "/turns/:id", file: "turn", under: "/activity" },
   { path: "/traces/:id", file: "trace", under: "/activity" },
 
@@ -57,7 +57,8 @@ export const INBOX_KINDS = {
 
 /** Files in pages/parts/ that add to an item's page. Each may export the hook `useEntries(item)`,
  *  which returns `[{at, view}]` for the thread (milliseconds, and an `<li>` with a key), and the
- *  component `Aside` of `{item}`, which stands below the item's fields.
+ *  component `Aside` of `{item}`, which stands below the item's fields. Its component `NewField`
+ *  joins the form of a new item, and `newArgs(values)` makes arguments of that form's inputs.
  *  @type {string[]} */
 export const ITEM_PARTS = [
   "item-budget",

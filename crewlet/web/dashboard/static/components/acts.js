@@ -55,12 +55,22 @@ export function Dialog({ title, light = false, class: extra = "", onClose, child
   </dialog>`;
 }
 
+export function submitOnCtrlEnter(event) {
+  if (event.key !== "Enter" || !(event.ctrlKey || event.metaKey) || event.defaultPrevented) return;
+  event.preventDefault();
+  if (!event.currentTarget.querySelector(".primary:disabled, .danger:disabled")) {
+    event.currentTarget.requestSubmit();
+  }
+}
+
 /** A dialog with a form. `run` receives the values of the named inputs among the children. */
-export function Confirm({ title, label, danger, disabled, wide, run, onClose, children }) {
+export function Confirm(props) {
+  const { title, label, cancel = "Cancel", danger, disabled, wide, run, onClose, children } = props;
   /** @type {State<Attempt>} */
   const [state, setState] = useState({});
   async function submit(event) {
     event.preventDefault();
+    event.stopPropagation(); // the dialog may stand within another form
     if (state.busy) return;
     setState({ busy: true });
     try {
@@ -70,12 +80,12 @@ export function Confirm({ title, label, danger, disabled, wide, run, onClose, ch
       setState({ error });
     }
   }
-  return html`<${Dialog} title=${title} class=${wide ? "wide" : ""} onClose=${onClose}>
-    <form onSubmit=${submit}>
+  return html`<${Dialog} title=${title} class=${wide ? "wide" : props.class} onClose=${onClose}>
+    <form onSubmit=${submit} onKeyDown=${submitOnCtrlEnter}>
       ${children}
       <${Failure} error=${state.error} />
       <div class="actions">
-        <button type="button" onClick=${onClose}>Cancel</button>
+        <button type="button" onClick=${onClose}>${cancel}</button>
         <button class=${danger ? "danger" : "primary"} disabled=${disabled} aria-busy=${state.busy}>
           ${label}
         </button>

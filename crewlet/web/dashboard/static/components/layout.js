@@ -1,6 +1,6 @@
 // The parts of a page: heading, cards, tabs, coverage, and the empty, loading and error states.
 
-import { counted } from "../format.js";
+import { capped, counted } from "../format.js";
 import { waiting } from "../inbox.js";
 import { html, useEffect } from "../lib.js";
 import { href, route } from "../router.js";
@@ -29,11 +29,11 @@ export function Coverage({ coverage }) {
 }
 
 /** `title` is a string. `lead`, such as an avatar, stands before it, `about` below it, and
- *  `actions` beside it. */
-export function Page({ title, lead, about, actions, coverage, children }) {
+ *  `actions` beside it. `heading` is markup that is shown in place of the title. */
+export function Page({ title, heading, lead, about, actions, coverage, children }) {
   useEffect(() => {
     function show() {
-      document.title = `${waiting.get() ? `(${waiting.get()}) ` : ""}${title} · crewlet`;
+      document.title = `${waiting.get() ? `(${capped(waiting.get())}) ` : ""}${title} · crewlet`;
     }
     show();
     return waiting.watch(show);
@@ -42,7 +42,7 @@ export function Page({ title, lead, about, actions, coverage, children }) {
     <div class="page-head">
       ${lead}
       <div class="page-title">
-        <h1>${title}</h1>
+        <h1>${heading || title}</h1>
         ${about && html`<div class="about">${about}</div>`}
       </div>
       ${actions && html`<div class="actions">${actions}</div>`}
@@ -101,7 +101,8 @@ export function Meter({ used, limit }) {
 export function Empty({ title, icon, actions, children }) {
   return html`<div class="empty">
     ${icon && html`<${Icon} name=${icon} />`} ${title && html`<strong>${title}</strong>`}
-    ${children && html`<p>${children}</p>`} ${actions && html`<div class="actions">${actions}</div>`}
+    ${children && html`<p>${children}</p>`}
+    ${actions && html`<div class="actions">${actions}</div>`}
   </div>`;
 }
 

@@ -2,7 +2,6 @@
 
 import { duration } from "../format.js";
 import { html, store } from "../lib.js";
-import { roster } from "../roster.js";
 import { href } from "../router.js";
 
 const JSON_SHOWN = 200_000;
@@ -16,7 +15,6 @@ export function Badge({ tone = "", children }) {
 }
 
 export function SeatLink({ handle }) {
-  if (roster.use().get(handle)?.kind === "human") return html`<bdi>${handle}</bdi>`;
   return handle ? html`<a href=${href("seats", handle)}>${handle}</a>` : null;
 }
 
@@ -44,15 +42,18 @@ function Ago({ date }) {
 }
 
 const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+const MINUTE = new Intl.DateTimeFormat("en-GB", { timeStyle: "short" });
 const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 
-/** An instant in the browser's zone, with its day unless that is today; `ago`: its distance. */
-export function Time({ at, ago = false }) {
+/** An instant in the browser's zone, with its day unless that is today; `ago`: its distance.
+ *  `short` leaves the seconds out, and `short="clock"` the day too. */
+export function Time({ at, ago = false, short = null }) {
   if (!at) return html`<span class="muted">–</span>`;
   const date = new Date(at);
   if (Number.isNaN(date.getTime())) return html`<span>${at}</span>`;
   const today = date.toDateString() === new Date().toDateString();
-  const clock = today ? CLOCK.format(date) : `${DAY.format(date)} ${CLOCK.format(date)}`;
+  const time = (short ? MINUTE : CLOCK).format(date);
+  const clock = today || short === "clock" ? time : `${DAY.format(date)} ${time}`;
   const iso = date.toISOString();
   return html`<time datetime=${iso} title=${iso}>
     ${ago ? html`<${Ago} date=${date} />` : clock}

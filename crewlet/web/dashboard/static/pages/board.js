@@ -1,23 +1,29 @@
 // The tracker's items in columns by state, and the open work of each seat.
 
 import { get, useLoad, useOperator } from "../api.js";
-import { Badge, Card, CheckFilter, Empty, Filters, SelectFilter } from "../components.js";
-import { Table, Tabs, TextFilter } from "../components.js";
-import { domains, readRows, useReading } from "../domains.js";
+import { Avatar, Badge, Card, CheckFilter, Empty, Filters, Icon, notify } from "../components.js";
+import { IconButton, Person, SelectFilter, Table, Tabs, TextFilter } from "../components.js";
+import { domains, readRows, useReading, useWrite } from "../domains.js";
 import { number } from "../format.js";
 import { inbox } from "../inbox.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib.js";
 import { useNews } from "../live.js";
-import { href } from "../router.js";
+import { fileItem, useMayFile } from "../overlays.js";
+import { nameOf, roster } from "../roster.js";
+import { href, route } from "../router.js";
+import { capital } from "../words.js";
 import { Chips, pick } from "./parts/bits.js";
 import { DomainPage, SearchNotes } from "./parts/served.js";
 import { Status, statusOf, useSeats } from "./parts/status.js";
-import { NewItem } from "./parts/work-forms.js";
-import { Due, ItemLink, Priority, STATES, commas, isOpen } from "./parts/work.js";
+import { Due, ItemLink, PriorityMark, STATES, StateMark, commas, isOpen } from "./parts/work.js";
+import { itemPath } from "./parts/work.js";
 
 const FROM_LINKS = ["unassigned", "parent"];
 const FILTERS = ["project", "assignee", "asked_of", "label", "text", "blocked", ...FROM_LINKS];
 const TABS = { items: "Items", seats: "Who carries what" };
+const ARROWS = new Map(
+  Object.entries({ ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }),
+);
 const FIRST_CARDS = { open: 25, closed: 10 };
 const MORE_CARDS = 100;
 const NAMES_SHOWN = 3;
@@ -37,13 +43,19 @@ function useActivity() {
   return { turns, rows: inbox.use().data?.rows, seats: useSeats() };
 }
 
-function ItemCard({ item, activity }) {
-  const asked = [...new Set(item.questions.map((question) => question.ask))];
+function ItemCard({ item, activity, drag }) {
+  const asked = [...new Set(item.questions.map((question) => nameOf(question.ask)))];
   const label = (name) => html`<${Badge}>${name}<//>`;
-  return html`<li class="item-card">
-    <a class="title" data-key=${item.key} href=${href("work", item.key)}>
+  const assignee = item.assignee ? nameOf(item.assignee) : "Unassigned";
+  const priority = `${capital(item.priority)} priority`;
+  return html`<li class="item-card ${drag?.item?.key === item.key ? "dragged" : ""}"
+    draggable=${Boolean(drag)} onDragStart=${(event) => drag?.start(event, item)}>
+    <a class="title" data-key=${item.key} href=${href("work", item.key)} draggable=${false}>
       <span class="key">${item.key}</span> <span dir="auto">${item.title}</span>
     </a>
+    <span class="assignee" title=${assignee}>
+      <${Avatar} name=${item.assignee} size="sm" /><span class="unseen">${assignee}</span>
+    </span>
     <${Status} status=${statusOf(item, activity)} />
     ${isOpen(item.state) && item.waits_for.length > 0 &&
     html`<p class="flag bad">
@@ -51,28 +63,108 @@ function ItemCard({ item, activity }) {
     </p>`}
     ${asked.length > 0 && html`<p class="flag warn">Question to ${some(asked)}</p>`}
     <div class="tags">
-      ${item.priority !== "normal" && html`<${Priority} priority=${item.priority} />`}
+      <span class="marked" title=${priority}>
+        <${PriorityMark} priority=${item.priority} /><span class="unseen">${priority}</span>
+      </span>
       ${item.due && html`<${Due} item=${item} />`}
       ${item.labels.slice(0, NAMES_SHOWN).map(label)}
       ${item.labels.length > NAMES_SHOWN && label(`+${item.labels.length - NAMES_SHOWN}`)}
-      <span class="assignee ${item.assignee ? "" : "muted"}">${item.assignee ?? "unassigned"}</span>
     </div>
   </li>`;
 }
 
-function Column({ column: { state, rows, more }, total, showMore, activity }) {
+function Column({ column: { state, rows, more }, total, showMore, activity, drag }) {
   const count = more && total ? number(total) : `${number(rows.length)}${more ? "+" : ""}`;
   const name = STATES.get(state);
-  return html`<section class="column ${state}" aria-label=${name}>
-    <h2>${name} <span class="muted">${count}</span></h2>
-    <ul class="plain">
-      ${rows.map((item) => html`<${ItemCard} key=${item.key} item=${item} activity=${activity} />`)}
-    </ul>
+  const card = (item) =>
+    html`<${ItemCard} key=${item.key} item=${item} activity=${activity} drag=${drag} />`;
+  return html`<section class="column ${state} ${drag?.over === state ? "target" : ""}"
+    aria-label=${name} data-state=${state}>
+    <div class="card-head">
+      <${StateMark} state=${state} /><h2>${name} <span class="count">${count}</span></h2>
+      ${useMayFile() && isOpen(state) &&
+      html`<${IconButton} icon="plus" label="File in ${name}"
+        onClick=${() => fileItem({ state })} />`}
+    </div>
+    <ul class="plain">${rows.map(card)}</ul>
     ${more &&
-    html`<button type="button" aria-label="Show more: ${name}" onClick=${showMore}>
+    html`<button type="button" class="ghost" aria-label="Show more: ${name}" onClick=${showMore}>
       Show more
     </button>`}
   </section>`;
+}
+
+/** Returns the columns with each moved card already in its new one, and `move(item, state)`. The
+ *  writes go out one after another, so that two quick moves of a card keep their order. */
+function useMoves(columns) {
+  const write = useWrite("tracker");
+  const [moves, setMoves] = useState(new Map());
+  const queue = useRef(Promise.resolve(null));
+  const settle = (key, entry, next) => setMoves((old) => {
+    if (old.get(key) !== entry) return old;
+    return new Map(next ? [...old, [key, next]] : [...old].filter(([one]) => one !== key));
+  });
+  function move(item, state) {
+    const entry = { item: { ...item, state }, version: Infinity };
+    setMoves((old) => new Map([...old, [item.key, entry]]));
+    queue.current = queue.current.then(() => write("PATCH", itemPath(item.key), { state })).then(
+      ({ version }) => settle(item.key, entry, { ...entry, version }),
+      (error) => {
+        settle(item.key, entry, null);
+        notify(`${item.key} was not moved: ${error.message}`, "bad");
+      },
+    );
+  }
+  // A move counts for as long as the board's reading has an older version of its item.
+  const read = new Map(columns.flatMap(({ rows }) => rows).map((item) => [item.key, item.version]));
+  const ahead = [...moves.values()].filter(({ item, version }) => read.get(item.key) < version);
+  const stays = (item) => !ahead.some((one) => one.item.key === item.key);
+  const arrived = (state) => ahead.map(({ item }) => item).filter((item) => item.state === state);
+  const withMoves = (one) => ({ ...one, rows: [...arrived(one.state), ...one.rows.filter(stays)] });
+  return { columns: columns.map(withMoves), move };
+}
+
+function useDrag(move) {
+  /** @type {State<{ item?: Json, over?: string }>} */
+  const [{ item, over }, setDrag] = useState({});
+  const stateAt = (event) => event.target.closest?.("[data-state]")?.dataset.state;
+  function start(event, dragged) {
+    event.dataTransfer.setData("text/plain", dragged.key);
+    event.dataTransfer.effectAllowed = "move";
+    setDrag({ item: dragged });
+  }
+  function onDragOver(event) {
+    const state = item && stateAt(event);
+    if (state) event.preventDefault();
+    if (item && state !== over) setDrag({ item, over: state });
+  }
+  function onDrop(event) {
+    event.preventDefault();
+    if (item && stateAt(event) && stateAt(event) !== item.state) move(item, stateAt(event));
+    setDrag({});
+  }
+  const handlers = { onDragOver, onDragEnter: onDragOver, onDrop, onDragEnd: () => setDrag({}) };
+  return { item, over: over === item?.state ? null : over, start, handlers };
+}
+
+/** Arrows move the focus from card to card. With Shift, left and right move the card itself. */
+function onArrow(event, columns, move) {
+  const [dx, dy] = ARROWS.get(event.key) ?? [];
+  const { key } = event.target.dataset;
+  if (!key || dx === undefined || event.altKey || event.metaKey || event.ctrlKey) return;
+  event.preventDefault();
+  const x = columns.findIndex(({ rows }) => rows.some((item) => item.key === key));
+  const y = columns[x].rows.findIndex((item) => item.key === key);
+  if (event.shiftKey) {
+    if (!move || !dx || !columns[x + dx]) return;
+    move(columns[x].rows[y], columns[x + dx].state);
+    notify(`Moved ${key} to ${STATES.get(columns[x + dx].state)}`);
+    return;
+  }
+  const onward = dx < 0 ? columns.slice(0, x).reverse() : columns.slice(x + dx);
+  const rows = onward.find((column) => column.rows.length)?.rows ?? [];
+  const next = rows[Math.min(y + dy, rows.length - 1)];
+  if (next) event.currentTarget.querySelector(`[data-key="${CSS.escape(next.key)}"]`).focus();
 }
 
 /** A card that moves is a new element, so the focus must be moved to it. */
@@ -90,7 +182,10 @@ function useFocusOnMovedCard() {
   return board;
 }
 
-function Columns({ data: { columns, seats }, filter, showMore }) {
+function Columns({ data: { columns: read, seats }, filter, showMore }) {
+  const { columns, move } = useMoves(read);
+  const [drag, operator] = [useDrag(move), useOperator()];
+  roster.use();
   const board = useFocusOnMovedCard();
   const activity = useActivity();
   const names = Object.keys(filter);
@@ -103,21 +198,25 @@ function Columns({ data: { columns, seats }, filter, showMore }) {
   if (columns.every(({ rows }) => !rows.length)) {
     const complete = columns.every(({ last }) => last.complete);
     const none = names.length ? "No items match" : "No items yet";
-    return html`${notes}<${Card}>
-      <${Empty} title=${complete ? none : "No items in what could be read"}>
+    return html`${notes}
+      <${Empty} icon="square-kanban" title=${complete ? none : "No items in what could be read"}>
         ${names.length
           ? html`<a href="#/work">Clear the filters</a>`
-          : html`Seats file them with their tools, and people with <code>crewlet work new</code>.`}
-      <//>
-    <//>`;
+          : operator && html`Press <kbd>C</kbd> to file one. Its assignee starts at once.`}
+      <//>`;
   }
   const shown = columns.filter(({ state, rows }) => state !== "dropped" || rows.length);
-  return html`${notes}<div class="board" ref=${board}>
+  return html`${notes}<div class="board" ref=${board} ...${drag.handlers}
+    onKeyDown=${(event) => onArrow(event, shown, operator && move)}>
     ${shown.map(
       (column) => html`<${Column} key=${column.state} column=${column} total=${total(column.state)}
-        activity=${activity} showMore=${() => showMore(column)} />`,
+        activity=${activity} drag=${operator && drag} showMore=${() => showMore(column)} />`,
     )}
-  </div>`;
+  </div>
+  ${operator &&
+  html`<p class="muted small hint">
+    Drag a card, or press <kbd>Shift</kbd> and <kbd>←</kbd> or <kbd>→</kbd> on it.
+  </p>`}`;
 }
 
 function Seats({ seats, project }) {
@@ -132,9 +231,11 @@ function Seats({ seats, project }) {
     },
   });
   const name = (seat) =>
-    html`<a href=${href("work", of(seat))}>${seat.assignee ?? "unassigned"}</a>`;
+    html`<a href=${href("work", of(seat))}>
+      ${seat.assignee ? html`<${Person} handle=${seat.assignee} plain />` : "Unassigned"}
+    </a>`;
   const columns = [
-    { title: "Seat", cell: name },
+    { title: "Assignee", cell: name },
     ...["todo", "doing", "review"].map((state) => count(STATES.get(state), state)),
     count("Blocked", "blocked", (seat) => ({ ...of(seat), blocked: true })),
     count("Questions", "asked", (seat) => ({ project, asked_of: seat.assignee })),
@@ -168,16 +269,20 @@ async function readBoard(read, filter, counts, states) {
 }
 
 function Controls({ projects, seats, bySeat }) {
-  const handles = seats.map((seat) => seat.assignee).filter(Boolean);
-  const asked = seats.filter((seat) => seat.asked).map((seat) => seat.assignee);
+  const named = ({ assignee }) => [assignee, nameOf(assignee)];
+  const handles = seats.filter((seat) => seat.assignee).map(named);
+  const asked = seats.filter((seat) => seat.asked).map(named);
+  const { project, asked_of: askedOf } = route.use().query;
   return html`<${Tabs} tabs=${TABS} />
     <${Filters}>
-      <${SelectFilter} name="project" label="Project" options=${projects} />
+      ${(projects.length > 1 || project) &&
+      html`<${SelectFilter} name="project" label="Project" options=${projects} />`}
       ${!bySeat &&
       html`<${SelectFilter} name="assignee" label="Assignee" options=${handles} />
-        <${SelectFilter} name="asked_of" label="Open question to" options=${asked} any="–" />
-        <${TextFilter} name="label" label="Label" />
-        <${TextFilter} name="text" label="Text" placeholder="Words of title or body" />
+        ${(asked.length > 0 || askedOf) &&
+        html`<${SelectFilter} name="asked_of" label="Question to" options=${asked} any="Any" />`}
+        <${TextFilter} name="label" label="Label" placeholder="Any" />
+        <${TextFilter} name="text" label="Text" placeholder="Any words" />
         <${CheckFilter} name="blocked" label="Blocked" />
         <${Chips} names=${FROM_LINKS} />`}
     <//>`;
@@ -185,9 +290,8 @@ function Controls({ projects, seats, bySeat }) {
 
 export default function Board({ query }) {
   const [counts, setCounts] = useState({});
-  const [filing, setFiling] = useState(false);
   const projects = domains.use().tracker ?? [];
-  const operator = useOperator();
+  const mayFile = useMayFile();
   const bySeat = query.tab === "seats";
   const filter = pick(query, FILTERS);
   if (filter.assignee) delete filter.unassigned;
@@ -197,13 +301,13 @@ export default function Board({ query }) {
   const seats = useRef([]);
   seats.current = board.data?.seats ?? seats.current;
   const showMore = ({ state, rows }) => setCounts({ ...counts, [state]: rows.length + MORE_CARDS });
-  const file = html`<button type="button" class="primary" onClick=${() => setFiling(true)}>
-    New item
+  const file = html`<button type="button" class="primary" onClick=${() => fileItem()}>
+    <${Icon} name="plus" />New item
   </button>`;
   return html`<${DomainPage}
       domain="tracker"
       title="Board"
-      actions=${operator && projects.length > 0 && file}
+      actions=${mayFile && file}
       controls=${html`<${Controls} projects=${projects} seats=${seats.current} bySeat=${bySeat} />`}
       of=${board}
     >
@@ -211,8 +315,5 @@ export default function Board({ query }) {
         bySeat
           ? html`<${Seats} seats=${data.seats} project=${filter.project} />`
           : html`<${Columns} data=${data} filter=${filter} showMore=${showMore} />`}
-    <//>
-    ${filing &&
-    html`<${NewItem} projects=${projects} project=${filter.project}
-      onClose=${() => setFiling(false)} />`}`;
+    <//>`;
 }

@@ -4,6 +4,8 @@ import { act, session, useGet, useOperator } from "../api.js";
 import { Avatar, Empty, Failure, Loaded, Page, Time } from "../components.js";
 import { Markdown } from "../components/markdown.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib.js";
+import { fileItem, useMayFile } from "../overlays.js";
+import { nameOf } from "../roster.js";
 import { href, navigate } from "../router.js";
 import { causeOf } from "../states.js";
 import { useSeats } from "./parts/status.js";
@@ -15,10 +17,21 @@ const TURNS = 20;
 const MAX_TURNS = 500;
 const EARLIER = 8;
 const EVERY_S = 10;
+const TITLE_CHARS = 120;
 const NEAR_END_PX = 160;
 
 export function newName(seat) {
   return `${seat}:${crypto.getRandomValues(new Uint32Array(2)).join("")}`;
+}
+
+/** Files an item whose title is the first line of `asked`, and whose description has both texts. */
+function MakeTask({ seat, asked, answer = "" }) {
+  if (!useMayFile()) return null;
+  const title = (asked || answer).trim().split("\n")[0].slice(0, TITLE_CHARS);
+  const quoted = answer && `${nameOf(seat)} answered in a chat:\n\n${answer.replace(/^/gm, "> ")}`;
+  const body = [asked.trim() !== title && asked, quoted].filter(Boolean).join("\n\n");
+  const file = () => fileItem({ title, body, assignee: seat });
+  return html`<button type="button" class="link" onClick=${file}>Make this a task</button>`;
 }
 
 function Exchange({ turn, retry, onInputs }) {
@@ -30,8 +43,10 @@ function Exchange({ turn, retry, onInputs }) {
       <${Markdown} text=${text} />
     <//>`;
   if (!texts) return null;
+  const asked = inputs.map(({ text }) => text).join("\n\n");
+  const task = html`<${MakeTask} seat=${turn.seat} asked=${asked} answer=${texts.answer} />`;
   return html`${inputs.map(said)}
-    <${TurnEntry} turn=${turn} answer=${texts.answer} retry=${retry} />`;
+    <${TurnEntry} turn=${turn} answer=${texts.answer} retry=${retry} action=${task} />`;
 }
 
 /** Keep the end of the thread in view while it grows, unless the reader has scrolled up. */
@@ -51,7 +66,7 @@ function useFollowsEnd() {
   return element;
 }
 
-export function Conversation({ agent, name, onSent }) {
+export function Conversation({ agent, name, isNew, onSent }) {
   const [limit, setLimit] = useState(TURNS);
   const [sent, setSent] = useState([]);
   const [taken, setTaken] = useState([]);
@@ -88,16 +103,17 @@ export function Conversation({ agent, name, onSent }) {
       Show earlier messages
     </button>`}
     ${!entries.length && !page.loading &&
-    html`<${Empty} title="Chat with ${agent.name ?? handle}">
+    html`<${Empty} icon="message-circle" title="Chat with ${agent.name ?? handle}">
       ${operator ? "It has its tools, and remembers this conversation." : "A viewer cannot write."}
     <//>`}
     <${Thread} entries=${entries} />
     ${seat?.held && !rows.length &&
     html`<p class="banner warn" role="status">
-      ${causeOf(seat.state)}, so messages wait. <a href=${href("seats", handle)}>Open ${handle}</a>
+      ${causeOf(seat.state)}, so messages wait.${" "}
+      <a href=${href("seats", handle)}>Open ${nameOf(handle)}</a>
     </p>`}
-    <${Composer} label="Message" placeholder="Write to ${handle}…" button="Send" send=${send}
-      enterSends />
+    <${Composer} label="Message" placeholder="Write to ${nameOf(handle)}…" button="Send"
+      draft="chat ${handle} ${isNew ? "" : name}" send=${send} enterSends />
   </div>`;
 }
 
@@ -134,7 +150,8 @@ function Chats({ agents, query }) {
       <a href=${href("chat", { seat })} aria-current=${!query.name || null}>New chat</a>
       ${chats.map(link)}
     </nav>
-    <${Conversation} key="${seat} ${name}" agent=${agent} name=${name} onSent=${onSent} />
+    <${Conversation} key="${seat} ${name}" agent=${agent} name=${name} isNew=${!query.name}
+      onSent=${onSent} />
   </div>`;
 }
 

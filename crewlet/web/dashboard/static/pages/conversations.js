@@ -3,14 +3,23 @@
 import { Badge, Card, Filters, Loaded, Page, Table, TextFilter, Time } from "../components.js";
 import { number } from "../format.js";
 import { html } from "../lib.js";
-import { ConversationLink, NoRows, costOf, pick } from "./parts/bits.js";
+import { href } from "../router.js";
+import { useTitle } from "../titles.js";
+import { NoRows, costOf, pick } from "./parts/bits.js";
 import { More, usePages } from "./parts/paging.js";
 import { PeriodFilter, Refresh, usePeriod } from "./parts/period.js";
+import { placeOf } from "./parts/subject.js";
+
+function Name({ id }) {
+  const title = useTitle(placeOf(id).item);
+  const text = title ? `${placeOf(id).item} ${title}` : id;
+  return html`<a href=${href("conversations", id)} title=${id}>${text}</a>`;
+}
 
 const FIGURE = { width: "6rem", number: true, minor: true };
 
 const COLUMNS = [
-  { title: "Conversation", cell: (row) => html`<${ConversationLink} id=${row.key} />` },
+  { title: "Conversation", cell: (row) => html`<${Name} id=${row.key} />` },
   { title: "Seats", minor: true, cell: (row) => row.seats.join(", ") },
   { title: "Last turn", class: "time", cell: (row) => html`<${Time} at=${row.last_at} ago />` },
   { title: "Turns", ...FIGURE, cell: (row) => number(row.turns) },

@@ -1,7 +1,7 @@
 // Finds out what a bare id names, and opens it if it names one thing.
 
 import { useGet } from "../api.js";
-import { Card, Empty, Failure, Loaded, Page } from "../components.js";
+import { Card, Empty, Failure, Loaded, Loading, Page } from "../components.js";
 import { ITEM_KEY } from "../domains.js";
 import { html, useEffect } from "../lib.js";
 import { href, navigate } from "../router.js";
@@ -21,6 +21,8 @@ export default function Find({ query }) {
   const places = [
     item.data && ["item", href("work", item.data.key)],
     ...kinds.map((kind) => [kind, href(`${kind}s`, id)]),
+    ...(found.data?.turns ?? []).map((whole) => [`turn ${whole}`, href("turns", whole)]),
+    ...(found.data?.events ?? []).map((whole) => [`event ${whole}`, href("events", whole)]),
     runs.data?.rows.some((row) => row.run_id === id) && ["run", href("approvals", { run: id })],
     asks.data?.rows.some((row) => row.channel === id) && ["ask", href("asks", { channel: id })],
   ].filter(Boolean);
@@ -30,7 +32,7 @@ export default function Find({ query }) {
   }, [only]);
   function result({ coverage }) {
     if (only || runs.loading || asks.loading || item.loading) {
-      return html`<p class="loading">Loading…</p>`;
+      return html`<${Loading} />`;
     }
     if (places.length) {
       return html`<ul class="found">
@@ -40,7 +42,7 @@ export default function Find({ query }) {
     const sure = coverage.complete && !runs.error && !asks.error && !unread;
     return html`<${Failure} error=${runs.error ?? asks.error ?? unread} />
       <${Empty} title=${sure ? "Nothing has this id" : "Nothing that could be read has this id"}>
-        The id must be whole, and the record keeps 30 days by default.${" "}
+        The record keeps 30 days by default.${" "}
         <a href=${href("events", { text: id })}>Search the events for this text</a>
       <//>`;
   }

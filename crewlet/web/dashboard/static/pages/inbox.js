@@ -1,126 +1,149 @@
-// The first page: what waits for the person at this browser.
+// The first page: what waits for the person at this browser. Each row is settled in its place.
 
-import { session, useGet, useOperator } from "../api.js";
-import { ActButton, Empty, Failure, Loaded, Page, Prose, SeatLink, Time } from "../components.js";
-import { Rows, Section, notify } from "../components.js";
-import { domains, useWrite } from "../domains.js";
+import { get, session, useOperator } from "../api.js";
+import { Avatar, Confirm, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../components.js";
+import { Remedies, Rows, Section, Time, notify } from "../components.js";
+import { useWrite } from "../domains.js";
 import { inbox, isMine } from "../inbox.js";
 import { html, useState } from "../lib.js";
+import { canNotify, notifying, toggleNotifications } from "../notifications.js";
 import { href } from "../router.js";
 import { causeOf } from "../states.js";
-import { subjectHref } from "./parts/bits.js";
-import { Request } from "./parts/requests.js";
+import { capital } from "../words.js";
+import { Answer } from "./parts/answer.js";
+import { Request, Words } from "./parts/requests.js";
 import { useSeats } from "./parts/status.js";
+import { StateMark, itemPath } from "./parts/work.js";
 
-const EVERY_S = 10;
 const SHOWN = 10;
 
-function Group({ title, icon, rows, view, all }) {
+const failed = (error) => notify(error.message, "bad");
+
+function Group({ title, icon, rows, Row, keyOf = (row) => row.id }) {
   const [shown, setShown] = useState(SHOWN);
-  if (!rows.length) return null;
-  const more = all
-    ? html`<a class="small" href=${all}>Show all</a>`
-    : html`<button type="button" class="link" onClick=${() => setShown(shown + SHOWN)}>
-        Show more
-      </button>`;
+  const more = html`<button type="button" class="link" aria-label="Show more: ${title}"
+    onClick=${() => setShown(shown + 3 * SHOWN)}>Show more</button>`;
   return html`<${Section} title=${title} icon=${icon} count=${rows.length}
     actions=${rows.length > shown && more}>
-    <${Rows}>${rows.slice(0, shown).map(view)}<//>
+    <${Rows}>${rows.slice(0, shown).map((row) => html`<${Row} key=${keyOf(row)} row=${row} />`)}<//>
   <//>`;
 }
 
-function placeOf({ conversation: key, handle }) {
-  if (!key) return null;
-  const [kind, name] = [key.split(":")[0], key.slice(key.indexOf(":") + 1)];
-  if (kind === "chat") return html`<a href=${href("chat", { seat: handle, name })}>in a chat</a>`;
-  const link = subjectHref(key) || href("conversations", key);
-  return html`<a href=${link}>${kind === "tracker" ? name : key}</a>`;
-}
-
-function request(row) {
-  return html`<li key="${row.handle} ${row.id}">
-    <${Request} row=${row} place=${placeOf(row)} />
+function RequestRow({ row }) {
+  return html`<li class="row tall">
+    <${Avatar} name=${row.handle} /><${Request} row=${row} withSubject />
   </li>`;
 }
 
-function held({ handle, state, detail }) {
-  const again = ["provider", "setup", "budget"].includes(state);
-  return html`<li key=${handle} class="row">
-    <span class="grow">
-      <b><${SeatLink} handle=${handle} /></b> ${causeOf(state)}
-      ${again && html`<span class="muted clamped"><${Prose} text=${detail} /></span>`}
-    </span>
-    ${/budget/.test(`${state} ${detail}`) &&
-    html`<a class="button" href=${href("seats", handle, { edit: "budget" })}>Raise budget</a>`}
-    ${again &&
-    html`<${ActButton} verb="seat.release" args=${{ handle, reason: state }} label="Try now" />`}
-    ${state === "paused" &&
-    html`<${ActButton} verb="seat.resume" args=${{ handle }} label="Resume" />`}
+function HeldRow({ row: { handle, state, why, advice, remedies } }) {
+  return html`<li class="row tall">
+    <${Avatar} name=${handle} />
+    <div class="request">
+      <p class="entry-head">
+        <span>
+          <a class="subject" href=${href("seats", handle)}><b><${Name} handle=${handle} /></b></a>
+          ${" "}<span class="muted">· ${causeOf(state)}</span>
+        </span>
+      </p>
+      ${why && html`<p class="reason-text"><${Prose} text=${why} /></p>`}
+      ${advice && html`<p><${Prose} text=${capital(advice)} /></p>`}
+      <${Remedies} of=${remedies} />
+    </div>
   </li>`;
 }
 
-function ItemRow({ item }) {
-  const write = useWrite("tracker");
-  const path = `/work/${encodeURIComponent(item.key)}`;
-  const accept = () =>
-    write("PATCH", path, { state: "done" }, item.version).then(
-      () => notify(`${item.key} is done`),
-      (error) => notify(error.message, "bad"),
-    );
+function ItemRow({ row: item, children = null }) {
   return html`<li class="row">
-    <a class="grow" href=${href("work", item.key)}>
-      <span class="key muted">${item.key}</span> <bdi>${item.title}</bdi>
+    <${StateMark} state=${item.state} />
+    <a class="grow subject" href=${href("work", item.key)}>
+      <span class="key">${item.key}</span> <bdi>${item.title}</bdi>
     </a>
-    <span class="muted">${item.changed_by} · <${Time} at=${item.changed_at} ago /></span>
-    ${useOperator() && item.state === "review" &&
-    html`<button type="button" aria-label="Accept ${item.key}" onClick=${accept}>Accept</button>`}
+    <span class="muted">
+      <${Name} handle=${item.changed_by} /> · <${Time} at=${item.changed_at} ago />
+    </span>
+    ${useOperator() && children && html`<div class="actions">${children}</div>`}
   </li>`;
 }
 
-function useItems(filter) {
-  const path = filter && domains.get().tracker ? "/work" : null;
-  return useGet(path, { ...filter, read_level: "stale" }, { every: EVERY_S });
+function ReviewRow({ row: item }) {
+  const [open, setOpen] = useState(false);
+  const write = useWrite("tracker");
+  const change = (fields) => write("PATCH", itemPath(item.key), fields, item.version);
+  const accept = () => change({ state: "done" }).then(() => notify(`${item.key} is done`), failed);
+  async function sendBack({ words }) {
+    await change({ state: "doing", comment: words });
+    notify(`Sent ${item.key} back`);
+  }
+  return html`<${ItemRow} row=${item}>
+    <button type="button" class="ghost" aria-label="Send back ${item.key}"
+      onClick=${() => setOpen(true)}>Send back</button>
+    <button type="button" aria-label="Accept ${item.key}" onClick=${accept}>Accept</button>
+    ${open &&
+    html`<${Confirm} title="Send ${item.key} back" label="Send back" run=${sendBack}
+      onClose=${() => setOpen(false)}><${Words} label="What must change?" required /><//>`}
+  <//>`;
+}
+
+function AskedRow({ row: item }) {
+  const [question, setQuestion] = useState(null);
+  function read() {
+    const { comment } = item.questions.find(({ ask }) => ask === session.get().person);
+    const query = { comments_before: comment + 1, comments: 1 };
+    get(itemPath(item.key), query).then(({ comments }) => setQuestion(comments[0]), failed);
+  }
+  return html`<${ItemRow} row=${item}>
+    <button type="button" aria-label="Answer ${item.key}" onClick=${read}>Answer</button>
+    ${question &&
+    html`<${Answer} item=${item} question=${question} onClose=${() => setQuestion(null)} />`}
+  <//>`;
+}
+
+function NotifyButton() {
+  const on = notifying.use();
+  if (!canNotify) return null;
+  const refused = "This browser blocks notifications. Allow them in its settings for this site.";
+  const toggle = async () => (await toggleNotifications()) || notify(refused, "bad");
+  return html`<button type="button" class="ghost" onClick=${toggle}>
+    <${Icon} name=${on ? "bell" : "bell-off"} />${on ? "Notifications on" : "Notify me"}
+  </button>`;
+}
+
+/** `first` is the id of the request that a notification's link names. */
+function groupsOf({ rows: all, asked, review, assigned, added }, held, first) {
+  const rows = all.toSorted((a, b) => Number(b.id === first) - Number(a.id === first));
+  const requests = rows.filter((row) => row.kind !== "failed");
+  const keyOf = (row) => row.key ?? `${row.handle} ${row.id}`;
+  const group = (title, some, Row) => ({ title, rows: some, Row, keyOf });
+  return [
+    group("Waiting for you", requests.filter(isMine), RequestRow),
+    group("Questions to you", asked, AskedRow),
+    group("Failed", rows.filter((row) => row.kind === "failed"), RequestRow),
+    group("Agents that cannot work", held, HeldRow),
+    ...added.map((one) => ({ ...one, icon: null })),
+    group("In review", review, ReviewRow),
+    group("Assigned to you", assigned, ItemRow),
+    group("Waiting for others", requests.filter((row) => !isMine(row)), RequestRow),
+  ].filter((one) => one.rows.length);
 }
 
 export default function Inbox({ query }) {
-  const { person } = session.use();
+  const { person, login } = session.use();
   const result = inbox.use();
-  domains.use();
-  const review = useItems({ state: "review" });
-  const assigned = useItems(person && { assignee: person });
-  const seats = [...useSeats().values()].filter((seat) => seat.held && seat.state !== "run");
-  const item = (one) => html`<${ItemRow} key=${one.key} item=${one} />`;
-  function sections({ rows: all, asked, added }) {
-    const rows = all.toSorted((a, b) => Number(b.id === query.id) - Number(a.id === query.id));
-    const requests = rows.filter((row) => row.kind !== "failed");
-    const others = requests.filter((row) => !isMine(row));
-    const own = (assigned.data?.items ?? []).filter((one) => ["todo", "doing"].includes(one.state));
-    const section = (title, some, view, link) => ({ title, rows: some, view, all: link });
-    const found = [
-      section("Waiting for you", requests.filter(isMine), request, href("approvals")),
-      section("Questions to you", asked, item, href("work", { asked_of: person })),
-      section("Failed", rows.filter((row) => row.kind === "failed"), request, href("dead-letters")),
-      section("Agents that cannot work", seats, held, href("overview")),
-      ...added.map(({ Row, ...one }) => ({
-        ...one,
-        view: (row) => html`<${Row} key=${row.id} row=${row} />`,
-      })),
-      section("In review", review.data?.items ?? [], item, href("work")),
-      section("Assigned to you", own, item, href("work", { assignee: person })),
-      section("Waiting for others", others, request, href("approvals")),
-    ];
-    if (found.some((one) => one.rows.length) || review.loading || assigned.loading) {
-      return found.map((one) => html`<${Group} key=${one.title} ...${one} />`);
-    }
-    return html`<${Empty} icon="inbox" title="Nothing waits for you">
-      Approvals, questions and failures appear here. <a href=${href("chat")}>Chat with an agent</a>
+  const held = [...useSeats().values()].filter((seat) => seat.held && seat.state !== "run");
+  function groups(data) {
+    const found = groupsOf(data, held, query.id);
+    if (found.length) return found.map((one) => html`<${Group} key=${one.title} ...${one} />`);
+    const chat = html`<a class="button" href=${href("chat")}>Chat with an agent</a>`;
+    return html`<${Empty} icon="inbox" title="Nothing waits for you" actions=${chat}>
+      Approvals, questions, failures and work to review appear here.
     <//>`;
   }
   const unbound = "For your own items, log in with `crewlet dashboard --person HANDLE`.";
-  return html`<div class="column-page">
-    <${Page} title="Inbox" about=${!person && html`<${Prose} text=${unbound} />`}>
-      <${Failure} error=${review.error ?? assigned.error} />
-      <${Loaded} of=${result}>${sections}<//>
+  return html`<div class="column-page inbox">
+    <${Page} title="Inbox" about=${!person && !login && html`<${Prose} text=${unbound} />`}
+      actions=${html`<${NotifyButton} />`}>
+      <${Failure} error=${result.data?.unread} retry=${result.reload} />
+      <${Loaded} of=${result}>${groups}<//>
     <//>
   </div>`;
 }

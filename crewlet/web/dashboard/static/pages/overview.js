@@ -2,14 +2,15 @@
 
 import { useGet } from "../api.js";
 import { Badge, Card, Empty, Failure, Filters, Page, Prose, SeatLink } from "../components.js";
-import { ActButton, SelectFilter, Table, TextFilter, Time } from "../components.js";
+import { Loading, Remedies, SelectFilter, Table, TextFilter, Time } from "../components.js";
 import { Chart } from "../components/chart.js";
 import { SeatMap } from "../components/seat-map.js";
 import { counted, money, number } from "../format.js";
 import { groupBy, html, useCallback, useMemo, useState } from "../lib.js";
-import { live } from "../live.js";
+import { connection, live } from "../live.js";
 import { href } from "../router.js";
 import { State, byUrgency, causeOf, labelOf, toneOf } from "../states.js";
+import { word } from "../words.js";
 
 const SEATS_NAMED = 4;
 const APPROVALS_SHOWN = 4;
@@ -59,11 +60,12 @@ function Cause({ state, seats }) {
       ${oldest.since && html`<div class="muted">began <${Time} at=${oldest.since} ago /></div>`}
     </div>
     <div>
-      ${oldest.fix && html`<div>Way out${whose}: <code>${oldest.fix}</code></div>`}
-      ${state === "paused"
-        ? html`<${ActButton} verb="seat.resume" args=${{ handle: oldest.handle }}
-            label="Resume ${oldest.handle}" />`
-        : html`<div class="muted clamped"><${Prose} text=${oldest.detail} /></div>`}
+      ${oldest.why && html`<div class="muted clamped"><${Prose} text=${oldest.why} /></div>`}
+      ${oldest.advice && html`<div><${Prose} text=${oldest.advice} /></div>`}
+      ${!oldest.why && html`<div class="muted clamped"><${Prose} text=${oldest.detail} /></div>`}
+      ${oldest.fix && !oldest.advice &&
+      html`<div>Way out${whose}: <code>${oldest.fix}</code></div>`}
+      <${Remedies} of=${oldest.remedies} />
     </div>
   </li>`;
 }
@@ -77,7 +79,8 @@ function Holds({ seats }) {
   return html`<${Card} title="What holds seats" class="holds">
     ${causes.length
       ? html`<ul class="plain">
-          ${causes.map(([state, held]) => html`<${Cause} key=${state} state=${state} seats=${held} />`)}
+          ${causes.map(([state, held]) =>
+            html`<${Cause} key=${state} state=${state} seats=${held} />`)}
         </ul>`
       : html`<p><${Badge} tone="good">all clear<//> No seat is held.</p>`}
   <//>`;
@@ -184,7 +187,7 @@ function Event({ event }) {
   return html`<li>
     <div class="event-head">
       <${SeatLink} handle=${event.seat} />
-      <a class="kind" href=${href("events", event.id)}>${event.type}</a>
+      <a class="kind" href=${href("events", event.id)}>${word("event", event.type)}</a>
       ${event.failed && html`<${Badge} tone="bad">failed<//>`}
       <${Time} at=${event.at} />
     </div>
@@ -220,8 +223,12 @@ function LiveList({ state }) {
 export default function Overview({ query }) {
   const state = live.use();
   const seats = useMemo(() => [...(state?.seats.values() ?? [])], [state?.seats]);
-  if (!state) return html`<${Page} title="Overview"><p class="loading">Loading…</p><//>`;
-  return html`<${Page} title=${state.company} coverage=${state.coverage}>
+  const blocked = connection.use() === "blocked";
+  if (!state) {
+    const why = html`<${Empty} icon="network" title="This page needs the WebSocket" />`;
+    return html`<${Page} title="Overview">${blocked ? why : html`<${Loading} />`}<//>`;
+  }
+  return html`<${Page} title="Overview" coverage=${state.coverage}>
     <div class="overview">
       <div class="stack">
         <${Holds} seats=${seats} />

@@ -1,12 +1,15 @@
 // One page of the knowledge base: its text at any version, its revisions and their diffs.
 
-import { Card, Diff, Empty, Facts, Filters, SeatLink, SelectFilter } from "../components.js";
-import { Table, Time } from "../components.js";
+import { useOperator } from "../api.js";
+import { Card, Diff, Empty, Facts, Filters, Icon, IconButton, Person } from "../components.js";
+import { Section, SelectFilter, Table, Time, notify } from "../components.js";
 import { Markdown } from "../components/markdown.js";
-import { readRows, useReading } from "../domains.js";
+import { readRows, useReading, useWrite } from "../domains.js";
+import { draftOf } from "../drafts.js";
 import { number } from "../format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib.js";
 import { href } from "../router.js";
+import { EditPage, pagePath } from "./parts/page-editor.js";
 import { fileLinksOf, linksOf, titleOf } from "./parts/page-links.js";
 import { Author, DomainPage } from "./parts/served.js";
 import { commas } from "./parts/work.js";
@@ -18,17 +21,17 @@ const REFRESH_S = 5;
 function Neighbours({ title, pages, shortened }) {
   if (!pages.length) return null;
   const line = ({ id, page }) => html`<li key=${id}><a href=${href("pages", id)}>${page}</a></li>`;
-  return html`<${Card} title=${title}>
+  return html`<${Section} title=${title}>
     <ul class="plain related">${pages.map(line)}</ul>
     ${shortened && html`<p class="muted">These are the first ${pages.length}.</p>`}
   <//>`;
 }
 
 function Side({ page }) {
-  const seat = (handle) => html`<${SeatLink} handle=${handle} />`;
+  const seat = (handle) => html`<${Person} handle=${handle} />`;
   const facts = [
     ["Version", number(page.version)],
-    ["Changed", html`<${Time} at=${page.edited} />`],
+    ["Changed", html`<${Time} at=${page.edited} short />`],
     ["By", html`<${Author} by=${page.by} turn=${page.turn} />`],
     page.owner && ["Owner", seat(page.owner)],
     ["Review by", page.review_by],
@@ -36,7 +39,7 @@ function Side({ page }) {
   ];
   const children = page.children.map((child) => ({ ...child, page: titleOf(child.page) }));
   return html`<div class="stack aside">
-    <${Card}><${Facts} items=${facts} /><//>
+    <${Facts} items=${facts} />
     <${Neighbours} title="Below this page" pages=${children}
       shortened=${page.shortened.includes("children")} />
     <${Neighbours} title="Linked from" pages=${page.backlinks}
@@ -61,7 +64,7 @@ function Text({ page, section }) {
       <a href=${href("pages", page.id)}>Show the latest</a>
     </p>`}
     <div class="with-aside">
-      <article class="card" ref=${article}>
+      <article ref=${article}>
         ${page.body
           ? html`<${Markdown} text=${page.body} pageLink=${pageLink} fileLink=${fileLink}
               below=${1} wrapped />`
@@ -119,11 +122,23 @@ function Above({ page }) {
   return html`<a href=${href("pages", { space })}>${space}</a>${above.map(step)}`;
 }
 
+function Actions({ page: { id, space, trashed } }) {
+  const write = useWrite("pages");
+  const failed = (error) => notify(error.message, "bad");
+  const toggle = () => write("PATCH", pagePath(id), { trashed: !trashed }).catch(failed);
+  if (trashed) return html`<button type="button" onClick=${toggle}>Restore</button>`;
+  return html`<${IconButton} icon="trash" label="Move to the trash" onClick=${toggle} />
+    <a class="button" href=${href("pages", { tab: "new", space, parent: id })}>New page below</a>
+    <a class="button primary" href=${href("pages", id, { tab: "edit" })}>
+      <${Icon} name="pencil" />${draftOf(`page ${id}`) ? "Edit my draft" : "Edit"}
+    </a>`;
+}
+
 async function readPage(read, id, tab, query, count) {
-  const path = `/pages/${encodeURIComponent(id)}`;
+  const path = pagePath(id);
   const paging = { field: "revisions", count, cursor: "before" };
   const [page, revisions, diff] = await Promise.all([
-    read(path, tab === "text" ? { version: query.version } : { max_bytes: 1 }),
+    read(path, { text: { version: query.version }, edit: {} }[tab] ?? { max_bytes: 1 }),
     tab === "revisions" && readRows(read, `${path}/revisions`, {}, paging),
     tab === "diff" && read(`${path}/diff`, { old: query.old, new: query.new }),
   ]);
@@ -131,7 +146,9 @@ async function readPage(read, id, tab, query, count) {
 }
 
 export default function OnePage({ params: { id }, query: { section, ...query } }) {
-  const tab = Object.hasOwn(TABS, query.tab) ? query.tab : "text";
+  const operator = useOperator();
+  const edits = operator && query.tab === "edit";
+  const tab = edits ? "edit" : Object.hasOwn(TABS, query.tab) ? query.tab : "text";
   const [count, setCount] = useState(REVISIONS);
   const load = (read) => readPage(read, id, tab, query, count);
   const result = useReading("pages", [id, query], load, { variant: count, every: REFRESH_S });
@@ -140,22 +157,22 @@ export default function OnePage({ params: { id }, query: { section, ...query } }
   known.current = result.data?.page ?? known.current;
   const head = known.current;
   const showMore = () => setCount(count + REVISIONS);
-  return html`<${DomainPage}
+  const tabs = head && html`<${Controls} id=${id} tab=${tab} latest=${head.latest_version} />`;
+  return html`<div class="item-page"><${DomainPage}
     domain="pages"
-    title=${head?.title ?? "Page"}
+    title=${edits ? "Edit the page" : (head?.title ?? "Page")}
+    actions=${operator && head && !edits && html`<${Actions} page=${head} />`}
     about=${head && html`<${Above} page=${head} />`}
-    controls=${head && html`<${Controls} id=${id} tab=${tab} latest=${head.latest_version} />`}
+    controls=${!edits && tabs}
     of=${result}
   >
     ${({ page, revisions, diff }) => html`
-      ${page.trashed &&
-      html`<p class="banner warn">
-        This page is in the trash. <code>crewlet page restore ${page.id}</code> brings it back.
-      </p>`}
+      ${page.trashed && html`<p class="banner warn">This page is in the trash.</p>`}
+      ${edits && html`<${EditPage} page=${page} />`}
       ${tab === "text" && html`<${Text} page=${page} section=${section} />`}
       ${revisions &&
       html`<${Revisions} page=${page} revisions=${revisions} showMore=${showMore} />`}
       ${diff && html`<${Changes} diff=${diff} />`}
     `}
-  <//>`;
+  <//></div>`;
 }

@@ -2,9 +2,10 @@
 
 import { useGet } from "../api.js";
 import { Badge, Card, Empty, Filters, Loaded, Page, Prose, SeatLink } from "../components.js";
-import { Table, TextFilter, Time } from "../components.js";
+import { ActButton, Table, TextFilter, Time } from "../components.js";
 import { html } from "../lib.js";
 import { coverage } from "../live.js";
+import { word } from "../words.js";
 
 const SEATS_NAMED = 3;
 
@@ -17,18 +18,32 @@ function Targets({ targets }) {
 }
 
 function Outcome({ outcome, note }) {
-  if (!outcome) return html`<span class="muted">has not fired yet</span>`;
+  if (!outcome) return html`<span class="muted">has not run yet</span>`;
   const tone = outcome === "fired" ? "good" : "warn";
-  return html`<${Badge} tone=${tone}>${outcome.replaceAll("_", " ")}<//> <${Prose} text=${note} />`;
+  return html`<${Badge} tone=${tone}>${word("fire", outcome)}<//> <${Prose} text=${note} />`;
+}
+
+function RunNow({ row: { name, scope } }) {
+  const done = (rows) => rows.find((row) => !row.changed)?.note ?? `Sent the task of ${name}`;
+  return html`<${ActButton} verb="schedule.run" args=${{ name, scope }} label="Run now"
+    name="Run ${name} now" done=${done} />`;
 }
 
 const COLUMNS = [
   { title: "Next", cell: (row) => html`<${Time} at=${row.next} ago />` },
-  { title: "Name", cell: (row) => html`<b>${row.name}</b> <span class="muted">${row.scope}</span>` },
+  {
+    title: "Name",
+    cell: (row) => html`<b>${row.name}</b> <span class="muted">${row.scope}</span>`,
+  },
   { title: "When", cell: (row) => html`<code>${row.cron}</code> ${row.zone}` },
   { title: "Wakes", cell: (row) => html`<${Targets} targets=${row.targets} />` },
-  { title: "Last fire", cell: (row) => html`<${Time} at=${row.last} />`, minor: true },
+  { title: "Last run", cell: (row) => html`<${Time} at=${row.last} />`, minor: true },
   { title: "Outcome", cell: (row) => html`<${Outcome} ...${row} />` },
+  {
+    title: html`<span class="unseen">Acts</span>`,
+    cell: (row) => html`<${RunNow} row=${row} />`,
+    class: "end",
+  },
 ];
 
 function listed(rows, text) {
@@ -43,7 +58,7 @@ export default function Schedules({ query }) {
     <${Filters}><${TextFilter} name="text" label="Name, unit or seat" /><//>
     <${Table} label="Schedules" columns=${COLUMNS} rows=${listed(rows, text)}
       empty="No schedule matches." />`;
-  const none = html`<${Empty} title="No schedules">
+  const none = html`<${Empty} icon="clock" title="No schedules">
     Add <code>schedules</code> to a role or a unit in the company file.
   <//>`;
   const about = "Tasks that seats receive at fixed times.";

@@ -1,11 +1,13 @@
 // The pages of a space as a tree, and the search of all pages.
 
+import { useOperator } from "../api.js";
 import { Card, CheckFilter, Empty, Filters, SelectFilter, Table } from "../components.js";
-import { TextFilter, Time } from "../components.js";
-import { readRows, useReading } from "../domains.js";
+import { Icon, Page, Person, TextFilter, Time } from "../components.js";
+import { domains, readRows, useReading } from "../domains.js";
 import { counted, number } from "../format.js";
 import { groupBy, html, useEffect, useRef, useState } from "../lib.js";
 import { href, navigate } from "../router.js";
+import { NewPage } from "./parts/page-editor.js";
 import { DomainPage, SearchNotes } from "./parts/served.js";
 
 const PAGES = 2000;
@@ -39,12 +41,13 @@ function Tree({ title, pages, more, showMore }) {
       <a href=${href("pages", page.id)}>${page.title}</a>
     </span>
   </div>`;
+  const person = (handle) => handle && html`<${Person} handle=${handle} plain />`;
   const minor = (heading, width, cell) => ({ title: heading, width, cell, minor: true });
   const columns = [
     { title: "Page", cell: name },
-    pages.some((page) => page.owner) && minor("Owner", "9rem", ({ page }) => page.owner),
-    minor("Changed by", "9rem", ({ page }) => page.by),
-    minor("Changed", "9rem", ({ page }) => html`<${Time} at=${page.edited} />`),
+    pages.some((page) => page.owner) && minor("Owner", "9rem", ({ page }) => person(page.owner)),
+    minor("Changed by", "9rem", ({ page }) => person(page.by)),
+    minor("Changed", "9rem", ({ page }) => html`<${Time} at=${page.edited} ago />`),
   ];
   return html`<${Card} title=${title}>
     <${Table} label=${title} columns=${columns} rows=${rowsOf(pages, isOpen)} windowed
@@ -86,16 +89,19 @@ function Hits({ found: { hits, matched, indexing }, text }) {
       : html`<${Card}><${Empty} title="No pages match">Try fewer or other words.<//><//>`}`;
 }
 
-function NoPages({ query: { title, trashed }, complete }) {
+function NoPages({ query: { space, title, trashed }, complete }) {
+  const mayWrite = useOperator();
   if (!complete) return html`<${Empty} title="No pages in what could be read" />`;
   if (title) {
-    return html`<${Empty} title="No page has this title">
+    const link = href("pages", { tab: "new", space, title });
+    const write = html`<a class="button" href=${link}>Write it</a>`;
+    return html`<${Empty} title="No page has this title" actions=${mayWrite && write}>
       <a href=${href("pages", { text: title })}>Search for ${title}</a>
     <//>`;
   }
   if (trashed) return html`<${Empty} title="The trash is empty" />`;
-  return html`<${Empty} title="No pages yet">
-    Seats write them with their tools, and people with <code>crewlet page new</code>.
+  return html`<${Empty} icon="file-text" title="No pages yet">
+    Pages are what the company knows. Agents read and write them too.
   <//>`;
 }
 
@@ -107,7 +113,7 @@ async function readPages(read, { space, text, title, trashed }, count) {
   return { spaces, found };
 }
 
-export default function Spaces({ query }) {
+function Listing({ query }) {
   const [count, setCount] = useState(PAGES);
   const load = (read) => readPages(read, query, count);
   const result = useReading("pages", query, load, { variant: count, every: REFRESH_S });
@@ -135,7 +141,18 @@ export default function Spaces({ query }) {
         showMore=${() => setCount(count + PAGES)} />`,
     );
   }
-  return html`<${DomainPage} domain="pages" title="Pages" controls=${controls} of=${result}>
+  const link = href("pages", { tab: "new", space: query.space });
+  const write = html`<a class="button primary" href=${link}><${Icon} name="plus" />New page</a>`;
+  return html`<${DomainPage} domain="pages" title="Pages" controls=${controls} of=${result}
+    actions=${useOperator() && write}>
     ${content}
   <//>`;
+}
+
+export default function Spaces({ query }) {
+  const [spaces, operator] = [domains.use().pages, useOperator()];
+  if (query.tab !== "new" || !spaces || !operator) return html`<${Listing} query=${query} />`;
+  return html`<div class="item-page">
+    <${Page} title="New page"><${NewPage} spaces=${spaces} first=${query} /><//>
+  </div>`;
 }

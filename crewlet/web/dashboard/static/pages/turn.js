@@ -1,10 +1,13 @@
 // One turn: its result, its steps within the trace, and its input, answer and events.
 
 import { useGet, useOperator } from "../api.js";
-import { Card, Empty, Facts, Failure, Loaded, Page, SeatLink, Tabs, Time } from "../components.js";
+import { Card, Empty, Facts, Failure, Json, Loaded, Loading, Page } from "../components.js";
+import { Person, Tabs, Time } from "../components.js";
 import { duration, number } from "../format.js";
 import { html, useEffect, useMemo, useState } from "../lib.js";
+import { nameOf } from "../roster.js";
 import { href } from "../router.js";
+import { word } from "../words.js";
 import { ConversationLink, NotHere, Said, costOf, subjectFact } from "./parts/bits.js";
 import { EventsTable } from "./parts/events-table.js";
 import { coverageOf } from "./parts/paging.js";
@@ -26,10 +29,10 @@ function eventsOf(turn, trace) {
   return [...inTrace, ...others.map((row) => ({ row, event: phases.get(row.span_id) }))];
 }
 
-function Summary({ turn }) {
+function Summary({ turn, traceback }) {
   const facts = [
     ["Outcome", html`<${Outcome} outcome=${turn.outcome} failed=${turn.failed} />`],
-    ["Seat", html`<${SeatLink} handle=${turn.seat} />`],
+    ["Agent", html`<${Person} handle=${turn.seat} />`],
     ["Started", html`<${Time} at=${turn.started_at} />`],
     turn.duration_s !== null && ["Took", duration(turn.duration_s)],
     ["Attempts", number(turn.attempts)],
@@ -44,6 +47,7 @@ function Summary({ turn }) {
     <${Facts} items=${facts} />
     ${turn.reason &&
     html`<div class="banner ${turn.failed ? "bad" : "warn"}"><${Said} text=${turn.reason} /></div>`}
+    ${traceback && html`<${Json} value=${traceback} />`}
   <//>`;
 }
 
@@ -55,7 +59,7 @@ function Input({ turn }) {
     ({ row, text }) =>
       html`<div class="message">
         <p class="muted">
-          <${Time} at=${row.at} /> <a href=${href("events", row.id)}>${row.type}</a>
+          <${Time} at=${row.at} /> <a href=${href("events", row.id)}>${word("event", row.type)}</a>
         </p>
         <${Said} text=${text || row.summary} />
       </div>`,
@@ -80,13 +84,13 @@ function Details({ turn, trace, tab }) {
   const tabs = { input: "Input", answer: "Answer", events: `Events (${turn.events.length})` };
   const whole = traceId && html`<a href=${href("traces", traceId)}>Whole trace</a>`;
   const omitted = Math.max(turn.omitted, trace.data?.omitted ?? 0);
-  return html`<${Summary} turn=${turn.summary} />
+  return html`<${Summary} turn=${turn.summary} traceback=${turn.traceback} />
     ${useOperator() &&
     html`<${Card} title="Transcript"><${Transcript} turn=${turn.summary} whole /><//>`}
     <${Card} title="Steps" actions=${whole}>
       <${Failure} error=${trace.error} retry=${trace.reload} />
       ${trace.loading
-        ? html`<p class="loading">Loading…</p>`
+        ? html`<${Loading} />`
         : html`<${Tree} roots=${roots} current=${id} omitted=${omitted} />`}
     <//>
     <${Card}><${Tabs} tabs=${tabs} /><${TABS.get(tab) ?? Input} turn=${turn} /><//>`;
@@ -101,7 +105,7 @@ export default function Turn({ params, query }) {
   const running = summary?.outcome === "running";
   useEffect(() => setEvery(running ? RUNNING_EVERY_S : 0), [running]);
   return html`<${Page}
-    title=${summary ? `Turn of ${summary.seat}` : "Turn"}
+    title=${summary ? `Turn of ${nameOf(summary.seat)}` : "Turn"}
     about=${html`<span class="mono">${params.id}</span>`}
     actions=${html`${running && html`<${StopButton} turn=${summary} />`}<${Refresh} />`}
     coverage=${coverageOf(turn.data, trace.data)}

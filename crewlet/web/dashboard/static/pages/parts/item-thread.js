@@ -1,17 +1,26 @@
 // An item's comments, changes, turns and requests as one thread.
 
 import { act, session, useOperator } from "../../api.js";
-import { Badge, Failure, notify } from "../../components.js";
+import { Avatar, Badge, Failure, Name, Picker, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { domains, useWrite } from "../../domains.js";
-import { html } from "../../lib.js";
+import { groupBy, html, useState } from "../../lib.js";
+import { nameOf } from "../../roster.js";
 import { linkByTitle } from "./page-links.js";
 import { Change, Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./thread.js";
 import { TurnEntry, useTurnTexts } from "./thread.js";
-import { SeatField } from "./work-forms.js";
-import { STATES, commas } from "./work.js";
+import { withoutRetries } from "./turns-table.js";
+import { STATES, commas, dayText, itemPath, seatOptions } from "./work.js";
 
-const LISTS = ["labels", "followers", "references", "blocked_by"];
+const LISTS = new Map([
+  ["labels", "label"],
+  ["followers", "follower"],
+  ["references", "reference"],
+  ["blocked_by", "blocker"],
+]);
+const SHOWN_AS = new Map(
+  Object.entries({ state: (state) => STATES.get(state), assignee: nameOf, due: dayText }),
+);
 const ANSWERS_READ = 20;
 const NOTE_CHARS = 8000;
 const NOTICE = /`crewlet run answer \S+ ((?:approval|question|loop)-[0-9a-f]{10})\b/;
@@ -27,8 +36,9 @@ function bold(text) {
 function Comment({ comment, answer }) {
   const { number, by, at, ask, options, answered_in, answers, choice } = comment;
   const open = ask && !answered_in;
-  const about = html`${ask && html` asks <b>${ask}</b>`}${answers && ` answers #${answers}`}
-    ${" "}<span class="place">#${number}</span>${" "}
+  const about = html`${ask && html` asks <b><${Name} handle=${ask} /></b>`}
+    ${answers && ` answers #${answers}`}
+    ${ask && html` <span class="place">#${number}</span> `}
     ${answered_in && html`<${Badge} tone="good">answered in #${answered_in}<//>`}`;
   return html`<${Message} by=${by} at=${at} about=${about} class=${open ? "waiting" : ""}>
     ${comment.text !== choice && html`<${Text} text=${comment.text} />`}
@@ -46,24 +56,34 @@ function Notice({ comment }) {
   return html`<li class="entry change">
     <span class="pip" />
     <details class="notice-entry">
-      <summary><b>${comment.by}</b> asked a person</summary>
+      <summary><b><${Name} handle=${comment.by} /></b> asked a person</summary>
       <${Text} text=${comment.text} />
     </details>
   </li>`;
 }
 
 function whatChanged({ field, old, new: now }) {
-  const name = field.replace("_", " ");
-  const value = (text) => bold((field === "state" && STATES.get(text)) || text);
+  const name = field === "due" ? "due date" : field.replaceAll("_", " ");
+  const value = (text) => bold(SHOWN_AS.get(field)?.(text) ?? text);
   if (field === "created") return "filed it";
   if (field === "body") return "edited the description";
-  if (LISTS.includes(field)) {
-    const parts = [now && ["added ", bold(now)], old && ["removed ", bold(old)]];
-    return [commas(parts.filter(Boolean)), ` (${name})`];
+  if (field === "assignee" && now) return ["assigned ", value(now)];
+  if (field === "state") return ["moved it to ", value(now)];
+  if (LISTS.has(field)) {
+    const part = (verb, text) => text && [`${verb} the ${LISTS.get(field)} `, bold(text)];
+    return commas([part("added", now), part("removed", old)].filter(Boolean));
   }
   if (!now) return [`cleared the ${name}, which was `, value(old)];
-  if (!old) return [`set ${name} to `, value(now)];
-  return [`changed ${name} from `, value(old), " to ", value(now)];
+  if (!old) return [`set the ${name} to `, value(now)];
+  return [`changed the ${name} from `, value(old), " to ", value(now)];
+}
+
+/** One write is one line. Of the fields that an item was filed with, it names only the assignee. */
+function sentenceOf(write) {
+  const isNew = write.some(({ field }) => field === "created");
+  const told = write.filter(({ field }) => !isNew || ["created", "assignee"].includes(field));
+  const parts = told.map(whatChanged);
+  return parts.length > 1 ? [commas(parts.slice(0, -1)), " and ", parts.at(-1)] : parts;
 }
 
 function ItemTurn({ turn, comments, readsAnswer, retry }) {
@@ -86,16 +106,17 @@ function allTurns(item, recorded) {
 }
 
 function entriesOf({ item, comments, changes, conversation, answer, retry }) {
-  const turns = allTurns(item, conversation.turns);
+  const turns = withoutRetries(allTurns(item, conversation.turns));
   const starts = new Map(turns.map((turn) => [turn.id, new Date(turn.started_at).getTime()]));
   // The tracker's times are cut to the second, but a write follows the start of its turn.
   const timeOf = ({ at, turn }) => Math.max(Date.parse(at), (starts.get(turn) ?? 0) + 1);
-  const change = (one) => ({
-    at: timeOf(one),
-    view: html`<${Change} key="${one.position} ${one.field}" at=${one.at}>
-      <b>${one.by}</b> ${whatChanged(one)}
+  const change = ([position, write]) => ({
+    at: timeOf(write[0]),
+    view: html`<${Change} key=${position} at=${write[0].at}>
+      <b><${Name} handle=${write[0].by} /></b> ${sentenceOf(write)}
     <//>`,
   });
+  const writes = groupBy(changes.filter(({ field }) => field !== "comment"), (one) => one.position);
   function comment(one) {
     const key = `comment ${one.number}`;
     const [, run] = (!one.turn && !one.ask && NOTICE.exec(one.text)) || [];
@@ -119,7 +140,7 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
     view: html`<${RequestEntry} key="${row.handle} ${row.id}" row=${row} />`,
   });
   return [
-    ...changes.filter(({ field }) => field !== "comment").map(change),
+    ...[...writes].map(change),
     ...comments.flatMap(comment),
     ...turns.map(turn),
     ...conversation.rows.map(request),
@@ -136,31 +157,33 @@ function answeredByAct(text, rows) {
 export function ItemThread({ item, comments, changes, conversation, answer, added }) {
   const write = useWrite("tracker");
   const operator = useOperator();
-  const comment = (body) => write("POST", `/work/${encodeURIComponent(item.key)}/comments`, body);
+  const [ask, setAsk] = useState(null);
+  const comment = (body) => write("POST", `${itemPath(item.key)}/comments`, body);
   const running = conversation.turns.find((turn) => turn.outcome === "running");
-  async function send({ text, ask }) {
+  async function send({ text }) {
     const request = answeredByAct(text, conversation.rows);
     if (request) {
       const { handle, id } = request;
       const [{ note }] = await act("run.answer", { handle, run_id: id, text });
       return notify(note);
     }
-    await comment({ text, ask: ask.trim() || null });
+    await comment({ text, ask });
+    setAsk(null);
     // If the turn has ended meanwhile, the comment wakes the next one.
     const note = { handle: running?.seat, text: text.slice(0, NOTE_CHARS) };
     const told = running && (await act("seat.tell", note).catch(() => null));
-    if (told) notify(`Comment added, and passed to the running turn of ${running.seat}`);
+    if (told) notify(`Comment added, and passed to the running turn of ${nameOf(running.seat)}`);
   }
   const retry = (turn) => comment({ text: `@${turn.seat} ${TRY_AGAIN}` });
   const parts = { item, comments, changes, conversation, retry, answer: operator && answer };
   const to = running?.seat ?? item.assignee;
   return html`<${Failure} error=${conversation.page.error} retry=${conversation.page.reload} />
     <${Thread} entries=${[...entriesOf(parts), ...added]} />
-    <${Composer} label="New comment" button="Comment" send=${send}
-      placeholder=${to ? `Write to ${to}…` : "Write a comment. @handle wakes a seat."}>
-      <details class="ask">
-        <summary>As a question</summary>
-        <${SeatField} label="Who must answer" name="ask" />
-      </details>
+    <${Composer} label="New comment" draft="comment ${item.id}" button="Comment" send=${send}
+      placeholder=${to ? `Write to ${nameOf(to)}…` : "Write a comment. @handle wakes an agent."}>
+      <${Picker} class="ghost ask" label="Who must answer" chosen=${[ask]} onPick=${setAsk}
+        options=${seatOptions({ none: "No question" })}>
+        ${ask ? html`<${Avatar} name=${ask} size="sm" />Asks ${nameOf(ask)}` : "As a question"}
+      <//>
     <//>`;
 }

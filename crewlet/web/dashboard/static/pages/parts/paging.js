@@ -45,7 +45,8 @@ export function usePages(path, filter) {
     );
     setStored((now) => (now.after === kept.after ? next : now));
   }
-  return { ...first, data, more, busy: older.busy, moreError: older.error };
+  const paged = Boolean(older.pages);
+  return { ...first, data, more, paged, busy: older.busy, moreError: older.error };
 }
 
 export function More({ of, noun }) {

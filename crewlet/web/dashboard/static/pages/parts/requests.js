@@ -1,10 +1,18 @@
 // A row of /todo, with the buttons that settle it in place.
 
-import { useOperator } from "../../api.js";
-import { ActButton, Prose, Time } from "../../components.js";
-import { isMine } from "../../inbox.js";
-import { html } from "../../lib.js";
+import { act, get, useGet, useOperator } from "../../api.js";
+import { ActButton, Failure, Json, Name, Picker, Prose, Time, notify } from "../../components.js";
+import { useWrite } from "../../domains.js";
+import { money } from "../../format.js";
+import { HEADLINES, isMine } from "../../inbox.js";
+import { html, useState } from "../../lib.js";
+import { nameOf } from "../../roster.js";
+import { href } from "../../router.js";
+import { toolName } from "../../words.js";
+import { Subject, placeOf } from "./subject.js";
+import { itemPath, seatOptions } from "./work.js";
 
+const RAISE_BUDGET = "item.raise_budget";
 const TOKEN = /"(?:[^"\\]|\\.)*"|\{\}|\[\]|[{}[\],:]|[^\s"{}[\],:]+/gs;
 
 /** Indent JSON without parsing it. Parsing would round large numbers, and would turn the escapes
@@ -35,12 +43,12 @@ function Answers({ row }) {
   const button = (label, text, props, children = null) =>
     html`<${ActButton} verb="run.answer" label=${label} ...${props}
       args=${({ words }) => ({ handle: row.handle, run_id: row.id, text: text(words?.trim()) })}
-      done=${([{ note }]) => `${row.handle}: ${note}`}>${children}<//>`;
+      done=${([{ note }]) => `${nameOf(row.handle)}: ${note}`}>${children}<//>`;
   const yes = () => "yes";
   const no = (words) => (words ? `no: ${words}` : "no");
   if (row.kind === "approval") {
     const why = html`<${Words} label="Reason for the agent (optional)" />`;
-    const refuse = { danger: true, confirm: `Refuse the call of ${row.tool}?` };
+    const refuse = { danger: true, confirm: `Refuse the call of ${toolName(row.tool)}?` };
     return [button("Approve", yes, { primary: true }), button("Refuse", no, refuse, why)];
   }
   if (row.kind === "loop") {
@@ -49,38 +57,102 @@ function Answers({ row }) {
   }
   const form = html`<p class="said" dir="auto">${row.text}</p>
     <${Words} label="Your answer" required />`;
-  const answer = { primary: true, confirm: `Answer ${row.handle}` };
+  const answer = { primary: true, confirm: `Answer ${nameOf(row.handle)}` };
   return button("Answer", (words) => words, answer, form);
+}
+
+/** An item gets another assignee, and a person's message is sent to another agent. A vendor's text
+ *  is not passed on, because it would arrive as the operator's own words. */
+function Reassign({ row }) {
+  const write = useWrite("tracker");
+  const { item } = placeOf(row.conversation);
+  if (!item && row.event_type !== "task_assigned") return null;
+  async function reassign(handle) {
+    if (item) {
+      await write("PATCH", itemPath(item), { assignee: handle });
+    } else {
+      const [{ event }] = (await get(`/dead-letters/${encodeURIComponent(row.id)}`)).rows;
+      await act("send", { handle, text: event.text, sender: event.sender });
+    }
+    await act("dlq.drop", { ids: [row.id] });
+    notify(`${nameOf(handle)} has it now`);
+  }
+  const wanted = (seat) => seat.handle !== row.handle && (Boolean(item) || seat.kind === "agent");
+  return html`<${Picker} label="Reassign to" aria-label="Reassign"
+    options=${seatOptions({ wanted })}
+    onPick=${(handle) => reassign(handle).catch((error) => notify(error.message, "bad"))}>
+    Reassign
+  <//>`;
 }
 
 function Retry({ row }) {
   const args = { ids: [row.id] };
-  const done = ([{ replayed, note }]) => (replayed ? `${row.handle} gets it again` : note);
+  const done = ([{ replayed, note }]) => (replayed ? `${nameOf(row.handle)} tries again` : note);
   return html`<${ActButton} verb="dlq.replay" args=${args} label="Retry" primary done=${done} />
+    <${Reassign} row=${row} />
     <${ActButton} verb="dlq.drop" args=${args} label="Drop" danger done=${() => "Dropped"}
       confirm="Drop this message for good?" />`;
 }
 
+function Cause({ row: { handle, conversation, since } }) {
+  const turns = useGet("/turns", { seat: handle, conversation, until: since, limit: 1 });
+  const id = turns.data?.rows[0]?.id;
+  const turn = useGet(id && `/turns/${encodeURIComponent(id)}`);
+  if (turns.error || turn.error) return html`<${Failure} error=${turns.error ?? turn.error} />`;
+  if (turns.loading || turn.loading) return html`<p class="muted">Loading…</p>`;
+  if (!id) return html`<p class="muted">No turn of this message is recorded.</p>`;
+  return html`${turn.data.traceback && html`<${Json} value=${turn.data.traceback} />`}
+    <p><a href=${href("turns", id)}>Open the turn</a></p>`;
+}
+
+/** A line that opens to its children, which are rendered only then. */
+export function Fold({ head, class: extra = "call", children }) {
+  const [open, setOpen] = useState(false);
+  return html`<details class=${extra} ontoggle=${(event) => setOpen(event.target.open)}>
+    <summary>${head}</summary>
+    ${open && html`<div class="call-body">${children}</div>`}
+  </details>`;
+}
+
 function headline({ kind, tool }) {
-  if (kind === "approval") return html`wants to call <code>${tool}</code>`;
-  if (kind === "failed") return "could not handle a message";
-  return kind === "loop" ? "may be in a loop" : "has a question";
+  if (tool === RAISE_BUDGET) return "needs a larger budget";
+  if (kind !== "approval") return HEADLINES.get(kind);
+  return html`wants to call <b title=${tool}>${toolName(tool)}</b>`;
 }
 
 /** The arguments are never cut, because an approval releases exactly them. */
-export function Request({ row, place = null }) {
+function Content({ row }) {
+  if (row.tool === RAISE_BUDGET) {
+    const { item, from_usd: from, to_usd: to } = JSON.parse(row.arguments);
+    return html`<p>
+      ${item} has too little left of its ${money(from)}. Approve to raise it to <b>${money(to)}</b>.
+    </p>`;
+  }
+  if (row.kind === "approval") {
+    return html`<pre class="json arguments" tabindex="0">${indented(row.arguments)}</pre>`;
+  }
+  const text = html`<p class="said" dir="auto"><${Prose} text=${row.text} /></p>`;
+  if (row.kind !== "failed" || !row.handle || !row.conversation) return text;
+  return html`${text}<${Fold} class="details" head="Details"><${Cause} row=${row} /><//>`;
+}
+
+export function Request({ row, withSubject = false }) {
   const mayAct = useOperator() && isMine(row);
   const failed = row.kind === "failed";
   return html`<div class="request ${failed ? "bad" : "warn"}">
-    <p class="entry-head">
-      <span><b>${row.handle || "The node"}</b> ${headline(row)}</span>${place}
-      <${Time} at=${row.since} ago />
-    </p>
-    ${row.kind === "approval"
-      ? html`<pre class="json arguments" tabindex="0">${indented(row.arguments)}</pre>`
-      : html`<p class="said" dir="auto"><${Prose} text=${row.text} /></p>`}
+    <div>
+      <p class="entry-head">
+        <span><b><${Name} handle=${row.handle || "The node"} /></b> ${headline(row)}</span>
+        <${Time} at=${row.since} ago />
+      </p>
+      ${withSubject &&
+      html`<div class="cut">
+        <${Subject} conversation=${row.conversation} seat=${row.handle} />
+      </div>`}
+    </div>
+    <${Content} row=${row} />
     ${mayAct && html`<div class="actions"><${failed ? Retry : Answers} row=${row} /></div>`}
     ${!mayAct && !failed &&
-    html`<p class="muted">Waits for ${row.people.join(" or ") || "an operator"}.</p>`}
+    html`<p class="muted">Waits for ${row.people.map(nameOf).join(" or ") || "an operator"}.</p>`}
   </div>`;
 }

@@ -1,10 +1,11 @@
 // The frame of a page that reads a state log: how it was served, what it lacks, and refusals.
 
-import { Badge, Card, Empty, Failure, Loading, Page, Prose, Time } from "../../components.js";
+import { Empty, Failure, Field, Loading, Name, Page, Prose, Time } from "../../components.js";
 import { LEVELS, byPosition, chooseLevel, level, token } from "../../domains.js";
 import { counted, duration } from "../../format.js";
 import { html } from "../../lib.js";
 import { href } from "../../router.js";
+import { word } from "../../words.js";
 
 const WEAKEST_FIRST = ["consistent_prefix", "stale", "session", "linearizable"];
 
@@ -15,45 +16,49 @@ const OFF = {
 
 export function TurnOn({ domain }) {
   const [title, line] = OFF[domain];
-  return html`<${Empty} title=${title}>
+  return html`<${Empty} icon="settings" title=${title}>
     <${Prose} text=${`Write \`${line}\` in the company file and run \`crewlet apply\`.`} />
   <//>`;
 }
 
-function Lag({ answers }) {
-  if (answers.some((answer) => !answer.lag)) return html`<${Badge} tone="warn">lag unknown<//>`;
+/** Returns [text, tone] for the answer that is furthest behind. */
+function freshness(answers, failing) {
+  if (failing || !answers.length) return [failing ? "Not up to date" : "Reading", "warn"];
+  if (answers.some((answer) => !answer.lag)) return ["Age unknown", "warn"];
   const lags = answers.map(({ lag }) => lag);
   const [{ records, seconds }] = lags.sort((a, b) => b.records - a.records);
-  if (!records) return html`<span>no lag</span>`;
-  const time = seconds ? `, ${duration(seconds)}` : "";
-  return html`<${Badge} tone="warn">${counted(records, "record")} behind${time}<//>`;
+  if (!records) return ["Up to date", ""];
+  return [`${seconds ? duration(seconds) : counted(records, "change")} behind`, "warn"];
 }
 
-/** A page is made of several answers. It states their weakest level, lowest position, most lag. */
-function Facts({ answers, failing }) {
+/** A page is made of several answers. It states their weakest level and lowest position. */
+function Source({ answers, failing }) {
   const served = WEAKEST_FIRST.find((name) => answers.some((answer) => answer.level === name));
   const position = answers.map((answer) => answer.position).sort(byPosition)[0];
   const nodes = [...new Set(answers.map((answer) => answer.node))].join(", ");
   const overruled = answers.find((answer) => answer.overruled)?.overruled;
-  return html`<span title=${LEVELS.get(served)}>
+  return html`<p>
       ${failing ? "Last served" : "Served"} at <b>${served}</b>
       ${overruled && `, not ${overruled},`} by <bdi>${nodes}</bdi>
-    </span>
-    <span class="mono">${token(position)}</span>
-    ${!failing && html`<${Lag} answers=${answers} />`}`;
+    </p>
+    <p class="mono">${token(position)}</p>`;
 }
 
 function Served({ answers, failing }) {
   const chosen = level.use();
-  return html`<div class="served" role="group" aria-label="Consistency">
-    ${answers.length > 0 && html`<${Facts} answers=${answers} failing=${failing} />`}
-    <label title=${LEVELS.get(chosen)}>
-      <span>Read level</span>
-      <select value=${chosen} onChange=${(event) => chooseLevel(event.target.value)}>
-        ${[...LEVELS.keys()].map((name) => html`<option value=${name}>${name}</option>`)}
-      </select>
-    </label>
-  </div>`;
+  const [text, tone] = freshness(answers, failing);
+  const option = (name) => html`<option value=${name}>${word("level", name)}</option>`;
+  return html`<details class="served">
+    <summary class="status ${tone}">${text}</summary>
+    <div>
+      ${answers.length > 0 && html`<${Source} answers=${answers} failing=${failing} />`}
+      <${Field} label="Read level">
+        <select value=${chosen} onChange=${(event) => chooseLevel(event.target.value)}>
+          ${LEVELS.map(option)}
+        </select>
+      <//>
+    </div>
+  </details>`;
 }
 
 function Incomplete({ answers }) {
@@ -85,19 +90,17 @@ function Refusal({ of: { error, reload, at } }) {
 
 /** Like `Page`, for the result `of` a `useReading`. `controls` stay while a read fails or loads.
  *  The child is a function of the data. */
-export function DomainPage({ domain, of, controls, servedLast, children, ...head }) {
+export function DomainPage({ domain, of, controls, actions, children, ...head }) {
   if (of.error?.code === "domain_off") {
-    return html`<${Page} title=${head.title}><${Card}><${TurnOn} domain=${domain} /><//><//>`;
+    return html`<${Page} title=${head.title}><${TurnOn} domain=${domain} /><//>`;
   }
   const served = html`<${Served} answers=${of.answers} failing=${Boolean(of.error)} />`;
-  return html`<${Page} ...${head}>
-    ${!servedLast && served}
+  return html`<${Page} ...${head} actions=${[!of.loading && served, actions]}>
     ${controls}
     ${of.error && html`<${Refusal} of=${of} />`}
     <${Incomplete} answers=${of.answers} />
     ${of.loading && html`<${Loading} />`}
     ${of.data && html`<div class="stack">${children(of.data)}</div>`}
-    ${servedLast && served}
   <//>`;
 }
 
@@ -111,5 +114,6 @@ export function SearchNotes({ indexing, partial }) {
 
 /** The author of a change, and the turn that made it. */
 export function Author({ by, turn }) {
-  return html`<b>${by}</b>${turn && html` in <a href=${href("turns", turn)}>a turn</a>`}`;
+  return html`<b><${Name} handle=${by} /></b>
+    ${turn && html` in <a href=${href("turns", turn)}>a turn</a>`}`;
 }

@@ -3,6 +3,7 @@
 import { html, useEffect, useState } from "../../lib.js";
 import { isMine } from "../../inbox.js";
 import { live } from "../../live.js";
+import { nameOf } from "../../roster.js";
 import { causeOf } from "../../states.js";
 import { isOpen } from "./work.js";
 
@@ -23,17 +24,17 @@ export function statusOf(item, { rows = [], turns = [], seats }) {
   const own = (one) => one.conversation === `tracker:${item.key}`;
   const request = rows.find((row) => own(row) && row.kind !== "failed");
   if (request) {
-    const who = isMine(request) ? "you" : request.people.join(" or ") || "an operator";
+    const who = isMine(request) ? "you" : request.people.map(nameOf).join(" or ") || "an operator";
     return { tone: "warn", text: `Waits for ${who}` };
   }
   const isAtWork = (turn) => ["working", "stuck"].includes(seats.get(turn.seat)?.state);
   const running = turns.find((turn) => own(turn) && turn.outcome === "running" && isAtWork(turn));
-  if (running) return { tone: "info busy", text: `${running.seat} is working` };
+  if (running) return { tone: "info busy", text: `${nameOf(running.seat)} is working` };
   if (!isOpen(item.state)) return null;
   const [last, seat] = [turns.find(own), seats.get(item.assignee)];
   if (rows.some(own) || last?.outcome === "abandon") return { tone: "bad", text: "Failed" };
   if (seat?.held) {
-    return { tone: "warn", text: `${seat.handle} is held`, why: causeOf(seat.state) };
+    return { tone: "warn", text: `${nameOf(seat.handle)} cannot work`, why: causeOf(seat.state) };
   }
   const isNews = !last || Date.parse(item.changed_at) > Date.parse(last.started_at);
   if (seat?.waiting > 0 && isNews && item.changed_by !== item.assignee) {

@@ -5,6 +5,7 @@
 
 import { groupBy } from "../../lib.js";
 import { href } from "../../router.js";
+import { toolName, word } from "../../words.js";
 import { textOf, tokensOf } from "./bits.js";
 
 /** Events that end or describe another step, and so have no line of their own. */
@@ -44,7 +45,7 @@ function phase({ row, event }) {
       key: `${row.id} tool ${index}`,
       order: tool.round - 0.5,
       kind: "tool",
-      name: textOf(tool.name),
+      name: toolName(textOf(tool.name)),
       failed: tool.failed === true,
     }),
   );
@@ -63,7 +64,7 @@ function turn({ row, event }, related) {
   const ends = related(`turn ${row.turn_id}`, "agent_turn_completed");
   const ended = ends.find((end) => end.row.parent_span_id === row.span_id);
   const attempt = event.resumed ? "resumed" : event.attempt > 1 && `attempt ${event.attempt}`;
-  const outcome = ended ? ended.event.outcome : "no end recorded";
+  const outcome = ended ? word("outcome", ended.event.outcome) : "no end recorded";
   return {
     kind: "turn",
     name: row.seat,
@@ -92,8 +93,16 @@ function ask({ event }, related) {
   };
 }
 
+/** A change in the company's own tracker or pages arrives like a webhook, but is none. */
+function delivery({ row, event }) {
+  if (!["tracker", "pages"].includes(row.source)) {
+    return { kind: "webhook", name: row.source, note: textOf(event.event) };
+  }
+  return { kind: "change", name: `in the ${row.source}`, note: word("event", textOf(event.event)) };
+}
+
 function notification({ row, event }) {
-  const note = joined(event.why, event.notification?.subject);
+  const note = joined(word("event", textOf(event.why)), event.notification?.subject);
   return { kind: "notification", name: `to ${row.seat}`, note };
 }
 
@@ -110,7 +119,7 @@ const KINDS = [
   ],
   [
     "inbound_delivery",
-    ({ row, event }) => ({ kind: "webhook", name: row.source, note: textOf(event.event) }),
+    delivery,
   ],
   [
     "task_assigned",
@@ -134,7 +143,7 @@ function stepsOf(events) {
       ...one,
       key: one.row.id,
       kind: "event",
-      name: one.row.type,
+      name: word("event", one.row.type),
       note: one.row.summary,
       link: href("events", one.row.id),
       start: time(one.row.at),

@@ -1,37 +1,25 @@
 // The thread of an item or a chat: messages, turns and requests in one list, and its input.
 
 import { get, useLoad, useOperator } from "../../api.js";
-import { ActButton, Avatar, Failure, Prose, Time } from "../../components.js";
+import { ActButton, Avatar, Failure, Json, Name, Prose, Time } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
+import { draftOf, saveDraft } from "../../drafts.js";
 import { duration } from "../../format.js";
 import { inbox } from "../../inbox.js";
-import { html, useState } from "../../lib.js";
+import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
 import { useNews } from "../../live.js";
+import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
+import { word } from "../../words.js";
 import { costOf } from "./bits.js";
-import { Request } from "./requests.js";
+import { Fold, Request } from "./requests.js";
 import { Transcript } from "./transcript.js";
+import { toneOfTurn } from "./turns-table.js";
 
 const EVERY_S = 4;
 const NEWS_MS = 300;
 
 export const TRY_AGAIN = "Please try again.";
-
-/** outcome: [what the agent did, tone]. */
-const OUTCOMES = new Map(
-  Object.entries({
-    running: ["is working", "info busy"],
-    ack: ["worked", ""],
-    suspend: ["paused to wait", ""],
-    stopped: ["was stopped", ""],
-    abandon: ["gave up", "bad"],
-    nak: ["failed", "bad"],
-    defer: ["put it off", "warn"],
-    unavailable: ["could not reach its provider", "warn"],
-    misconfigured: ["is not set up correctly", "bad"],
-    over_budget: ["is over its budget", "warn"],
-  }),
-);
 
 /** The turns (newest first) and the rows of /todo of one conversation, kept up to date. */
 export function useConversation(conversation, limit) {
@@ -55,11 +43,13 @@ export function useTurnTexts(turn) {
   return useLoad(path, load, { variant: turn?.outcome }).data;
 }
 
-export function Message({ by, at, about = null, class: extra = "", children }) {
+export function Message({ by, at, about = null, action = null, class: extra = "", children }) {
   return html`<li class="entry message-entry ${extra}">
     <${Avatar} name=${by} />
     <div class="bubble">
-      <p class="entry-head"><span><b>${by}</b>${about}</span><${Time} at=${at} /></p>
+      <div class="entry-head">
+        <span><b><${Name} handle=${by} /></b>${about}</span>${action}<${Time} at=${at} short />
+      </div>
       ${children}
     </div>
   </li>`;
@@ -68,7 +58,7 @@ export function Message({ by, at, about = null, class: extra = "", children }) {
 export function Change({ at, children }) {
   return html`<li class="entry change">
     <span class="pip" />
-    <p class="entry-head"><span>${children}</span><${Time} at=${at} /></p>
+    <p class="entry-head"><span>${children}</span><${Time} at=${at} short /></p>
   </li>`;
 }
 
@@ -78,7 +68,7 @@ export function RequestEntry({ row }) {
 
 export function StopButton({ turn }) {
   return html`<${ActButton} verb="turn.stop" args=${{ handle: turn.seat, turn_id: turn.id }}
-    label="Stop" done=${() => `${turn.seat} stops after its current step`} />`;
+    label="Stop" done=${() => `${nameOf(turn.seat)} stops after its current step`} />`;
 }
 
 function RetryButton({ retry }) {
@@ -92,9 +82,14 @@ function RetryButton({ retry }) {
     <${Failure} error=${state.error} />`;
 }
 
+function Traceback({ turn }) {
+  const text = useTurnTexts(turn)?.traceback;
+  return text && html`<${Fold} class="details" head="Traceback"><${Json} value=${text} /><//>`;
+}
+
 /** A running turn shows its steps, and a finished one folds to `answer`. `retry(turn)` is offered
  *  if the turn has ended without a result and the node will not try it again. */
-export function TurnEntry({ turn, answer, retry }) {
+export function TurnEntry({ turn, answer, retry, action = null }) {
   const [chosen, choose] = useState(null);
   const operator = useOperator();
   const running = turn.outcome === "running";
@@ -102,31 +97,38 @@ export function TurnEntry({ turn, answer, retry }) {
   const asks = rows.some((row) => row.turn_id === turn.id);
   const repeats = (row) => row.conversation === turn.conversation && row.text === turn.reason;
   const open = operator && (chosen ?? (running || asks));
-  const [did, tone] = OUTCOMES.get(turn.outcome) ?? [turn.outcome, turn.failed ? "bad" : ""];
+  const did = word("did", turn.outcome);
+  const tone = running ? "info busy" : turn.outcome === "ack" ? "" : toneOfTurn(turn);
   const took = turn.outcome === "ack" && ` for ${duration(turn.duration_s)}`;
-  const facts = [turn.attempts > 1 && `${turn.attempts} attempts`, costOf(turn.spend)];
+  const facts = [turn.attempts > 1 && `${turn.attempts} tries`, costOf(turn.spend)];
   const ended = ["stopped", "abandon"].includes(turn.outcome);
   return html`<li class="entry turn-entry">
       <span class="pip ${tone}" />
       <div>
         <div class="entry-head">
-          <span><b>${turn.seat}</b> ${did}${took}${facts.map((one) => one && ` · ${one}`)}</span>
+          <span>
+            <b><${Name} handle=${turn.seat} /></b> ${did}${took}
+            ${facts.map((one) => one && ` · ${one}`)}
+          </span>
           ${operator &&
           html`<button type="button" class="link" aria-expanded=${open}
             onClick=${() => choose(!open)}>Steps</button>`}
           ${running && html`<${StopButton} turn=${turn} />`}
           ${operator && retry && ended && html`<${RetryButton} retry=${() => retry(turn)} />`}
           <a class="when" href=${href("turns", turn.id)} title="Open the turn">
-            <${Time} at=${turn.started_at} />
+            <${Time} at=${turn.started_at} short />
           </a>
         </div>
         ${turn.reason && turn.outcome !== "suspend" && !rows.some(repeats) &&
         html`<p class="reason-text ${tone}"><${Prose} text=${turn.reason} /></p>`}
+        ${turn.failed && !rows.some(repeats) && html`<${Traceback} turn=${turn} />`}
         ${open && html`<div onClick=${() => choose(true)}><${Transcript} turn=${turn} /></div>`}
       </div>
     </li>
     ${answer && turn.outcome === "ack" &&
-    html`<${Message} by=${turn.seat} at=${turn.ended_at}><${Markdown} text=${answer} /><//>`}`;
+    html`<${Message} by=${turn.seat} at=${turn.ended_at} action=${action}>
+      <${Markdown} text=${answer} />
+    <//>`}`;
 }
 
 /** `entries` are `{at, view}`, in milliseconds and with a key. Equal times keep their order. */
@@ -135,8 +137,14 @@ export function Thread({ entries }) {
   return html`<ol class="plain thread" aria-label="Thread">${views}</ol>`;
 }
 
-/** The input is uncontrolled, so a refresh leaves it alone. `send` gets the form's values. */
-export function Composer({ label, placeholder, button, send, enterSends = false, children }) {
+/** The input is uncontrolled, so a refresh leaves it alone. `send` gets the form's values.
+ *  `draft` names the draft of its text. */
+export function Composer({ label, draft, placeholder, button, send, enterSends, children }) {
+  /** @type {Ref<HTMLTextAreaElement>} */
+  const input = useRef();
+  useLayoutEffect(() => {
+    if (input.current) input.current.value = draftOf(draft) ?? "";
+  }, []);
   /** @type {State<Attempt>} */
   const [state, setState] = useState({});
   async function submit(event) {
@@ -148,6 +156,7 @@ export function Composer({ label, placeholder, button, send, enterSends = false,
     try {
       await send(values);
       if (form.elements.text.value === values.text) form.reset();
+      saveDraft(draft, form.elements.text.value);
       setState({});
     } catch (error) {
       setState({ error });
@@ -162,7 +171,7 @@ export function Composer({ label, placeholder, button, send, enterSends = false,
   if (!useOperator()) return null;
   return html`<form class="composer" onSubmit=${submit}>
     <textarea name="text" rows="2" required aria-label=${label} placeholder=${placeholder}
-      onKeyDown=${pressed} />
+      ref=${input} onKeyDown=${pressed} onInput=${() => saveDraft(draft, input.current.value)} />
     <${Failure} error=${state.error} />
     <div class="actions">
       ${children}<button class="primary" aria-busy=${state.busy}>${button}</button>

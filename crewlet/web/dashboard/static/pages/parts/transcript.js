@@ -4,9 +4,12 @@ import { get } from "../../api.js";
 import { Failure, Json } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { html, useEffect, useState } from "../../lib.js";
-import { indented } from "./requests.js";
+import { connection, frames } from "../../live.js";
+import { nameOf } from "../../roster.js";
+import { toolName } from "../../words.js";
+import { Fold, indented } from "./requests.js";
 
-const POLL_MS = 250;
+const POLL_MS = 1000;
 const WAITING_MS = 3000;
 const RETRY_MS = 2000;
 const PREVIEW_CHARS = 160;
@@ -21,7 +24,8 @@ function hasOpenCall(steps) {
   return count("call") > count("result");
 }
 
-/** Reads until the turn no longer runs, and goes on when its outcome changes. */
+/** Reads whenever a frame announces a step of the seat, and when the turn's outcome changes. A slow
+ *  poll covers a frame that was lost, and a node of an earlier version, which announces nothing. */
 function useTranscript({ id, seat, outcome, attempts }) {
   /** @type {State<{ steps: Json[], after?: number, running?: boolean, error?: Error }>} */
   const [state, setState] = useState({ steps: [] });
@@ -29,10 +33,14 @@ function useTranscript({ id, seat, outcome, attempts }) {
     let { steps, after } = state;
     let timer;
     let wanted = true;
+    let reading = false;
+    let announced = false;
     const later = (ms) => {
       timer = setTimeout(() => (document.hidden ? later(POLL_MS) : read()), ms);
     };
     async function read() {
+      clearTimeout(timer);
+      [reading, announced] = [true, false];
       try {
         const path = `/turns/${encodeURIComponent(id)}/transcript`;
         const [page] = (await get(path, { after, seat })).rows;
@@ -41,16 +49,26 @@ function useTranscript({ id, seat, outcome, attempts }) {
         const next = { steps, after, running: page.running };
         const same = (old) => old.after === after && old.running === page.running && !old.error;
         setState((old) => (same(old) ? old : next));
-        if (page.more || page.running) later(page.more ? 0 : POLL_MS);
+        if (page.more || announced) later(0);
+        else if (page.running) later(connection.get() === "live" ? WAITING_MS : POLL_MS);
         else if (outcome === "suspend" && hasOpenCall(steps)) later(WAITING_MS);
       } catch (error) {
         if (!wanted) return;
         setState({ steps, after, error });
         if (error.status === 0 || error.status >= 429) later(RETRY_MS);
+      } finally {
+        reading = false;
       }
     }
+    const stop = frames.watch(() => {
+      const isOpen = ["running", "suspend"].includes(outcome);
+      if (!isOpen || !frames.get().stepped?.includes(seat) || document.hidden) return;
+      if (reading) announced = true;
+      else read();
+    });
     read();
     return () => {
+      stop();
       wanted = false;
       clearTimeout(timer);
     };
@@ -69,21 +87,14 @@ function preview(text) {
 }
 
 function noteText(text) {
-  return text.replace(/^(\S+), an operator of this company, tells you: /, "Read a note from $1: ");
-}
-
-function Fold({ head, children }) {
-  const [open, setOpen] = useState(false);
-  return html`<details class="call" ontoggle=${(event) => setOpen(event.target.open)}>
-    <summary>${head}</summary>
-    ${open && html`<div class="call-body">${children}</div>`}
-  </details>`;
+  const read = (_all, by) => `Read a note from ${nameOf(by)}: `;
+  return text.replace(/^(\S+), an operator of this company, tells you: /, read);
 }
 
 function Call({ call, result, running, waits }) {
   const open = running ? ["running", "info busy"] : [waits ? "waiting" : "no result", ""];
   const [word, tone] = result ? (OUTCOMES.get(result.status) ?? ["done", ""]) : open;
-  const head = html`<b>${call.tool.replace("__", ": ")}</b>
+  const head = html`<b title=${call.tool}>${toolName(call.tool)}</b>
     <span class="preview" dir="auto">${preview(call.text)}</span>
     <span class="status ${tone}">${word}</span>`;
   return html`<${Fold} head=${head}>

@@ -3,25 +3,45 @@
 import { Badge, SeatLink, Table, Time } from "../../components.js";
 import { duration, number } from "../../format.js";
 import { html } from "../../lib.js";
-import { ConversationLink, IdLink, costOf } from "./bits.js";
+import { nameOf } from "../../roster.js";
+import { word } from "../../words.js";
+import { IdLink, costOf } from "./bits.js";
+import { Subject } from "./subject.js";
 
-const TONES = new Map([
-  ["ack", "good"],
-  ["running", "info"],
-  ["suspend", "info"],
-]);
+const HOLDS = ["unavailable", "misconfigured", "over_budget"];
+const TONES = new Map(
+  Object.entries({ ack: "good", running: "info", stopped: "", misconfigured: "bad" }),
+);
+
+export function toneOfTurn({ outcome, failed }) {
+  return failed ? "bad" : (TONES.get(outcome) ?? "warn");
+}
+
+/** A held agent tries again and again. Of such a series, newest first, only the latest is kept,
+ *  and its `attempts` count the others. */
+export function withoutRetries(turns) {
+  const last = new Map();
+  return turns.flatMap((turn) => {
+    const later = last.get(turn.seat);
+    if (HOLDS.includes(turn.outcome) && later?.outcome === turn.outcome) {
+      later.attempts = (later.attempts ?? 1) + 1;
+      return [];
+    }
+    last.set(turn.seat, { ...turn });
+    return [last.get(turn.seat)];
+  });
+}
 
 export function Outcome({ outcome, failed }) {
-  const tone = failed ? "bad" : (TONES.get(outcome) ?? "warn");
-  return html`<${Badge} tone=${tone}>${failed ? `failed: ${outcome}` : outcome}<//>`;
+  return html`<${Badge} tone=${toneOfTurn({ outcome, failed })}>${word("outcome", outcome)}<//>`;
 }
 
 export function wokenBy({ woken_by: by, woken_as: as }) {
-  return [by, as].filter(Boolean).join(": ");
+  return [by && nameOf(by), word("event", as)].filter(Boolean).join(": ");
 }
 
 function about(turn) {
-  return html`<${ConversationLink} id=${turn.conversation} />${" "}
+  return html`<${Subject} conversation=${turn.conversation} seat=${turn.seat} />${" "}
     <span class="muted" title=${turn.reason}>${turn.reason || wokenBy(turn)}</span>`;
 }
 

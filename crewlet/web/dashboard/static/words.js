@@ -1,0 +1,18 @@
+// Plain words for wire names. The table is crewlet/words.py, which the commands use too.
+
+/** @type {Record<string, Record<string, string>>} */
+export const WORDS = await (await fetch(new URL("words.json", import.meta.url))).json();
+
+export function word(kind, name) {
+  const table = WORDS[kind];
+  return Object.hasOwn(table, name) ? table[name] : String(name ?? "").replace(/[_.]+/g, " ");
+}
+
+/** `billing__get_customer` becomes `billing: get customer`. */
+export function toolName(name) {
+  return name.replace("__", ": ").replaceAll("_", " ");
+}
+
+export function capital(text) {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
