@@ -122,9 +122,7 @@ def test_an_agent_neither_raises_a_budget_nor_takes_a_part_out_of_it(run):
 def test_rounds_and_meters_are_announced_to_every_node_and_stored_nowhere(run):
     async def test(scene, seen):
         async def follow(type, heard):
-            rows = scene.nodes[1].rows("history.search", type=type, last=0, follow=True)
-            heard += [await anext(rows)]
-            async for row in rows:
+            async for row in scene.nodes[1].rows("events", type=type, last=0, follow=True):
                 heard.append(json.loads(msgspec.json.encode(row)))
 
         await scene.first.one("apply", text=COMPANY + "budget: {day: 9 USD}\n")
@@ -133,7 +131,7 @@ def test_rounds_and_meters_are_announced_to_every_node_and_stored_nowhere(run):
         tasks = [asyncio.create_task(follow(*each)) for each in kinds.items()]
         await write(scene, "new", title="Dig", assignee="dev")
         await asyncio.sleep(31)
-        assert [(one["round"], one["spend"]["cost_usd"]) for one in rounds[1:]] == [(1, 1), (2, 1)]
+        assert [(one["round"], one["spend"]["cost_usd"]) for one in rounds] == [(1, 1), (2, 1)]
         assert [(one["scope"], one["spent"]) for one in meters[-1]["meters"]] == [("company", 2)]
         for type in kinds:
             assert await scene.first.recorded(type) == []

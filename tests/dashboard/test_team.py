@@ -159,7 +159,7 @@ def test_an_item_gets_a_budget_and_the_inbox_asks_for_more(open_tab, company, ax
     shows(main, "Waits for you")
     looks(tab, "item-budget", axe)
     button(tab.go("/"), "Approve").click()
-    until(lambda: read(running, "work.show", key="LUM-1")["comments"], 60, why="Backend answers")
+    shows(tab.go("/work/LUM-1"), "Done.")
     assert read(running, "work.show", key="LUM-1")["history"][-1]["by"] == "ada"
     running.cli("work", "set", "LUM-1", "--budget", "3")
     assert "3.00 USD for LUM-1" in running.text("work", "show", "LUM-1")

@@ -20,6 +20,7 @@ function columns(period) {
     { title: "Last delivery", cell: (row) => html`<${Time} at=${row.last_delivery} ago />` },
     count("Deliveries", "deliveries"),
     count("Woke an agent", "woke"),
+    { title: "Woke none", cell: (row) => number(row.deliveries - row.woke), number: true },
     count("Merged", "merged"),
     count("Dropped", "dropped"),
     { title: "Why dropped", cell: why },
