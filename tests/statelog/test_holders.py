@@ -264,7 +264,9 @@ async def test_a_write_that_a_silent_holder_may_still_run_is_unknown_and_later_e
     await second.write()
     await asyncio.sleep(EXPIRES_S)
     assert (await second.read()).value == 1
-    assert (await leaf.write(SWAP, Swap("a", 1, 50), written.op_id)).result == {"value": 50}
+    assert (await leaf.write(SWAP, Swap("a", 1, 50), written.op_id)).outcome == "unknown"
+    with pytest.raises(Rejected, match="use a new id"):
+        await second.write(SWAP, Swap("a", 1, 50), written.op_id)
 
 
 @in_fleet

@@ -281,7 +281,7 @@ async def test_the_file_of_a_newer_version_is_left_alone(fleet, tmp_path):
     a = await fleet.node("a", file=tmp_path / "a.db")
     await a.replica.stop()
     db = apsw.Connection(str(a.file))
-    db.pragma("user_version", 2)
+    db.pragma("user_version", 3)
     db.close()
     before = a.file.read_bytes()
     a = await fleet.restart(a)

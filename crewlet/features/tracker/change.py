@@ -47,13 +47,7 @@ class Change:
         self.item.changed = packed(self.stored.position)
         self.item.changed_us = self.stored.at_us
         self.item.changed_by = name_of(self.by)
-        if self.fields or self.created:
-            save(tables, self.item)
-        else:  # a comment: only one of the item's indexes changes
-            tables.execute(
-                "UPDATE item SET changed = ?, changed_us = ?, changed_by = ? WHERE id = ?",
-                (self.item.changed, self.item.changed_us, self.item.changed_by, self.item.id),
-            )
+        save(tables, self.item)
 
     def write_history(self, tables: Tables) -> None:
         item, stored = self.item, self.stored

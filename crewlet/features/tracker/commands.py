@@ -185,7 +185,7 @@ def _changed_fields(
     parent = by_key(tables, args.parent).id if args.parent else args.parent
     pairs: dict[str, tuple[str | UnsetType | None, str]] = {
         "title": (args.title, item.title),
-        "body": (args.body, body_of(tables, item)),
+        "body": (args.body, "" if args.body is UNSET else body_of(tables, item)),
         "state": (args.state, item.state),
         "assignee": (assignee, item.assignee),
         "priority": ("normal" if args.priority is None else args.priority, item.priority),

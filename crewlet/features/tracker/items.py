@@ -109,8 +109,15 @@ def by_id(tables: Tables, item_id: str) -> Item:
 
 
 def save(tables: Tables, item: Item) -> None:
+    """Write only the columns that differ, because each index of a written column costs a page."""
     values = structs.astuple(item)
-    tables.execute(f"REPLACE INTO item VALUES ({marks(len(values))})", values)
+    if (old := tables.one("SELECT * FROM item WHERE id = ?", (item.id,))) is None:
+        tables.execute(f"INSERT INTO item VALUES ({marks(len(values))})", values)
+        return
+    columns = zip(Item.__struct_fields__, values, old, strict=True)
+    if changed := {name: value for name, value, before in columns if value != before}:
+        names = " = ?, ".join(changed)
+        tables.execute(f"UPDATE item SET {names} = ? WHERE id = ?", (*changed.values(), item.id))
 
 
 def marks(count: int) -> str:

@@ -129,12 +129,12 @@ class Fold:
         self._savepoints = savepoints
         self._tables = schema.Writing(db)
         self._domain = domain
-        start = schema.checkpoint(self._tables)
+        self._evictions = schema.evictions(self._tables)
+        start = schema.checkpoint(self._tables, self._evictions)
         self._batch = Batch(checkpoint=start, failures=failures)
         self._mark: Mark = (start.generation, start.seq)
         self._at_us = start.at_us
         self._retained = start.retained
-        self._evictions = schema.evictions(self._tables)
         self._gated = False
         """Whether a record has evicted or readmitted a node, or opened a generation."""
         self._on_log: dict[str, Mark] = {}

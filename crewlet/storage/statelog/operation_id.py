@@ -78,5 +78,6 @@ def _spelled(at: datetime, bits: int, step: str) -> str:
     prefix = lowest_since((at - _1970) // timedelta(microseconds=1))
     tail = f"{0b10 << 62 | bits & (2**62 - 1):016x}"
     op_id = f"{prefix}-7{bits >> 62:03x}-{tail[:4]}-{tail[4:]}" + (f".{step}" if step else "")
-    parse(op_id)
+    if step:
+        parse(op_id)
     return op_id

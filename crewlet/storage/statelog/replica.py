@@ -114,10 +114,11 @@ class Replica:
 
         `fresh` promises that `op_id` was never sent before, which spares a rejected write its void
         record."""
-        if op_id is None:
-            op_id, fresh = operation_id.new_op_id(self._clock.now(), self._random), True
         try:
-            operation_id.parse(op_id)
+            if op_id is None:
+                op_id, fresh = operation_id.new_op_id(self._clock.now(), self._random), True
+            else:
+                operation_id.parse(op_id)
             op = decisions.operation(command, args, by, op_id)
         except ValueError as error:
             raise BadParams(str(error)) from None

@@ -189,13 +189,14 @@ def head(tables: Tables) -> tuple[int, int, int]:
     return tables.all("SELECT generation, seq, retained FROM log_checkpoint")[0]
 
 
-def checkpoint(tables: Tables) -> Checkpoint:
+def checkpoint(tables: Tables, known: Sequence[tuple[Mark, str, bool]] | None = None) -> Checkpoint:
+    """`known` are the `evictions`, if the caller has read them."""
     [(stream, identity, generation, seq, at_us, retained, wrong_stream, start)] = tables.all(
         "SELECT stream, identity, generation, seq, at_us, retained, wrong_stream,"
         " (SELECT max(start) FROM log_generations WHERE generation = c.generation)"
         " FROM log_checkpoint AS c"
     )
-    latest = {node: evicted for _, node, evicted in evictions(tables)}
+    latest = {node: evicted for _, node, evicted in (evictions(tables) if known is None else known)}
     first = None
     if retained:
         first = tables.one("SELECT generation, seq, reason FROM log_retained ORDER BY 1, 2 LIMIT 1")

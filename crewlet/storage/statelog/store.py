@@ -126,6 +126,9 @@ class Store:
 
     def read_now(self, job: Callable[[Reading], T]) -> T:
         """Run a job in one read transaction on the event loop."""
+        if self.is_open and self._writer_job is None and self._db and not self._db.in_transaction:
+            # A commit empties the cache of every other connection.
+            return _in_transaction(Reading(self._db), job)
         if self._on_loop is None:
             self._check_open()
             self._on_loop = Reading(self._connect_reader())

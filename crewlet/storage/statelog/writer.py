@@ -75,7 +75,7 @@ class _Call:
         self.fresh = fresh
         self.unsure: set[str] = set()
         self.confirmed = False
-        self.used_up = False
+        self.caught_up = self.used_up = False
         self.own_voids: list[Outcome] = []
 
     @property
@@ -166,13 +166,14 @@ class Writer:
     async def _confirm(self, call: _Call) -> Written | None:
         """Bring the copy to the log's end before a decision to append nothing is believed.
 
-        If an earlier attempt may be on its way, a void record also keeps it from taking effect."""
-        if call.fresh and not call.unsure:
+        If another attempt may be on its way, a void record then keeps it from taking effect. That
+        uses up the operation id, so it must not rest on rows that lag."""
+        if not call.caught_up:
             end = await self._appender.barrier()
             if isinstance(end, Refuse):
                 self._refuse(end if end.code in TWINS else Refuse("behind", end.detail))
             await self._wait_for(end[1])
-            call.confirmed = True
+            call.caught_up, call.confirmed = True, call.fresh and not call.unsure
             return None
         void = self._read(lambda t: decisions.void(t, self._domain, self._node_id, call.op))
         written = await self._append(call, void)

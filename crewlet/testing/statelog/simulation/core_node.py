@@ -129,13 +129,13 @@ class CoreNode(Machine):
             raise
 
     async def _contend(self, op: Operation, unsure: set[str], *, fresh: bool) -> Written:
-        confirmed = used_up = False
+        confirmed = caught_up = voided = used_up = False
         for _ in range(DECISIONS):
             self._check_fit()
             decision = self.applier.copy.decide(self.name, op)
             if isinstance(decision, Written):
                 return decision
-            used_up = used_up or (not confirmed and op.id in self.applier.copy.ledger)
+            used_up = used_up or (not voided and op.id in self.applier.copy.ledger)
             if used_up and isinstance(decision, Proposal):
                 decision = decisions.used_up(decision, self.applier.copy.position.stream)
             age_us = operation_id.age(op.id, self.clock.now()).total_seconds() * 1e6
@@ -145,12 +145,12 @@ class CoreNode(Machine):
                 outcome = await self._append(decision, unsure)
             elif confirmed:
                 return decisions.answer_unchanged(decision, op)
-            elif fresh and not unsure:
+            elif not caught_up:
                 end = await self._barrier()
                 if isinstance(end, Refuse):
                     break
                 await self._wait_for(end[1])
-                confirmed = True
+                caught_up, confirmed = True, fresh and not unsure
                 continue
             else:
                 outcome = await self._append(self._void(op), unsure)
@@ -160,7 +160,7 @@ class CoreNode(Machine):
                 return outcome
             if outcome is not None and outcome.entry and outcome.entry.verdict == "void":
                 unsure.clear()
-                confirmed = True
+                confirmed = voided = True
             elif outcome is not None and (known := self._settle(op, outcome)):
                 return known
         raise WriteRefused("behind")
