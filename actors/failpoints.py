@@ -55,6 +55,8 @@ NAMES: Final = (
     "migration_after_durable",
     "migration_before_format",
     "memory_after_copy",
+    "memory_after_episode",
+    "memory_after_request",
 )
 
 NOT_YET: Final = {

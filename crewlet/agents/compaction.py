@@ -6,7 +6,7 @@ the last rounds. The cut lies between two rounds, so a call stays with its resul
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -20,7 +20,11 @@ from crewlet.agents.log_state import calls_of, images_of, without_images
 from crewlet.agents.models.messages import BYTES_PER_TOKEN, size_of
 from crewlet.agents.models.reply import Json, ModelError, ModelReply
 from crewlet.agents.prompt import fenced
+from crewlet.agents.services import agents_of
 from crewlet.agents.situation import NOTES, latest_by_topic
+from crewlet.events import Event, Trace
+from crewlet.events.bodies import CompactionCompleted, CompactionRequested
+from crewlet.events.event_type import Body
 from crewlet.turns.contract.turn import Turn
 from crewlet.wording import counted
 
@@ -204,24 +208,42 @@ class Compactor:
         saved = sum(map(size_of, short)) - sum(map(size_of, pinned))
         if is_enough or saved < WORTH_A_SUMMARY * context:
             if short != old:
-                await self._log.replace(cut, short)
+                await self._replace(cut, short, self._requested(), summarised=False)
             return None
+        before = self._requested()
         summary = await self._summary(old, int(context / 2))
         if isinstance(summary, ModelError):
             return summary
         text = "\n\n".join(filter(None, [summary, self._log.writes_text()]))
         mark = Mark(kind="summary", progress=progress)
-        await self._log.replace(cut, [user_message(text, mark), *pinned])
+        await self._replace(cut, [user_message(text, mark), *pinned], before, summarised=True)
         return None
+
+    def _requested(self) -> int:
+        """Publish that a compaction starts, and return the request's tokens."""
+        self._publish(CompactionRequested, tokens_before=(tokens := self._tokens()))
+        return tokens
+
+    async def _replace(self, cut: int, new: Sequence[Json], before: int, summarised: bool) -> None:
+        await self._log.replace(cut, new)
+        sizes = {"tokens_before": before, "tokens_after": self._tokens()}
+        self._publish(CompactionCompleted, **sizes, summarised=summarised)
+
+    def _tokens(self) -> int:
+        return int(self._size() / self._bytes_per_token)
+
+    def _publish(self, kind: Callable[..., Body], **fields: object) -> None:
+        turn = self._turn
+        if (agents := agents_of(turn)) is not None:
+            body = kind(agent_role=turn.seat.handle, turn_id=turn.turn_id, **fields)
+            now, trace = agents.clock.now(), Trace.joined(turn.traceparent)
+            agents.queue.record_soon(Event.new(body.TYPE, at=now, trace=trace, body=body))
 
     async def _summary(self, messages: Sequence[Json], max_bytes: int) -> str | ModelError:
         """If the model fails for this text alone, the turn goes on without a summary."""
-        request = [
-            {"role": "system", "content": SUMMARISE},
-            {"role": "user", "content": fenced(transcript(messages, max_bytes))},
-        ]
         async with self._turn.phase("compact", auxiliary=True):
-            found = await self._chain.complete(self._turn, request)
+            cheap = await self._by_auxiliary_model(messages, max_bytes)
+            found = cheap or await self._chain.complete(self._turn, _request(messages, max_bytes))
         if not isinstance(found, ModelError):
             text = _clipped(found.text, max_bytes // 5)
             return f"{SUMMARY}\n{text}" if text else NO_SUMMARY
@@ -229,6 +251,30 @@ class Compactor:
             return found
         log.warning("summary_failed", turn=self._turn.turn_id, reason=found.reason)
         return NO_SUMMARY
+
+    async def _by_auxiliary_model(
+        self, messages: Sequence[Json], max_bytes: int
+    ) -> ModelReply | None:
+        """None if the seat has no such model or it fails: the seat's own one then summarises."""
+        from crewlet.agents.models import ModelChain
+
+        if (agents := agents_of(self._turn)) is None:
+            return None
+        company = agents.company()
+        if (name := company.auxiliary_models.get(self._turn.seat.handle)) is None:
+            return None
+        chain = ModelChain([company.models[name]])
+        async with chain.connected():
+            max_bytes = min(max_bytes, chain.context_tokens * BYTES_PER_TOKEN // 2)
+            found = await chain.complete(self._turn, _request(messages, max_bytes))
+        return found if isinstance(found, ModelReply) and found.text else None
+
+
+def _request(messages: Sequence[Json], max_bytes: int) -> list[Json]:
+    return [
+        {"role": "system", "content": SUMMARISE},
+        {"role": "user", "content": fenced(transcript(messages, max_bytes))},
+    ]
 
 
 def cut_before(messages: Sequence[Json], kept: int) -> int:

@@ -16,6 +16,7 @@ from crewlet.events import types
 from crewlet.inbound.acts import act_in
 from crewlet.inbound.quotes import own_words
 from crewlet.sources import Notification
+from crewlet.sources.native import BY_MACHINE
 from crewlet.sources.registry import accounts
 from crewlet.turns.contract.turn import TurnEvent
 
@@ -36,9 +37,11 @@ class Words(Struct, frozen=True):
 
 def words_in(event: TurnEvent, company: Company) -> Words | None:
     """Return the words of a new message of a person; None for any other event."""
+    if event.metadata.get(BY_MACHINE):
+        return None
     if event.type == types.TASK_ASSIGNED:
         # The tasks of schedules and the reports of dead letters have a subject.
-        if event.subject or event.metadata.get("by_machine"):
+        if event.subject:
             return None
         return Words(event.sender or "operator", own_words(event.body))
     if event.type != types.EXTERNAL_NOTIFICATION:

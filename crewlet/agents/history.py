@@ -25,7 +25,8 @@ HAS_RESULTS: Final = "I have these results."
 
 class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """`kind` says who wrote a user message: an operator (`note`), the loop (`hint`), or a model
-    (`summary`). `answer` is set on the tool result with which the turn ends.
+    (`summary`). `answer` is set on the tool result with which the turn ends, `failed` on that
+    of a call that failed.
 
     A hint with a `topic` tells the situation as of `at`. Released nodes ignore new fields, but fail
     on a new `kind`.
@@ -36,6 +37,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     answer: str | None = None
     topic: str = ""
     at: datetime | None = None
+    failed: bool = False
 
 
 def marked(message: Json, mark: Mark) -> Json:

@@ -267,9 +267,13 @@ def calls_of(message: Message) -> list[Call]:
     return calls
 
 
-def tool_message(call: Call, text: str, images: Sequence[Image] = ()) -> Message:
+def tool_message(
+    call: Call, text: str, images: Sequence[Image] = (), *, failed: bool = False
+) -> Message:
     message = {"role": "tool", "tool_call_id": call.id, "content": text}
-    return {**message, MARK: {"images": to_builtins(list(images))}} if images else message
+    marks = {"images": to_builtins(list(images)), "failed": failed}
+    stated = {name: value for name, value in marks.items() if value}
+    return {**message, MARK: stated} if stated else message
 
 
 def images_of(message: Message) -> list[dict[str, str]]:

@@ -32,6 +32,7 @@ from crewlet.agents.models.markup import is_call_markup
 from crewlet.agents.models.reply import Json, ModelError, ModelReply, decoded
 from crewlet.agents.session import AgentSession
 from crewlet.agents.situation import news
+from crewlet.events.bodies import Guard
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.turn import (
     Abandon,
@@ -101,8 +102,10 @@ class ModelLoop:
         """Get the next answer into the log. Returns an outcome if the turn ends instead."""
         self._turn.checkpoint()
         limits = self._settings.limits
-        if reason := limits.reached(self._progress) or self._calls.stuck:
-            return await self._give_up(reason, at_limit=True)
+        if reason := limits.reached(self._progress):
+            return await self._give_up(reason, "max_iter")
+        if reason := self._calls.stuck:
+            return await self._give_up(reason, "stall")
         for message in list(self._messages_to_add()):
             await self._log.append(message, with_next=True)
         await self._log.flush()
@@ -209,7 +212,7 @@ class ModelLoop:
             text = text_of(message) if message["role"] == "assistant" else ""
             if text and not is_call_markup(text):
                 return await self._finish(text)
-        return await self._give_up("the model said nothing", at_limit=False)
+        return await self._give_up("the model said nothing")
 
     async def _reply(self, done: Done) -> Outcome | None:
         """End the turn if the answer has replies or questions, and nothing speaks against it."""
@@ -247,10 +250,11 @@ class ModelLoop:
         await self._log.end(text)
         return Ack(text or None)
 
-    async def _give_up(self, reason: str, *, at_limit: bool) -> Outcome:
+    async def _give_up(self, reason: str, guard: Guard | None = None) -> Outcome:
         """End without a reply. That is no failure if a question went out: its answer will come."""
         if self._calls.asked:
             return await self._finish("\n".join(self._calls.asked.values()))
+        state_of(self._turn).guard = guard
         if self._progress.was_cut:
             reason += "; its answer was cut off at the length limit"
         if (phase := state_of(self._turn).current_phase()) is not None:
@@ -259,7 +263,7 @@ class ModelLoop:
             await self._log.end(None)
             return Abandon(reason)
         await self._allow_retry()
-        return Nak(reason, retry=self._settings.retry_at_limit or not at_limit)
+        return Nak(reason, retry=self._settings.retry_at_limit or guard is None)
 
     async def _allow_retry(self) -> None:
         """Let a retry or a replay go on from the logged rounds, with its limits renewed."""

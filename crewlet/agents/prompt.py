@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo
 
 from crewlet.events import types
 from crewlet.events.bodies import RunEnded
-from crewlet.sources.native import FROM_OUTSIDER, POSITION
+from crewlet.sources.native import BY_MACHINE, FROM_OUTSIDER, POSITION
 from crewlet.turns.contract.turn import Note, SeatView, Turn, TurnEvent, UnitView
 from crewlet.wording import counted
 
@@ -73,7 +73,7 @@ RUN_TITLES: Final = {
 
 _NOTIFICATION_FIELDS: Final = frozenset(
     {"verdict", "partition_key", "conversation_identity", "lead", "occurrence"}
-    | {POSITION, FROM_OUTSIDER}
+    | {POSITION, FROM_OUTSIDER, BY_MACHINE}
 )
 _INBOX_FIELDS: Final = frozenset({"handle", "recipient", "asked_in", "timeout_s"})
 _NODE_FIELDS: Final = {

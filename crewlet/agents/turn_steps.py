@@ -22,7 +22,7 @@ PAGE_STEPS: Final = 500
 class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One step of a turn. A `call` has its arguments as `text`, and its `result` the same `call`.
 
-    `status` is known for the result of a writing call. Steps of one row share its `position`."""
+    `status` is known if the call writes or has failed. Steps of one row share its `position`."""
 
     position: int
     kind: Literal["input", "note", "text", "call", "result", "answer"]
@@ -116,6 +116,8 @@ class _Calls:
                 }
                 yield from self._open.values()
             case "tool" if (call := self._open.pop(message["tool_call_id"], None)) is not None:
+                if mark_of(message).failed:
+                    self._statuses.setdefault(call.call, "failed")
                 yield self._result(position, call, str(message["content"]))
             case "user" if mark_of(message).kind == "note":
                 yield Step(position=position, kind="note", text=str(message["content"]))

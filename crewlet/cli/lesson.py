@@ -7,7 +7,7 @@ from typing import Final
 import click
 
 from crewlet.cli.remote_command import DONE, Args, RemoteCommand, given_only, group, handle
-from crewlet.cli.table import Column, Row
+from crewlet.cli.table import Column, Row, columns_of
 
 _STATES: Final = ("active", "proposed", "rejected", "removed", "all")
 
@@ -116,6 +116,17 @@ LESSONS: Final = (
         params=(_id(),),
         columns=DONE,
         examples="lesson rm dev/crash-label",
+    ),
+    RemoteCommand(
+        words="lesson stats",
+        about="Count turns, corrections and costs by week.",
+        more="Only seats with the key `learning` are counted.",
+        params=(_seat(),),
+        columns=columns_of(
+            "seat week turns corrections failed_calls usd_per_turn reflections reflection_usd"
+        ),
+        prepared=given_only,
+        examples="lesson stats\nlesson stats --seat dev",
     ),
 )
 

@@ -179,6 +179,13 @@ ACTS: Final = (
         columns=DONE,
         examples="seat resume dev",
     ),
+    RemoteCommand(
+        words="seat episodes",
+        about="List what the last turns of a seat with `learning` did.",
+        params=(handle(),),
+        columns=columns_of("at turn_id outcome signals input", free="input"),
+        examples="seat episodes dev\nseat episodes dev -o json",
+    ),
     _MemoryCommand(
         words="seat memory",
         about="List a seat's notes, or forget one.",

@@ -33,6 +33,11 @@ def is_admin(caller: Caller) -> bool:
     return is_local(caller) or caller.role == "admin"
 
 
+def speaks_as_person(caller: Caller, *, iam: bool) -> bool:
+    """An assistant does not, nor with `iam: true` a machine's token."""
+    return caller.transport != "mcp" and (not iam or is_local(caller) or bool(caller.person))
+
+
 class Person(Struct, frozen=True, kw_only=True):
     """A token or a session is valid only while the `id` and the `epoch` that it has are current.
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, TypeVar
 
 from actors.consumer.seat import CONTROL, INBOX, REFLECT, SeatSpec
@@ -18,6 +19,7 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue.decode import event_of, read, read_alone
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events import Event
+from crewlet.features.feature import Reflector
 from crewlet.node.current_company import CurrentCompany
 from crewlet.node.pauses import Pauses
 from crewlet.turns.pending import SeatHandler
@@ -45,6 +47,7 @@ class SeatFactory:
         broker: CompanyBroker,
         pauses: Pauses,
         reflect: Reflect | None,
+        reflectors: Sequence[Reflector] = (),
     ) -> None:
         self._current = current
         self._services = services
@@ -52,6 +55,7 @@ class SeatFactory:
         self._broker = broker
         self._pauses = pauses
         self._reflect = reflect
+        self._reflectors = reflectors
 
     async def prepare(self, handle: str) -> SeatSpec:
         """Create the seat's mailboxes and return its spec with the initial holds.
@@ -123,7 +127,7 @@ class SeatFactory:
 
     def reflect(self, handle: str) -> ConsumerSpec:
         box, counted = topics.reflect_of(handle), self._reflect is not None
-        return ConsumerSpec(box, read_alone, self._reflected, counted=counted)
+        return ConsumerSpec(box, read_alone, partial(self._reflected, handle), counted=counted)
 
     def _handler_of(self, handle: str) -> SeatHandler:
         handler = self._current.handlers.get(handle)
@@ -131,7 +135,10 @@ class SeatFactory:
             raise NodeRefused(f"there is no seat {handle!r} any more")
         return handler
 
-    async def _reflected(self, partition: Partition) -> Outcome:
+    async def _reflected(self, handle: str, partition: Partition) -> Outcome:
+        for reflector in self._reflectors:
+            if reflector.reads(handle):
+                await reflector.reflect(handle, event_of(partition.letters[0]))
         if self._reflect is not None:
             await self._reflect(event_of(partition.letters[0]))
         return Ack()

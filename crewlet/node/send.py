@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec import UNSET
+
 from crewlet import topics
 from crewlet.broker.queue import Published
 from crewlet.broker.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
@@ -17,7 +19,14 @@ CHAT: Final = "chat:"
 
 
 async def send_task(
-    core: NodeCore, handle: str, text: str, *, sender: str, within_s: float, conversation: str = ""
+    core: NodeCore,
+    handle: str,
+    text: str,
+    *,
+    sender: str,
+    within_s: float,
+    conversation: str = "",
+    by_machine: bool = False,
 ) -> Published:
     """Return once the task is stored. `Node.send` lists the errors.
 
@@ -36,6 +45,6 @@ async def send_task(
         trace=Trace.below_current(),
         source=sender,
         payload={"recipient_handle": handle, **place},
-        body=TaskAssigned(handle=handle, text=text, sender=sender),
+        body=TaskAssigned(handle=handle, text=text, sender=sender, by_machine=by_machine or UNSET),
     )
     return await core.queue.publish(topics.inbox(handle), event, within_s=within_s)

@@ -26,6 +26,9 @@ OUTSIDERS_SEAT: Final = "outsiders_seat"
 FROM_OUTSIDER: Final = "from_outsider"
 """In an event's metadata: its own recipient is that seat."""
 
+BY_MACHINE: Final = "by_machine"
+"""In an event's metadata: an assistant or a guest wrote it, so it teaches a seat nothing."""
+
 FOLLOWED: Final = "followed"
 UNBLOCKED: Final = "unblocked"
 UNCLAIMED: Final = "unclaimed"

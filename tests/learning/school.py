@@ -118,6 +118,7 @@ def attend(test, company=REVIEWED, before=None):
         return TOOLS
 
     async def call(_, turn, name, arguments):
+        await asyncio.sleep(arguments.get("takes_s", 0))
         return ToolResult(arguments.get("result", "ok"), failed=bool(arguments.get("fail")))
 
     async def main():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from datetime import datetime
 from typing import Final
 
@@ -111,7 +111,7 @@ async def turns_page(
 
 async def turns_back(
     transcripts: Transcripts, handle: str, conversation: str
-) -> AsyncIterator[Span]:
+) -> AsyncGenerator[Span, None]:
     """The turns of a log, the latest first. Each is read only when it is asked for."""
     reader: Transcript | LogStore = await transcripts.reader(handle, conversation)
     if isinstance(reader, Transcript):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Literal, TypeAlias
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from crewlet.events.envelope import Event
 from crewlet.events.event_type import Body, event_type, joined, outcome_in, text_of
@@ -23,12 +23,13 @@ def _task(event: Event, seat: str) -> str:
 
 @event_type("task_assigned", "task", _task, in_feed=False)
 class TaskAssigned(Body, frozen=True, kw_only=True):
-    """A task sent directly to a seat's inbox."""
+    """A task sent directly to a seat's inbox. `by_machine`: its text is not a person's."""
 
     handle: str
     text: str
     sender: str = ""
     subject: str = ""
+    by_machine: bool | UnsetType = UNSET
 
 
 class ScheduledTask(Struct, frozen=True, kw_only=True):

@@ -11,7 +11,9 @@ from crewlet.events.envelope import Event
 from crewlet.events.event_type import Body, event_type, text_of
 from crewlet.events.phases import Spend
 
-Guard: TypeAlias = Literal["abandoned", "panic", "scheduled_timeout"]
+Guard: TypeAlias = Literal[
+    "abandoned", "panic", "scheduled_timeout", "stall", "max_iter", "depth_cap"
+]
 
 Basis: TypeAlias = Literal["trigger", "asked_by", "resume", "sole_write"]
 """How a turn's work item was chosen. trigger: from the conversation of the turn's trigger.
@@ -100,10 +102,17 @@ def end_in_words(handle: str, outcome: str, reason: str) -> str:
 
 @event_type("turn_completed", "learning", "{who} got a finished turn to reflect on", in_feed=False)
 class TurnCompleted(Body, frozen=True, kw_only=True):
-    """A finished turn, sent to the seat's reflect mailbox. `turn` is what its handler received."""
+    """A finished turn, sent to the seat's reflect mailbox. `turn` is what its handler received.
+
+    `outcome` is `ack`, `abandon`, or `nak` if a `guard` ended the turn for good. `tools` are the
+    names of those that it was offered."""
 
     turn: Struct
     answer: str | None
+    outcome: str = "ack"
+    guard: str = ""
+    tools: tuple[str, ...] = ()
+    spend: Spend = Spend()
 
 
 @event_type("agent_turn_steered", "system")
@@ -172,7 +181,9 @@ class TurnGuardBreach(_OfTurn, frozen=True, kw_only=True):
 
     `abandoned`: the handler gave it up for good. `panic`: the engine's code around the handler
     failed, and the turn is given up too. `scheduled_timeout`: a scheduled turn exceeded its time
-    limit; its messages are retried as usual.
+    limit; its messages are retried as usual. `stall`: a model's call failed three times in the same
+    way. `max_iter`: a model used all its rounds, tokens or money. `depth_cap`: a question to a
+    colleague was refused at the delegation limit, and the turn went on.
     """
 
     triggers: tuple[str, ...]

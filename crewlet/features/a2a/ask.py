@@ -14,7 +14,9 @@ from actors.ports import NoMailbox
 from crewlet import topics
 from crewlet.company import Company, Seat
 from crewlet.errors import AskRefused
-from crewlet.events.ids import work_key
+from crewlet.events import Event
+from crewlet.events.bodies import TurnGuardBreach
+from crewlet.events.ids import derived_id, work_key
 from crewlet.features.a2a import events as wakes
 from crewlet.features.a2a.channel import Channel, Withdrawn, channel_id
 from crewlet.features.a2a.closing import ChannelCloser
@@ -60,6 +62,8 @@ class AskService:
         """Ask a question and return its channel id. See `crewlet.turns.context.Asks`."""
         brief = brief.encode("utf-8", "replace").decode()
         if why := refusal(self._company(), asker, handle, brief):
+            if asker.depth >= MAX_DEPTH:
+                self._record_depth_cap(asker, why)
             raise AskRefused(why)
         wanted = Channel(
             id=await self._channel_id(asker, handle, ordinal),
@@ -102,6 +106,21 @@ class AskService:
             return ()
         near = reachable(self._company(), asker.handle)
         return [SeatView(handle=s.handle, name=s.name, unit=s.unit, goal=s.goal) for s in near]
+
+    def _record_depth_cap(self, asker: AskOrigin, reason: str) -> None:
+        seat = self._company().seat(asker.handle)
+        body = TurnGuardBreach(
+            turn_id=asker.turn_id,
+            agent_id="" if seat is None else seat.agent_id,
+            agent_role=asker.handle,
+            triggers=asker.triggers,
+            guard="depth_cap",
+            reason=reason,
+            conversation_key=asker.conversation,
+        )
+        id, trace = derived_id(asker.turn_id, body.guard), asker.trace.child()
+        event = Event.new(body.TYPE, id=id, at=self._clock.now(), trace=trace, body=body)
+        self._queue.record_soon(event)
 
     async def _channel_id(self, asker: AskOrigin, handle: str, ordinal: int) -> str:
         """The id of the channel that an earlier run of this work opened, or else a new one.

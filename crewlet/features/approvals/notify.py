@@ -70,6 +70,13 @@ class Notifier:
             errors += await self._notify(company, payload)
         return errors
 
+    async def report(self, kind: str, handle: str, text: str) -> list[str]:
+        """Give `notify` a text for the seat's approvers. Return the errors of its ways."""
+        company = self._company()
+        people = filter(None, map(company.seat, company.approvers_of(handle)))
+        payload = {"kind": kind, "handle": handle, "to": list(map(_person, people)), "text": text}
+        return await self._notify(company, payload)
+
     async def _notify(self, company: Company, payload: dict[str, Any]) -> list[str]:
         errors = []
         if company.approvals.notify:

@@ -19,7 +19,7 @@ from crewlet.features.feature import Host
 from crewlet.turns.context import NodeTurnContext, asker_of
 from crewlet.turns.contract.turn import Conversation, SeatView, Turn, state_of
 
-TIMEOUT_S: Final = 120.0
+TIMEOUT_S: Final = 90.0
 KEPT_FOR_WORK: Final = 0.1
 """No request is made if a budget has less than this share left."""
 
@@ -98,6 +98,9 @@ class Auxiliary:
         except (SeatBlocked, TimeoutError) as error:
             found = ModelError("outage", str(error) or f"no answer within {TIMEOUT_S:.0f} s")
         cost_usd = 0.0 if (spend := state_of(turn).spend()) is None else spend.cost_usd
+        if not isinstance(found, ModelError) and found.finish_reason == "length":
+            cut = f"the answer was cut off at {limit} tokens; set `max_completion_tokens`"
+            found = ModelError("rejected", cut)
         if isinstance(found, ModelError):
             log.warning("auxiliary_model_failed", seat=handle, purpose=purpose, why=found.reason)
             return Answer(skipped="model", reason=found.reason, cost_usd=cost_usd)

@@ -4,23 +4,30 @@ from __future__ import annotations
 
 from functools import partial
 
+from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host, Parts
-from crewlet.features.learning import verbs
+from crewlet.features.learning import stats, verbs
 from crewlet.features.learning.auxiliary import Auxiliary
+from crewlet.features.learning.episodes import Episodes
 from crewlet.features.learning.in_turn import TurnLessons
 from crewlet.features.learning.lessons import Lessons
 from crewlet.features.learning.notes import erase_memory
 from crewlet.features.learning.opening import Opening
+from crewlet.features.learning.reflection import Reflection
+from crewlet.features.learning.reminder import reminding
 from crewlet.turns.hooks import TurnHooks
 
 
 async def setup(host: Host) -> Parts:
     lessons, opening, auxiliary = Lessons(host), Opening(host), Auxiliary(host)
-    in_turn, subject = TurnLessons(host, lessons), verbs.Subject(host, lessons)
+    in_turn, episodes = TurnLessons(host, lessons), Episodes(host)
+    subject = verbs.Subject(host, lessons)
     opening.parts.append(in_turn.part)
     return Parts(
-        verbs=verbs.VERBS.bound(subject),
-        tools=(in_turn,),
+        verbs=verbs.VERBS.bound(subject) | stats.VERBS.bound(host),
+        tools=(in_turn, episodes),
+        reflectors=(Reflection(host, lessons, episodes, auxiliary),),
+        running=(partial(reminding, host, lessons, host.use(Notifier)),),
         briefing=(opening.text,),
         hooks=TurnHooks(prepare=(in_turn.learn_from_people,)),
         todo=(partial(verbs.waiting, subject),),

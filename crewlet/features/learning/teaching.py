@@ -39,6 +39,12 @@ def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
                 yield Teaching(text, words.by, event.id)
 
 
+def without_teachings(text: str) -> str:
+    """Return the text without those lines, and nothing if only mentions are left."""
+    rest = _LINE.sub("", text).strip()
+    return rest if re.sub(_MENTION, "", rest).strip() else ""
+
+
 def _is_for(handle: str, mentions: str, event: TurnEvent, company: Company) -> bool:
     """A seat that only follows the conversation is not taught, nor by a line for a colleague."""
     names = set(re.findall(r"[\w-]+(?:\.[\w-]+)*", mentions.casefold()))

@@ -12,6 +12,7 @@ from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.features.feature import Host
 from crewlet.features.learning.lesson import (
+    DRAFT,
     MAX_DRAFT,
     MAX_TEXT,
     Lesson,
@@ -27,6 +28,7 @@ from crewlet.features.learning.lesson import (
 from crewlet.features.learning.lessons import Change, Lessons
 from crewlet.features.learning.notes import MemoryNote
 from crewlet.features.operation import ACT, SHOWN, Done, OfSeat, Rows, Verbs, agent_of, the_handle
+from crewlet.features.people import is_admin, speaks_as_person
 from crewlet.features.todo import Todo
 
 
@@ -43,11 +45,13 @@ _READ: Final[Mapping[str, Any]] = {"people_only": lambda company: False}
 
 
 class ListLessons(Struct, frozen=True, forbid_unknown_fields=True):
-    """Without `state`, the active and the proposed ones. `turn` lists all that a turn wrote."""
+    """Without `state`, the active and the proposed ones. `turn` lists the versions that a turn
+    wrote, and `key` those of one lesson."""
 
     seat: str = ""
     state: Literal["", "active", "proposed", "rejected", "removed", "all"] = ""
     turn: str = ""
+    key: str = ""
 
 
 class OneLesson(Struct, frozen=True, forbid_unknown_fields=True):
@@ -127,6 +131,10 @@ def row_of(lesson: Lesson, one: Version) -> LessonRow:
     return LessonRow(**own, replaces=replaces, seen=lesson.seen)
 
 
+def _all(lesson: Lesson) -> Iterator[Version]:
+    return filter(None, (lesson.proposal, *reversed(lesson.versions)))
+
+
 def _current(lesson: Lesson) -> Iterator[Version]:
     yield from filter(None, (lesson.proposal, lesson.active))
     last = lesson.versions[-1] if lesson.versions else None
@@ -143,12 +151,14 @@ async def _of_seats(subject: Subject, seat: str) -> list[Lesson]:
 
 @VERBS.add("lesson.ls", ListLessons, route="GET /lessons", about="Lessons", row=LessonRow, **_READ)
 async def ls(subject: Subject, args: ListLessons, caller: Caller) -> Rows:
-    states = (args.state,) if args.state or args.turn else ("active", "proposed")
+    history = bool(args.turn or args.key)
+    wanted = args.state or ("all" if history else "")
     for lesson in await _of_seats(subject, args.seat):
-        versions = filter(None, (lesson.proposal, *lesson.versions))
-        chosen = (v for v in versions if v.turn_id == args.turn) if args.turn else _current(lesson)
-        for row in (row_of(lesson, one) for one in chosen):
-            if row.state in states or states[0] in ("", "all"):
+        for one in _all(lesson) if history else _current(lesson):
+            row = row_of(lesson, one)
+            is_chosen = args.turn in ("", row.turn_id) and args.key in ("", row.key)
+            is_open = row.state in ("active", "proposed")
+            if is_chosen and (wanted in ("all", row.state) if wanted else is_open):
                 yield row
 
 
@@ -162,9 +172,8 @@ async def ls(subject: Subject, args: ListLessons, caller: Caller) -> Rows:
 )
 async def show(subject: Subject, args: OneLesson, caller: Caller) -> Rows:
     lesson = await _find(subject, f"{args.handle}/{args.key}")
-    versions = filter(None, (lesson.proposal, *reversed(lesson.versions)))
     own = structs.asdict(row_of(lesson, next(_current(lesson))))
-    yield LessonDetail(**own, versions=tuple(row_of(lesson, one) for one in versions))
+    yield LessonDetail(**own, versions=tuple(row_of(lesson, one) for one in _all(lesson)))
 
 
 async def _find(subject: Subject, id: str) -> Lesson:
@@ -180,7 +189,10 @@ async def _find(subject: Subject, id: str) -> Lesson:
 
 
 def _may_teach(company: Company, handle: str, caller: Caller) -> bool:
-    return not caller.is_person or caller.user in company.approvers_of(handle)
+    if not speaks_as_person(caller, iam=company.iam):
+        return False
+    is_free = is_admin(caller) if company.iam else not caller.is_person
+    return is_free or (caller.is_person and caller.user in company.approvers_of(handle))
 
 
 def _teacher(host: Host, handle: str, caller: Caller) -> str:
@@ -190,7 +202,7 @@ def _teacher(host: Host, handle: str, caller: Caller) -> str:
     if not _may_teach(company, handle, caller):
         who = " or ".join(company.approvers_of(handle)) or "an operator"
         raise Refused("forbidden", f"only {who} may change the lessons of {handle}")
-    return caller.user
+    return caller.person or caller.user
 
 
 async def _changed(subject: Subject, handle: str, key: str, change: Change, by: str) -> Done:
@@ -269,7 +281,7 @@ async def _remove(subject: Subject, handle: str, key: str, by: str) -> Done:
 async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
     if sum(map(bool, structs.astuple(args))) != 1:
         raise Refused("bad_args", "give exactly one of ID, --turn and --conversation", exit=2)
-    host, by, now = subject.host, caller.user, subject.host.clock.now()
+    host, by, now = subject.host, caller.person or caller.user, subject.host.clock.now()
 
     def is_chosen(one: Version) -> bool:
         return one.turn_id == args.turn if args.turn else one.conversation == args.conversation
@@ -287,6 +299,17 @@ async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
         yield await _changed(subject, row.handle, row.key, undone, by)
 
 
+def _question(row: Lesson, one: Version) -> str:
+    """All that a person must know to accept a proposal, but for the text of a draft."""
+    if one.draft:
+        return f"A draft of the skill {row.key.removeprefix(DRAFT)}"
+    if one.removes:
+        return f"Forget: {one.text}"
+    remarks = [f"only for {part}" for part in one.scope if part]
+    remarks += [f"replaces: {row.active.text}"] if row.active else []
+    return f"{one.text} ({'; '.join(remarks)})" if remarks else one.text
+
+
 async def waiting(subject: Subject) -> list[Todo]:
     """The open proposals, as rows of the inbox."""
     company = subject.host.company()
@@ -297,7 +320,7 @@ async def waiting(subject: Subject) -> list[Todo]:
             handle=row.handle,
             conversation=one.conversation,
             since=one.at,
-            text=f"Forget: {one.text}" if one.removes else one.text,
+            text=_question(row, one),
             turn_id=one.turn_id,
             people=company.approvers_of(row.handle),
             version=one.version,
@@ -312,9 +335,7 @@ class ForgetNote(Struct, frozen=True, forbid_unknown_fields=True):
     key: str
 
 
-@VERBS.add(
-    "seat.memory", OfSeat, route="GET /seats/{handle}/memory", about="A seat's notes", **_READ
-)
+@VERBS.add("seat.memory", OfSeat)
 async def notes(subject: Subject, args: OfSeat, caller: Caller) -> Rows:
     agent_of(subject.host.company(), args.handle)
     for row in await subject.lessons.of_seat(args.handle):
@@ -322,7 +343,7 @@ async def notes(subject: Subject, args: OfSeat, caller: Caller) -> Rows:
             yield MemoryNote(key=row.key, text=one.text, at=one.at, turn_id=one.turn_id)
 
 
-@VERBS.add("seat.forget", ForgetNote, target=the_handle, about="Delete a note", **_ACT)
+@VERBS.add("seat.forget", ForgetNote, target=the_handle, people_only=True)
 async def forget(subject: Subject, args: ForgetNote, caller: Caller) -> Rows:
     host, handle, key = subject.host, args.handle, args.key[:SHOWN]
     by = _teacher(host, handle, caller)

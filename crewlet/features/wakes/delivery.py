@@ -5,7 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from crewlet.company import Company
-from crewlet.sources.native import OUTSIDERS_SEAT, TRACKER, UNBLOCKED, UNCLAIMED, Change, Delivery
+from crewlet.sources.native import (
+    BY_MACHINE,
+    OUTSIDERS_SEAT,
+    TRACKER,
+    UNBLOCKED,
+    UNCLAIMED,
+    Change,
+    Delivery,
+)
 from crewlet.storage.statelog.domain import Wake
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import Position
@@ -40,9 +48,10 @@ def concerns_a_seat(source: str, delivery: Delivery, company: Company) -> bool:
 
 def _metadata(wake: Wake, by: Author) -> Mapping[str, str | tuple[str, ...]]:
     """Only a comment with `said` can answer a request for a person."""
+    metadata = {**wake.metadata, BY_MACHINE: "yes"} if by.guest or by.assistant else wake.metadata
     if by.guest or (by.assistant and by.seat):
-        return {name: value for name, value in wake.metadata.items() if name != "said"}
-    return {**wake.metadata, OUTSIDERS_SEAT: by.seat} if by.outsider else wake.metadata
+        return {name: value for name, value in metadata.items() if name != "said"}
+    return {**metadata, OUTSIDERS_SEAT: by.seat} if by.outsider else metadata
 
 
 def _without_author(to: Mapping[str, str], by: Author) -> Mapping[str, str]:

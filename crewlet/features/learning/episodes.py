@@ -1,0 +1,125 @@
+"""What a seat's last turns did, and the tool `recall`.
+
+An episode may hold a stranger's text, so the node never adds one to a prompt by itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from datetime import datetime
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.broker.coordination.store import MEMORY, Conflict, Entry
+from crewlet.events.bodies import Signal
+from crewlet.features.feature import Host
+from crewlet.features.learning.notes import digest
+from crewlet.storage.statelog.search import text as words
+from crewlet.turns.contract.tool import Tool, ToolResult
+from crewlet.turns.contract.turn import Turn
+
+MAX_EPISODES: Final = 200
+MAX_CHARS: Final = 500
+MAX_CALLS: Final = 30
+RECALLED: Final = 3
+
+_TOKENS: Final = "porter unicode61 remove_diacritics 0 categories 'L* N* M*'"
+
+RECALL: Final = Tool(
+    name="recall",
+    description=f"Search your last {MAX_EPISODES} turns, of all conversations, by words.",
+    parameters={
+        "type": "object",
+        "properties": {"query": {"type": "string"}},
+        "required": ["query"],
+    },
+    insiders=True,
+)
+
+
+class Episode(Struct, frozen=True, kw_only=True):
+    """`calls` are the last ones, each a tool's name with `ok` or `failed`."""
+
+    turn_id: str
+    at: datetime
+    conversation: str
+    outcome: str
+    input: str
+    answer: str
+    calls: tuple[str, ...]
+    signals: tuple[Signal, ...]
+    rounds: int
+    cost_usd: float
+
+
+def learns(host: Host, handle: str) -> bool:
+    company = host.company()
+    return handle in company.learning and handle in company.remembering
+
+
+class Episodes:
+    """A `ToolSource`. Its methods raise StoreUnavailable."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._store = host.store
+
+    async def add(self, handle: str, episode: Episode) -> bool:
+        """False if the turn has an episode already. Only one caller in the fleet gets True."""
+        key = f"{handle}.episodes.{digest(episode.turn_id)}"
+        try:
+            await self._store.create(MEMORY, key, msgspec.json.encode(episode))
+        except Conflict:
+            return False
+        return True
+
+    async def of_seat(self, handle: str) -> list[Episode]:
+        """The latest first."""
+        entries = (await self._entries(handle))[:MAX_EPISODES]
+        return [msgspec.json.decode(entry.value, type=Episode) for entry in entries]
+
+    async def prune(self, handle: str) -> None:
+        for entry in (await self._entries(handle))[MAX_EPISODES:]:
+            await self._store.delete(MEMORY, entry.key)
+
+    async def _entries(self, handle: str) -> list[Entry]:
+        entries = await self._store.list(MEMORY, f"{handle}.episodes.")
+        return sorted(entries, key=lambda entry: -entry.revision)
+
+    async def tools(self, turn: Turn) -> Sequence[Tool]:
+        return (RECALL,) if learns(self._host, turn.seat.handle) else ()
+
+    async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        if not isinstance(query := arguments.get("query"), str) or not query.strip():
+            return ToolResult("`query` must be a text with the words to look for.", failed=True)
+        found = best(await self.of_seat(turn.seat.handle), query)
+        return ToolResult("\n\n".join(map(_described, found)) or "No earlier turn has these words.")
+
+
+def best(episodes: Sequence[Episode], query: str) -> list[Episode]:
+    """Search as the pages are searched, in an index that lasts for this call."""
+    import apsw
+
+    found: dict[int, None] = {}
+    with closing(apsw.Connection(":memory:")) as db:
+        db.execute(f'CREATE VIRTUAL TABLE words USING fts5(body, tokenize="{_TOKENS}")')
+        texts = (" ".join([e.conversation, e.input, e.answer, *e.calls]) for e in episodes)
+        rows = enumerate(map(words.indexed, texts))
+        db.executemany("INSERT INTO words (rowid, body) VALUES (?, ?)", rows)
+        for _, match in words.attempts(words.terms(query)):
+            hits = db.execute("SELECT rowid FROM words(?) ORDER BY rank, rowid", (match,))
+            found |= dict.fromkeys(number for (number,) in hits)
+    return [episodes[number] for number in list(found)[:RECALLED]]
+
+
+def _described(one: Episode) -> str:
+    lines = [
+        f"# Turn of {one.at:%Y-%m-%d %H:%M} UTC {one.conversation}".rstrip(),
+        one.input,
+        f"Calls: {', '.join(one.calls)}" if one.calls else "",
+        f"Your answer: {one.answer}" if one.outcome == "ack" else "It did not finish.",
+    ]
+    return "\n".join(filter(None, lines))

@@ -1,0 +1,82 @@
+"""Decides whether a finished turn is worth a reflection, and what that may read. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.agents.log_state import TRUSTED_TOOLS, shortened
+from crewlet.agents.turn_steps import Step
+from crewlet.events.bodies import Signal
+
+MAX_WORDS: Final = 4000
+PART_CHARS: Final = 600
+LAST_CALLS: Final = 6
+
+
+class MadeCall(Struct, frozen=True, kw_only=True):
+    tool: str
+    arguments: str
+    result: str
+    failed: bool
+
+
+class Record(Struct, frozen=True, kw_only=True):
+    """What is known of a turn.
+
+    `corrections` are the words of people who answered something that the seat did."""
+
+    input: str
+    calls: Sequence[MadeCall] = ()
+    corrections: Sequence[str] = ()
+    guard: str = ""
+    insiders: bool = False
+
+
+class Evidence(Struct, frozen=True):
+    signal: Signal
+    text: str
+
+
+def calls_in(steps: Sequence[Step], tools: Collection[str]) -> list[MadeCall]:
+    """The calls of the seat's tools that have a result. A program's own tools are left out."""
+    arguments = {step.call: step.text for step in steps if step.kind == "call"}
+    return [
+        MadeCall(
+            tool=step.tool,
+            arguments=arguments.get(step.call, ""),
+            result=step.text,
+            failed=step.status in ("failed", "unknown"),
+        )
+        for step in steps
+        if step.kind == "result" and step.tool in tools
+    ]
+
+
+def evidence_in(record: Record) -> Iterator[Evidence]:
+    """Yield each signal of the turn, the one that counts first."""
+    if words := "\n\n".join(record.corrections).strip():
+        yield Evidence("correction", words[:MAX_WORDS])
+    if pair := _recovery(record.calls):
+        yield Evidence("recovery", "\n\n".join(map(_described, pair)))
+    if record.guard in ("stall", "max_iter"):
+        task = f"The task: {shortened(record.input, 2 * PART_CHARS)}"
+        yield Evidence("failure", "\n\n".join([task, *map(_described, record.calls[-LAST_CALLS:])]))
+
+
+def _recovery(calls: Sequence[MadeCall]) -> tuple[MadeCall, ...]:
+    failed: dict[str, MadeCall] = {}
+    for call in (one for one in calls if one.tool not in TRUSTED_TOOLS):
+        if call.failed:
+            failed[call.tool] = call
+        elif (before := failed.pop(call.tool, call)).arguments != call.arguments:
+            return before, call
+    return ()
+
+
+def _described(call: MadeCall) -> str:
+    outcome = "failed" if call.failed else "succeeded"
+    arguments, result = shortened(call.arguments, PART_CHARS), shortened(call.result, PART_CHARS)
+    return f"The call {call.tool} {arguments} {outcome}: {result}"
