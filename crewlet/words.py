@@ -137,6 +137,13 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "budget_exhausted": "budget used up",
         "turn.guard_breach": "turn broken off",
         "turn_trigger_skipped": "message skipped",
+        "episode_written": "turn remembered",
+        "persist_decider_completed": "reflected",
+        "reflection_completed": "reflection ended",
+        "counterparty_profile_updated": "lesson about an account",
+        "prefetch_summary": "lessons read",
+        "compaction_requested": "shortening began",
+        "compaction_completed": "conversation shortened",
     },
     "fire": {"fired": "ran", "no_mailbox": "not delivered", "skipped_catchup": "missed"},
     "level": {

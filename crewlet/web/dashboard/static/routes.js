@@ -20,6 +20,8 @@ export const ROUTES = [
   { path: "/team", file: "team", title: "Team", icon: "users", css: true },
   { path: "/people", file: "people", title: "People", icon: "user", under: "/team",
     needs: ["iam"] },
+  { path: "/learning", file: "learning", title: "Learning", icon: "graduation-cap", under: "/team",
+    role: "operator" },
   { path: "/seats/:handle", file: "seat", under: "/team", css: true },
 
   { path: "/spend", file: "spend", title: "Spend", icon: "circle-dollar-sign" },
@@ -53,6 +55,7 @@ export const ROUTES = [
  *  rows are those of /todo with that kind, and those that its optional `load()` returns.
  *  @type {Record<string, string>} */
 export const INBOX_KINDS = {
+  lesson: "lesson-row",
 };
 
 /** Files in pages/parts/ that add to an item's page. Each may export the hook `useEntries(item)`,

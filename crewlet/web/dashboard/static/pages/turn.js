@@ -10,6 +10,7 @@ import { href } from "../router.js";
 import { word } from "../words.js";
 import { ConversationLink, NotHere, Said, costOf, subjectFact } from "./parts/bits.js";
 import { EventsTable } from "./parts/events-table.js";
+import { TurnLessons } from "./parts/lessons.js";
 import { coverageOf } from "./parts/paging.js";
 import { Refresh } from "./parts/period.js";
 import { around, treeOf } from "./parts/steps.js";
@@ -87,6 +88,7 @@ function Details({ turn, trace, tab }) {
   return html`<${Summary} turn=${turn.summary} traceback=${turn.traceback} />
     ${useOperator() &&
     html`<${Card} title="Transcript"><${Transcript} turn=${turn.summary} whole /><//>`}
+    <${TurnLessons} turn=${turn} />
     <${Card} title="Steps" actions=${whole}>
       <${Failure} error=${trace.error} retry=${trace.reload} />
       ${trace.loading

@@ -1,14 +1,15 @@
-// What a seat's page shows of its work, instructions, tools, notes and budgets.
+// What a seat's page shows of its work, instructions, tools, lessons and budgets.
 
 import { useGet, useOperator } from "../../api.js";
-import { ActButton, Badge, Empty, Loaded, Meter, Rows, Section } from "../../components.js";
-import { Tabs, Time } from "../../components.js";
+import { Badge, Empty, Loaded, Meter, Rows, Section } from "../../components.js";
+import { Tabs } from "../../components.js";
 import { domains } from "../../domains.js";
 import { money, number } from "../../format.js";
 import { html } from "../../lib.js";
 import { href, setQuery } from "../../router.js";
 import { SeatForm } from "./company-forms.js";
 import { FormButton } from "./company.js";
+import { SeatLessons } from "./lessons.js";
 import { State } from "./work.js";
 
 const REFRESH = { every: 5 };
@@ -52,7 +53,7 @@ export function Instructions({ handle, member, chart, query }) {
       ? html`<${Section} title="System prompt" actions=${edit}>
           ${domains.get().tracker && html`<${Tabs} tabs=${turns} name="turn" label="Turn" />`}
           <pre class="prompt">${text}</pre>
-          <p class="muted small">Messages, notes and the time follow it in each turn.</p>
+          <p class="muted small">Messages, lessons and the time follow it in each turn.</p>
         <//>`
       : html`<${Empty} icon="terminal" title="This agent builds its own prompt" actions=${edit}>
           Its code receives the goal, background and responsibilities of its role.
@@ -82,27 +83,9 @@ export function Tools({ member, chart }) {
   <//>`;
 }
 
-function Notes({ handle, member }) {
-  const row = ({ key, text, at }) => html`<li class="row" key=${key}>
-    <span class="grow server"><b dir="auto">${key}</b><span dir="auto">${text}</span></span>
-    <${Time} at=${at} ago />
-    <${ActButton} verb="seat.forget" args=${{ handle, key }} label="Delete" name="Delete ${key}"
-      danger confirm="Delete this note?" />
-  </li>`;
-  return html`<${Loaded} of=${useGet(pathOf(handle, "/memory"), null, { every: 15 })}>
-    ${({ rows }) => rows.length
-      ? html`<${Section} title="Notes" count=${rows.length}><${Rows}>${rows.map(row)}<//><//>`
-      : html`<${Empty} icon="brain" title="No notes">
-          ${member?.remembers
-            ? "Ask this agent in a chat to remember something."
-            : "This agent keeps no notes."}
-        <//>`}
-  <//>`;
-}
-
 /** The sections of the tab Memory. Each gets `handle`, and `member` from /company. */
 const MEMORY = [
-  Notes,
+  SeatLessons,
 ];
 
 export function Memory(props) {
