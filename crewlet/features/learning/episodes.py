@@ -6,7 +6,6 @@ An episode may hold a stranger's text, so the node never adds one to a prompt by
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import closing
 from datetime import datetime
 from typing import Any, Final
 
@@ -17,7 +16,7 @@ from crewlet.broker.coordination.store import MEMORY, Conflict, Entry
 from crewlet.events.bodies import Signal
 from crewlet.features.feature import Host
 from crewlet.features.learning.notes import digest
-from crewlet.storage.statelog.search import text as words
+from crewlet.storage.statelog.search.one_off import ranked
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn
 
@@ -25,8 +24,6 @@ MAX_EPISODES: Final = 200
 MAX_CHARS: Final = 500
 MAX_CALLS: Final = 30
 RECALLED: Final = 3
-
-_TOKENS: Final = "porter unicode61 remove_diacritics 0 categories 'L* N* M*'"
 
 RECALL: Final = Tool(
     name="recall",
@@ -95,24 +92,10 @@ class Episodes:
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         if not isinstance(query := arguments.get("query"), str) or not query.strip():
             return ToolResult("`query` must be a text with the words to look for.", failed=True)
-        found = best(await self.of_seat(turn.seat.handle), query)
-        return ToolResult("\n\n".join(map(_described, found)) or "No earlier turn has these words.")
-
-
-def best(episodes: Sequence[Episode], query: str) -> list[Episode]:
-    """Search as the pages are searched, in an index that lasts for this call."""
-    import apsw
-
-    found: dict[int, None] = {}
-    with closing(apsw.Connection(":memory:")) as db:
-        db.execute(f'CREATE VIRTUAL TABLE words USING fts5(body, tokenize="{_TOKENS}")')
+        episodes = await self.of_seat(turn.seat.handle)
         texts = (" ".join([e.conversation, e.input, e.answer, *e.calls]) for e in episodes)
-        rows = enumerate(map(words.indexed, texts))
-        db.executemany("INSERT INTO words (rowid, body) VALUES (?, ?)", rows)
-        for _, match in words.attempts(words.terms(query)):
-            hits = db.execute("SELECT rowid FROM words(?) ORDER BY rank, rowid", (match,))
-            found |= dict.fromkeys(number for (number,) in hits)
-    return [episodes[number] for number in list(found)[:RECALLED]]
+        found = [episodes[number] for number in ranked(texts, query)[:RECALLED]]
+        return ToolResult("\n\n".join(map(_described, found)) or "No earlier turn has these words.")
 
 
 def _described(one: Episode) -> str:
