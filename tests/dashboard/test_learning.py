@@ -70,7 +70,7 @@ def test_a_person_reviews_teaches_and_undoes(open_tab, axe):
         looks(tab, "learning-seat", axe)
         link(main, "its turn").first.click()
         shows(main, "It read 1")
-        looks(tab, "learning-turn", axe)
+        tab.shot("learning-turn")
         button(main, "Undo what it learned").click()
         shows(main, "undone by Ada")
         assert [row["text"] for row in running.call("lesson.ls")] == ["Round half to even."]

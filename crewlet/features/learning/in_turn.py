@@ -52,7 +52,6 @@ REMEMBER: Final = Tool(
     idempotent=True,
     private=True,
 )
-TOOL_NAMES: Final = frozenset({FORGET.name, REMEMBER.name})
 
 HEADING: Final = "Your lessons, each with its key and its source. Follow them:"
 NOT_KEPT: Final = (
