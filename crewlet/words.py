@@ -96,6 +96,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "record_unwritable": "history not written",
         "record_dropping": "history drops events",
         "history_partial": "history incomplete",
+        "search_degraded": "search by meaning fails",
         "usage_unpublished": "spend not reported",
     },
     "event": {

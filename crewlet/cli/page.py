@@ -17,6 +17,7 @@ from crewlet.cli.state import Json, StateCall, read_options
 from crewlet.cli.table import Column, columns_of
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.web import open_page, web_option
+from crewlet.wording import counted
 
 BATCH: Final = 500
 
@@ -117,6 +118,9 @@ def _heading(page: Json) -> Iterator[str]:
 @click.argument("text", nargs=-1, required=True)
 @click.option("--space", metavar="SPACE", help="Search only this space.")
 @click.option("-n", "--limit", type=int, metavar="N", help="Show up to N hits (10; at most 50).")
+@click.option(
+    "--ranking", type=click.Choice(("hybrid", "words")), help="`words` does not search by meaning."
+)
 @read_options
 def search(call: StateCall, out: Output, text: tuple[str, ...], **args: Any) -> None:
     """Search titles and texts; the best hit comes first."""
@@ -124,7 +128,10 @@ def search(call: StateCall, out: Output, text: tuple[str, ...], **args: Any) -> 
     if reply["indexing"]:
         note("the index is behind the pages, so recent changes may be missing")
     if reply["matched"] == "some":
-        note("no page has all the words; these have some of them")
+        like = " or a similar meaning" * (reply.get("ranking") == "hybrid")
+        note(f"no page has all the words; these have some of them{like}")
+    if reply.get("unembedded"):
+        note(f"{counted(reply['unembedded'], 'page')} can be found only by words so far")
     _print_rows(out, reply["hits"], HITS)
 
 

@@ -6,6 +6,7 @@ import json
 import re
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -72,8 +73,10 @@ def status(data: Path, out: Output) -> None:
     logs = [json.loads(row) for row in rows]
     if not logs:
         click.echo(f"crewlet: {NO_LOGS}", err=True)
+    vectors = _vectors(data) if logs else {}
     for number, log in enumerate(logs):
-        sink.write_text(("\n" if number else "") + table.pairs(_summary(log)))
+        summary = {**_summary(log), **vectors.get(log["log"], {})}
+        sink.write_text(("\n" if number else "") + table.pairs(summary))
         copies = [
             {**_with_token(copy), "lag": "unknown" if copy["lag"] is None else copy["lag"]}
             | {"size": "" if copy.get("bytes") is None else size_text(copy["bytes"])}
@@ -83,6 +86,19 @@ def status(data: Path, out: Output) -> None:
         for copy in log["nodes"]:
             if copy["error"]:
                 sink.write_text(visible(f"{copy['node']}: {copy['error']}") + "\n")
+
+
+def _vectors(data: Path) -> dict[str, Row]:
+    """Return the line about the vectors of each log that has them."""
+    lines: dict[str, Row] = {}
+    with suppress(Failed):  # a node of an earlier version does not know the verb
+        for one in map(json.loads, ask(data, "search.status")):
+            text = "unknown"
+            if one["unembedded"] is not None:
+                done = one["documents"] - one["unembedded"]
+                text = f"{done:,} of {one['documents']:,} on this node, by {one['model']}"
+            lines[one["log"]] = {"vectors": "; ".join(filter(None, (text, one["problem"])))}
+    return lines
 
 
 def _summary(log: Mapping[str, Any]) -> Row:

@@ -27,7 +27,8 @@ Shape: TypeAlias = Literal[
 class Key(Struct, frozen=True, kw_only=True):
     """Shape, bounds and documentation of one key.
 
-    `of` names the section of a nested table. `spellings` are alternative names. `may_be_empty`
+    `of` names the section of a nested table, for which one of its `choices` may stand.
+    `spellings` are alternative names. `may_be_empty`
     allows '' as a value. `removable` allows `none` in place of a named table. `instead` is
     a word that may stand in place of a list, as its only entry. `takes_app` allows
     `${github_apps.NAME}`, which the value's user replaces by a current token.

@@ -33,6 +33,7 @@ from crewlet.company.sections import (
     retry,
     routes,
     schedules,
+    search,
     seats,
     tools,
     workspace,
@@ -47,6 +48,7 @@ from crewlet.company.sections.integrations import Integrations
 from crewlet.company.sections.learning import Learning
 from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.routes import Route
+from crewlet.company.sections.search import Embeddings
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.sources.generic_rule import ANYBODY
 
@@ -70,6 +72,7 @@ SECTIONS: Final = (
     approvals.SECTION,
     areas.SECTION,
     areas.TOOLS_SECTION,
+    search.SECTION,
     identity.SECTION,
 )
 """In the order in which the schema, the guide and error messages list the keys."""
@@ -114,6 +117,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     page_tools: Mapping[str, str] = field(default_factory=dict)
     iam: bool = False
     first_admin: str = ""
+    embeddings: Embeddings | None = None
     source_text: str = ""
     learning: Mapping[str, Learning] = field(default_factory=dict)
     auxiliary_models: Mapping[str, str] = field(default_factory=dict)

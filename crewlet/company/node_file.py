@@ -104,6 +104,12 @@ class RetentionSettings(Struct, frozen=True, kw_only=True):
     backup_dir: str = ""
 
 
+class SearchSettings(Struct, frozen=True, kw_only=True):
+    """The folder with the files of the local model; if empty, the Hugging Face cache."""
+
+    model_dir: str = ""
+
+
 class NodeSettings(Struct, frozen=True, kw_only=True):
     """Settings of one node. `drain_timeout_s` limits how long a stop waits for running turns."""
 
@@ -115,6 +121,7 @@ class NodeSettings(Struct, frozen=True, kw_only=True):
     lease: Timing = field(default_factory=Timing)
     dashboard: DashboardSettings | None = None
     retention: RetentionSettings = field(default_factory=RetentionSettings)
+    search: SearchSettings = field(default_factory=SearchSettings)
 
 
 _NODE_FILE: Final = {
@@ -125,6 +132,7 @@ _NODE_FILE: Final = {
     "node": Key(shape="table", of="node", about="Id, capacity, labels and roles."),
     "lease": Key(shape="table", of="lease", about="How soon a failed node's seats are taken over."),
     "retention": Key(shape="table", of="retention", about="Trim and mode of the state logs."),
+    "search": Key(shape="table", of="local_model", about="Where the model of `local` is."),
     "drain_timeout_s": Key(
         shape="number",
         default="30",
@@ -252,6 +260,14 @@ _RETENTION: Final = {
     ),
 }
 
+_LOCAL_MODEL: Final = {
+    "model_dir": Key(
+        default="a download into the Hugging Face cache",
+        example="/opt/models/minilm",
+        about="The folder with the model's files.",
+    ),
+}
+
 NODE_SECTIONS: Final[Mapping[str, Section]] = {
     "node file": _NODE_FILE,
     **STREAM_SECTIONS,
@@ -261,6 +277,7 @@ NODE_SECTIONS: Final[Mapping[str, Section]] = {
     "node": _NODE,
     "lease": _LEASE,
     "retention": _RETENTION,
+    "local_model": _LOCAL_MODEL,
 }
 
 
@@ -363,6 +380,7 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
         lease=_lease(record, report),
         dashboard=_dashboard(record.record("dashboard"), report),
         retention=record.block("retention").onto(RetentionSettings()),
+        search=record.block("search").onto(SearchSettings()),
     )
 
 

@@ -201,6 +201,8 @@ class SectionReader:
         match key.shape, node:
             case "table", Table():
                 return self.record(node, key.of, path)
+            case "table", Text() if key.choices:
+                return self._scalar(node, structs.replace(key, shape="line"), path)
             case "tables", Items():
                 return self._tables(node, key, path)
             case "named", Table():

@@ -74,6 +74,9 @@ def _described(key: Key) -> Schema:
 
 def _value(key: Key) -> Schema:
     match key.shape:
+        case "table" if key.choices:
+            words = {"enum": list(key.choices)}
+            return {"anyOf": [{"$ref": f"#/definitions/{key.of}"}, words, _REFERENCE]}
         case "table":
             return {"allOf": [{"$ref": f"#/definitions/{key.of}"}]}
         case "tables":

@@ -102,6 +102,7 @@ GOOD: dict[str, dict[str, object]] = {
     **{f"history.{name}": {"id": "e1"} for name in ("event", "trace", "turn", "find")},
     "history.integrations": {},
     "alarms": {},
+    "search.status": {},
     "alarms.local": {},
     "token.create": {"name": "n1"},
     "token.ls": {},

@@ -19,6 +19,8 @@ from pathlib import Path
 
 import pytest
 
+from crewlet.features.vectors.local_model import FILES, REPOSITORY, REVISION, model_files
+
 ROOT = Path(__file__).parents[2]
 FOLDER = Path(os.environ.get("CREWLET_REAL") or ROOT / ".real").resolve()
 INSTALL_S = 1200
@@ -67,6 +69,13 @@ def small_model(folder, packages):
     shutil.rmtree(folder / "download")
 
 
+def embedding_model(folder, packages):
+    """The node's own download puts it into the Hugging Face cache."""
+    for name, path in zip(FILES, model_files(""), strict=True):
+        (folder / name).parent.mkdir(exist_ok=True)
+        shutil.copyfile(path, folder / name)
+
+
 @dataclass(frozen=True)
 class Part:
     """`packages` are separated by spaces. A change to them installs the part again."""
@@ -100,6 +109,7 @@ PARTS = {
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),
     "llama.cpp": Part(conda, "llama.cpp=9222=cpu*"),
+    "minilm": Part(embedding_model, f"{REPOSITORY} {REVISION}"),
     "smollm": Part(small_model, "HuggingFaceTB/SmolLM2-135M-Instruct gguf numpy huggingface_hub"),
 }
 

@@ -33,6 +33,7 @@ CODES: Final = (
     "record_unwritable",
     "record_dropping",
     "history_partial",
+    "search_degraded",
     "usage_unpublished",
 )
 """All codes, the most important first."""

@@ -27,7 +27,6 @@ def log_spec(name: str, stream: str, no_barrier: str = "") -> DomainSpec:
 RESERVED: Final = (
     log_spec("artifacts", "CREWLET_ARTIFACTS_LOG"),
     log_spec("artifact_data", "CREWLET_ARTIFACT_DATA_LOG"),
-    log_spec("vectors", "CREWLET_TRACKER_VECTORS", "each value derives from another log"),
 )
 """Logs that the contract names and no feature has yet. Such a feature takes its entry with it."""
 

@@ -1,0 +1,72 @@
+"""Cuts a text into the windows that a model embeds. No I/O.
+
+Where a window ends depends only on the paragraphs near it, so an edit changes few windows.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import zlib
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+SIZE: Final = 1000
+"""Characters. The local model reads 256 tokens, and longer windows ranked worse."""
+
+MAX_WINDOWS: Final = 200
+
+_PARAGRAPH: Final = re.compile(r"(?<=\n\n)(?=[^\n])|(?<=\n\r\n)")
+_SENTENCE: Final = re.compile(r"(?<=[.!?] )|(?<=[\n\u3002])")
+_PIECE: Final = re.compile(rf"(?s).{{1,{SIZE // 4}}}(?:\s|\Z)|.{{1,{SIZE // 4}}}")
+
+
+class Window(NamedTuple):
+    """`text` starts with the title. The rest begins at `offset` in the body."""
+
+    offset: int
+    text: str
+
+    @property
+    def digest(self) -> bytes:
+        return hashlib.sha256(self.text.encode()).digest()[:12]
+
+
+def windows(title: str, body: str) -> list[Window]:
+    """Return the first MAX_WINDOWS windows, and at least one."""
+    found, offset = [], 0
+    for part in _parts(body[: 2 * MAX_WINDOWS * SIZE]):
+        if part.strip():
+            found.append(Window(offset, f"{title}\n{part.strip()}"))
+        offset += len(part)
+    return found[:MAX_WINDOWS] or [Window(0, title)]
+
+
+def _parts(body: str) -> Iterator[str]:
+    """Join short paragraphs and cut long ones. The parts add up to the body."""
+    part = ""
+    for paragraph in _PARAGRAPH.split(body):
+        # After an edit, the cuts are the old ones again from the next such paragraph on.
+        is_anchor = paragraph.startswith("#") or zlib.crc32(paragraph.encode()) % 4 == 0
+        too_long = len(part) + len(paragraph) > SIZE
+        if len(part) >= (SIZE // 5 if too_long else SIZE // 2 if is_anchor else SIZE):
+            yield part
+            part = ""
+        part += paragraph
+        if len(part) > SIZE:
+            yield from _equal_parts(part)
+            part = ""
+    yield part
+
+
+def _equal_parts(text: str) -> list[str]:
+    wanted = len(text) / -(-len(text) // SIZE)
+    parts = [""]
+    for sentence in _SENTENCE.split(text):
+        for piece in _PIECE.findall(sentence) if len(sentence) > SIZE else (sentence,):
+            if parts[-1] and len(parts[-1]) + len(piece) / 2 > wanted:
+                parts.append("")
+            parts[-1] += piece
+    if len(parts) > 1 and len(parts[-1]) < SIZE / 5:
+        parts[-2:] = ["".join(parts[-2:])]
+    return parts
