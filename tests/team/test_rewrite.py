@@ -122,6 +122,10 @@ def test_a_block_does_not_swallow_a_comment_below_it():
     assert new == text.replace("x", '"one\\ntwo"')
 
 
+def test_an_item_goes_first_in_a_list_within_a_list():
+    assert rewritten("a:\n- - x\n", {"a": [["new", "x"]]}) == "a:\n- - new\n  - x\n"
+
+
 WORDS = st.sampled_from(["a", "b", "c", "d e", "no", "null"])
 TEXTS = WORDS | st.text(" \n\t:#-'\"{}[],&*!|>%@?\\aé\x85\u2028😀", max_size=8).map(str.strip)
 VALUES = st.recursive(
@@ -138,7 +142,7 @@ def containers(data):
             yield from containers(one)
 
 
-@settings(max_examples=250, deadline=None)
+@settings(max_examples=250, deadline=None, derandomize=True)
 @given(st.dictionaries(WORDS, VALUES, min_size=1), st.data())
 def test_any_change_in_any_style_reads_as_wanted(tree, draws):
     draw = draws.draw

@@ -174,9 +174,10 @@ class _Pass:
             elif span.keys:
                 lines = writing.entry_lines(*member, blocks=self._blocks)
                 self._add_lines(after or span.end, writing.indented(lines, column))
-            elif after is None:
-                at = self._break_before(line_start(self._text, starts[0]))
-                self._new_items.append((self._edit(at, at), member, column, False))
+            elif after is None:  # at the first dash, because another dash may stand before it
+                lines = writing.indented(writing.item_lines(member, blocks=self._blocks), column)
+                new = self._break.join([*lines, " " * column])
+                self._edit(starts[0], starts[0], new[column:])
             else:
                 spaced = len(starts) > 1 and self._has_gap(span.values[-2].end, starts[-1])
                 self._new_items.append((self._add_lines(after, []), member, column, spaced))
