@@ -17,6 +17,7 @@ from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.terminal import visible, visible_lines
+from crewlet.words import word
 
 EPILOG = """\b
 Examples:
@@ -142,7 +143,8 @@ def _result(handle: str, event_id: str, timeout_s: float, data: Path) -> dict[st
 def _outcome_text(handle: str, row: dict[str, Any]) -> str:
     if row["outcome"] == "dead_letter":
         return visible(row["reason"])
-    return visible(", ".join(filter(None, (f"{handle}: turn {row['outcome']}", row["reason"]))))
+    did = f"{handle} {word('did', row['outcome'])}"
+    return visible(": ".join(filter(None, (did, row["reason"]))))
 
 
 def _utf8(text: str) -> str:

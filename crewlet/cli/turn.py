@@ -18,6 +18,7 @@ from crewlet.cli.remote_command import DONE
 from crewlet.cli.table import Column
 from crewlet.cli.transcript import step_text, steps_of
 from crewlet.cli.turn_tree import drawn
+from crewlet.words import word
 
 EXAMPLE: Final = "5f0c1e2a-7b1d-4c55-9a0e-3d6f8b2c4e71"
 
@@ -63,6 +64,7 @@ def _table_row(row: Mapping[str, Any]) -> Mapping[str, object]:
     return {
         **row,
         "started": row["started_at"][5:19].replace("T", " "),
+        "outcome": word("outcome", row["outcome"]),
         "took": history.seconds(row["duration_s"]),
         "tokens": f"{row['tokens']:,}" if row["tokens"] else "",
         "usd": history.dollars(row["spend"]),

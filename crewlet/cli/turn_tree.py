@@ -11,6 +11,7 @@ from crewlet.cli import table
 from crewlet.cli.history import dollars, seconds
 from crewlet.cli.table import Column, Row
 from crewlet.cli.terminal import visible
+from crewlet.words import word
 
 Json: TypeAlias = Mapping[str, Any]
 
@@ -47,7 +48,7 @@ def drawn(answer: Json) -> str:
     turn = answer["summary"]
     facts = {
         "turn": turn["id"],
-        "outcome": ": ".join(filter(None, (turn["outcome"], turn["reason"]))),
+        "outcome": ": ".join(filter(None, (word("outcome", turn["outcome"]), turn["reason"]))),
         "started": turn["started_at"],
         "woken by": " from ".join(filter(None, (turn["woken_as"], turn["woken_by"]))),
         "attempt": turn["attempts"] if turn["attempts"] > 1 else "",

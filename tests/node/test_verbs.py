@@ -110,6 +110,8 @@ GOOD: dict[str, dict[str, object]] = {
     "dashboard": {},
     "invite": {"person": "dev"},
     "todo": {},
+    "secret.ls": {},
+    "secret.set": {"name": "n1", "value": "a secret thing\0"},
     **{f"turn.{name}": {"handle": "dev", "turn_id": "t1"} for name in ("stop", "position")},
     "turn.transcript": {"id": "t1"},
     "webhook.test": {"source": "dev", "text": "a secret thing"},
@@ -159,7 +161,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 assert event.value("uid", int, 0) == 1000
                 assert event.value("verb", str, "") == verb
                 assert event.value("outcome", str, "") in ("done", "refused")
-                assert "secret" not in str(event), verb
+                assert "secret" not in str(event).replace(verb, ""), verb
                 wanted = {"send": "dev", "dashboard": "", "dlq.drop": "17", "dlq.replay": ""}.get(
                     verb
                 )
