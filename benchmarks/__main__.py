@@ -32,6 +32,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "handoff": "how long a seat is without a node when its node leaves",
     "fleet": "100 to 10,000 seats on a cluster of three servers (ten minutes)",
     "simulate": "hand-offs a minute, and virtual seconds a second, of a simulated fleet",
+    "identity": "time and memory of the identity log at 1,000 and at 10,000 people",
     "search": "how well the search of pages ranks, on SciFact (needs SCIFACT_DIR)",
 }
 """The benchmarks, and what each answers."""

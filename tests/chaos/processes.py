@@ -163,7 +163,7 @@ class NodeProcess:
             await asyncio.sleep(0.1)
 
     async def call(
-        self, verb: str, patience_s: float = 5.0, **args: object
+        self, verb: str, /, patience_s: float = 5.0, **args: object
     ) -> list[dict[str, Any]] | None:
         """Call a verb on the control socket; None if it fails."""
         call = asyncio.to_thread(lambda: list(AdminClient(self.data).call(verb, args)))

@@ -56,7 +56,7 @@ class Directory:
         person = await self.find(by, subject or email, fresh=bool(subject))
         if person is None or person.state != "active":
             person = await self.find(by, subject or email, fresh=True)
-        if person is None and email:
+        if person is None and email and (subject or visitor.joins_as):
             login = self._login_for(email)
             first = arguments.SignIn(
                 email=email, subject=subject, login=login, role=visitor.joins_as

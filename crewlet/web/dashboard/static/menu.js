@@ -84,7 +84,7 @@ export function Account() {
     <${Avatar} name=${person ?? name} />
     <div class="who">
       <span class="user cut" title="${name} (${role})">
-        ${person ? nameOf(person) : name}${role !== "operator" && ` (${role})`}
+        ${person ? nameOf(person) : name}${role === "viewer" && " (viewer)"}
       </span>
       <span class="connection ${state}" role="status">${CONNECTION[state]}</span>
     </div>
