@@ -46,6 +46,8 @@ NAMES: Final = (
     "mid_config_apply",
     "after_config_activated",
     "mid_config_take",
+    "after_artifact_bytes",
+    "after_artifact_staged",
     "migration_before_retention",
     "migration_after_retention",
     "migration_after_marker",

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from actors.delivery import Ack, Defer, Nak
+from crewlet.turns.contract.artifact_client import ArtifactClient, DataClient
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.domain_client import AsyncReply, Reply
 from crewlet.turns.contract.page_client import PageClient
@@ -36,9 +37,11 @@ __all__ = [
     "Abandon",
     "Ack",
     "Answered",
+    "ArtifactClient",
     "AsyncReply",
     "AttemptContext",
     "Conversation",
+    "DataClient",
     "Defer",
     "Desk",
     "Image",

@@ -11,9 +11,11 @@ import click
 from crewlet.cli import groups
 from crewlet.cli.alarms import alarms
 from crewlet.cli.apply import apply
+from crewlet.cli.artifact import artifact
 from crewlet.cli.budget import budget
 from crewlet.cli.channel import ask, channel
 from crewlet.cli.dashboard import dashboard, invite
+from crewlet.cli.data import data
 from crewlet.cli.dlq import dlq
 from crewlet.cli.events import event, events
 from crewlet.cli.exits import OK, USAGE
@@ -54,6 +56,8 @@ OPERATING: Final = (
     work,
     page,
     lesson,
+    artifact,
+    data,
     *plain,
     alarms,
     top,

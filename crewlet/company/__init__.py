@@ -5,6 +5,7 @@ from crewlet.company.model import Company
 from crewlet.company.node_file import (
     NODE_ROLES,
     ApiSettings,
+    ArtifactSettings,
     DashboardSettings,
     NodeIdentity,
     NodeSettings,
@@ -30,6 +31,7 @@ __all__ = [
     "AGENT_NAMESPACE",
     "NODE_ROLES",
     "ApiSettings",
+    "ArtifactSettings",
     "Company",
     "Contact",
     "DashboardSettings",

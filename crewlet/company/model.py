@@ -21,6 +21,7 @@ from crewlet.company.sections import (
     answers,
     approvals,
     areas,
+    artifacts,
     budget,
     delivery,
     handler,
@@ -73,6 +74,7 @@ SECTIONS: Final = (
     areas.SECTION,
     areas.TOOLS_SECTION,
     search.SECTION,
+    artifacts.SECTION,
     identity.SECTION,
 )
 """In the order in which the schema, the guide and error messages list the keys."""
@@ -115,6 +117,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     spaces: Mapping[str, Area] = field(default_factory=dict)
     work_tools: Mapping[str, str] = field(default_factory=dict)
     page_tools: Mapping[str, str] = field(default_factory=dict)
+    artifacts: bool = False
+    artifact_tools: Mapping[str, str] = field(default_factory=dict)
     iam: bool = False
     first_admin: str = ""
     embeddings: Embeddings | None = None

@@ -41,6 +41,9 @@ NODE_ID_VARIABLE: Final = "CREWLET_NODE_ID"
 DASHBOARD_PORT: Final = 18400
 """Far from 8400, because the nodes of one machine often use the ports that follow it."""
 
+ARTIFACTS_PORT: Final = 18500
+LEAST_BLOB_BYTES: Final = 8 * 2**20
+
 _URL: Final = re.compile(r"https?://(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?/?")
 _URL_RULE: Final = "write a scheme and a host without a path, such as https://crewlet.example.com"
 LONGEST_DRAIN_S: Final = 3600
@@ -85,6 +88,17 @@ class DashboardSettings(Struct, frozen=True, kw_only=True):
         return list(sign_in_faults(self.url, self.oidc, self.proxy, self.join))
 
 
+class ArtifactSettings(Struct, frozen=True, kw_only=True):
+    """The port that shows artifacts, and the room for their bytes in the broker.
+
+    Without a port: ARTIFACTS_PORT or, if taken, any free one."""
+
+    host: str = "127.0.0.1"
+    port: int | None = None
+    url: str = ""
+    max_bytes: int = 2**30
+
+
 class NodeIdentity(Struct, frozen=True, kw_only=True):
     """A node's id, its limit of concurrent turns, its labels and its roles."""
 
@@ -122,6 +136,7 @@ class NodeSettings(Struct, frozen=True, kw_only=True):
     dashboard: DashboardSettings | None = None
     retention: RetentionSettings = field(default_factory=RetentionSettings)
     search: SearchSettings = field(default_factory=SearchSettings)
+    artifacts: ArtifactSettings = field(default_factory=ArtifactSettings)
 
 
 _NODE_FILE: Final = {
@@ -129,6 +144,7 @@ _NODE_FILE: Final = {
     "stream": Key(shape="table", of="stream", about="Where the broker runs."),
     "api": Key(shape="table", of="api", about="Address of the HTTP server."),
     "dashboard": Key(shape="table", of="dashboard", about="Address of the dashboard and the API."),
+    "artifacts": Key(shape="table", of="artifacts", about="Port and storage of artifacts."),
     "node": Key(shape="table", of="node", about="Id, capacity, labels and roles."),
     "lease": Key(shape="table", of="lease", about="How soon a failed node's seats are taken over."),
     "retention": Key(shape="table", of="retention", about="Trim and mode of the state logs."),
@@ -196,6 +212,30 @@ _DASHBOARD: Final = {
     "url": Key(
         example="https://crewlet.example.com",
         about="The address that browsers use, if a proxy or a host name leads to the listener.",
+    ),
+}
+
+_ARTIFACTS: Final = {
+    "host": _API["host"],
+    "port": Key(
+        shape="integer",
+        default=f"{ARTIFACTS_PORT}, or a free port if that is taken",
+        minimum=0,
+        maximum=65535,
+        example="18401",
+        about="Port that shows artifacts; it opens only beside the dashboard's.",
+    ),
+    "url": Key(
+        example="https://files.example.com",
+        about="The address that browsers use for that port; not the dashboard's.",
+    ),
+    "max_bytes": Key(
+        shape="integer",
+        default="1073741824",
+        minimum=LEAST_BLOB_BYTES,
+        maximum=10**12,
+        example="10737418240",
+        about="Room for the files of all artifacts; give each node the same.",
     ),
 }
 
@@ -274,6 +314,7 @@ NODE_SECTIONS: Final[Mapping[str, Section]] = {
     "api": _API,
     "dashboard": {**_DASHBOARD, **SIGN_IN_KEYS},
     **SIGN_IN_SECTIONS,
+    "artifacts": _ARTIFACTS,
     "node": _NODE,
     "lease": _LEASE,
     "retention": _RETENTION,
@@ -329,6 +370,8 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
         raise ConfigError(f"dashboard.url: {shown(url)} is not valid: {_URL_RULE}")
     if settings.dashboard and (faults := settings.dashboard.faults()):
         raise ConfigError("dashboard.{}: {}".format(*faults[0]))
+    if why := _artifacts_url_fault(settings.artifacts.url, settings.dashboard):
+        raise ConfigError(f"artifacts.url: {why}")
     _check_retention(settings.retention)
     if own_broker:
         _check_roles(settings.stream, node.roles)
@@ -372,13 +415,17 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
     name = _node_id(node, env, report)
     if why := _default_id_fault(broker, name):
         report.add(node.at("id")[0], "node.id", why)
+    dashboard, artifacts = _dashboard(record.record("dashboard"), report), record.block("artifacts")
+    if why := _artifacts_url_fault(artifacts.line("url"), dashboard):
+        report.add(*artifacts.at("url"), why)
     return record.onto(
         NodeSettings(),
+        artifacts=artifacts.onto(ArtifactSettings()),
         stream=broker,
         api=api.onto(ApiSettings()),
         node=node.onto(NodeIdentity(), id=name),
         lease=_lease(record, report),
-        dashboard=_dashboard(record.record("dashboard"), report),
+        dashboard=dashboard,
         retention=record.block("retention").onto(RetentionSettings()),
         search=record.block("search").onto(SearchSettings()),
     )
@@ -393,6 +440,14 @@ def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings
     for key, why in () if report or report.skipped else settings.faults():
         report.add(*block.at(key), why)
     return settings
+
+
+def _artifacts_url_fault(url: str, dashboard: DashboardSettings | None) -> str:
+    if url and (urlsplit(url).path.strip("/") if _is_origin(url) else True):
+        return "write a scheme and a host without a path, such as https://files.example.com"
+    if url and dashboard and urlsplit(url.lower())[:2] == urlsplit(dashboard.url.lower())[:2]:
+        return "artifacts need another host or port than the dashboard, because they run scripts"
+    return ""
 
 
 def _is_origin(url: str) -> bool:

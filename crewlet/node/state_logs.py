@@ -16,7 +16,7 @@ from crewlet.broker.settings import StreamSettings
 from crewlet.company import Company
 from crewlet.errors import ConfigError
 from crewlet.features.domains.parts import Access, DomainParts
-from crewlet.features.domains.register import RESERVED, Domains, StateLog, storage_fault
+from crewlet.features.domains.register import Domains, StateLog, storage_fault
 from crewlet.features.domains.tools import SeatTools
 from crewlet.features.domains.verbs import state_verbs
 from crewlet.features.feature import Parts
@@ -84,7 +84,7 @@ class StateLogRunner:
 
         Raises NodeRefused if two logs share a name or a stream."""
         derived = (one for one in provided if isinstance(one, DomainSpec))
-        self.service.register = checked_register([*(one.spec for one in logs), *RESERVED, *derived])
+        self.service.register = checked_register([*(one.spec for one in logs), *derived])
         self.domains = Domains(logs, self.service, self.domains.company, provided)
         return Parts(verbs=state_verbs(self.domains), tools=(SeatTools(self.domains),))
 

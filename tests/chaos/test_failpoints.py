@@ -39,6 +39,9 @@ FIRES = {"after_fire_claimed", "after_fire_published"}
 WRITES = {"before_write_begun", "after_write_begun", "after_write_called", "after_write_recorded"}
 """Reached only in a writing tool call (tests/agents/test_kills.py)."""
 
+UPLOADS = {"after_artifact_bytes", "after_artifact_staged"}
+"""Reached only when an artifact is published (tests/domains/artifacts/test_real_node.py)."""
+
 MIGRATION = {
     name for name in failpoints.NAMES if name.startswith(("migration_", "fold_", "memory_"))
 }
@@ -113,7 +116,7 @@ def test_each_name_is_one_place_and_chaos_runs_arm_it() -> None:
     assert {name for name, count in places.items() if count > 1} == TWO_PLACES
     assert (
         set(NTH) | set(OF_APPLIES) | {"after_dlq_before_term"} | ASKS | RUNS | FIRES | WRITES
-        == set(failpoints.NAMES) - MIGRATION
+        == set(failpoints.NAMES) - MIGRATION - UPLOADS
     )
     assert not set(failpoints.NOT_YET) & set(failpoints.NAMES)
 

@@ -8,16 +8,24 @@ import click
 
 from crewlet import Node, Turn
 from crewlet.cli.app import app
+from crewlet.turns.contract.artifact_client import ArtifactClient, DataClient
 from crewlet.turns.contract.page_client import PageClient
 from crewlet.turns.contract.work_client import WorkClient
 from tests.cli.test_guide import commands
 from tests.released.test_imports import PUBLIC
-from tests.statelog.served import on_fleet
+from tests.statelog.served import USING, on_fleet
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
 GENERATED = "`make reference` generates this page from the code."
 SHARED_OPTIONS = ("output", "data", "on")
-METHODS = {"turn": Turn, "turn.work": WorkClient, "turn.pages": PageClient, "node": Node}
+METHODS = {
+    "turn": Turn,
+    "turn.work": WorkClient,
+    "turn.pages": PageClient,
+    "turn.artifacts": ArtifactClient,
+    "turn.data": DataClient,
+    "node": Node,
+}
 
 
 def first_paragraph(text):
@@ -56,7 +64,8 @@ def routes_page():
     paths = {}
 
     async def read(fleet):
-        paths.update((await (await fleet.start()).http.get("/openapi.json")).json()["paths"])
+        node = await fleet.start(company=f"{USING}artifacts: true\n")
+        paths.update((await node.http.get("/openapi.json")).json()["paths"])
 
     on_fleet(read)
     rows = [

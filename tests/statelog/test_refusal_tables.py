@@ -11,7 +11,6 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.errors import NodeRefused
-from crewlet.features.domains.register import RESERVED
 from crewlet.features.usage import feature as usage
 from crewlet.features.vectors import feature as vectors
 from crewlet.node.features import logs_of
@@ -122,9 +121,7 @@ def test_a_floor_only_rises_and_holds_for_seats_on_its_own_log():
 
 @pytest.mark.certifies(233, 234, 235)
 def test_each_domain_of_the_register_has_decided_on_barriers():
-    register = checked_register(
-        [*(one.spec for one in logs_of()), *RESERVED, vectors.SPEC, usage.SPEC]
-    )
+    register = checked_register([*(one.spec for one in logs_of()), vectors.SPEC, usage.SPEC])
     with_barrier = ["tracker", "pages", "iam", "artifacts", "artifact_data"]
     assert [name for name, spec in register.items() if spec.barrier] == with_barrier
     assert list(register)[5:] == ["vectors", "usage"]

@@ -13,9 +13,12 @@ from tests.loop.rig import Rig
 TOOLS = {tool.name: described(tool) for one in logs_of() for tool in one.parts().tools}
 
 
-def test_all_definitions_together_stay_short():
-    shown = [(tool.name, tool.description, tool.parameters) for tool in TOOLS.values()]
-    assert len(json.dumps(shown, separators=(",", ":"))) < 12_500
+@pytest.mark.parametrize(("optional", "most"), [(False, 12_500), (True, 4000)])
+def test_all_definitions_together_stay_short(optional, most):
+    """The tools of `artifacts: true` have a limit of their own."""
+    tools = [one for one in TOOLS.values() if one.name.startswith(("artifact", "data")) == optional]
+    shown = [(tool.name, tool.description, tool.parameters) for tool in tools]
+    assert len(json.dumps(shown, separators=(",", ":"))) < most
 
 
 def test_the_built_in_tools_of_a_seat_fit_a_small_context(monkeypatch):

@@ -24,13 +24,6 @@ def log_spec(name: str, stream: str, no_barrier: str = "") -> DomainSpec:
     return DomainSpec(name=name, stream=stream, barrier=topics.state_barrier)
 
 
-RESERVED: Final = (
-    log_spec("artifacts", "CREWLET_ARTIFACTS_LOG"),
-    log_spec("artifact_data", "CREWLET_ARTIFACT_DATA_LOG"),
-)
-"""Logs that the contract names and no feature has yet. Such a feature takes its entry with it."""
-
-
 @dataclass(frozen=True, kw_only=True)
 class StateLog:
     """A feature's domain. The node imports its `parts`, and runs its log, only if it has `areas`.

@@ -35,6 +35,7 @@ def has_insiders_tools(company: Company) -> bool:
     settings = (
         *company.work_tools.values(),
         *company.page_tools.values(),
+        *company.artifact_tools.values(),
         *_checkout_tools(company),
     )
     return bool(company.remembering) or "insiders" in settings or any(s.insiders for s in servers)

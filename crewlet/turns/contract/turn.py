@@ -22,6 +22,7 @@ from crewlet.turns.contract.attempt_state import AttemptState, Session
 from crewlet.turns.contract.phases import Phase, PhaseRecorder
 
 if TYPE_CHECKING:
+    from crewlet.turns.contract.artifact_client import ArtifactClient, DataClient
     from crewlet.turns.contract.decision import Parked
     from crewlet.turns.contract.domain_client import AsyncReply, Reply
     from crewlet.turns.contract.page_client import PageClient
@@ -421,6 +422,34 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         from crewlet.turns.contract.page_client import PageClient
 
         return PageClient(self._call_domain_blocking)
+
+    @property
+    def artifacts(self) -> ArtifactClient[AsyncReply]:
+        """Files for people: `await turn.artifacts.publish("Report", {"index.html": text})`."""
+        from crewlet.turns.contract.artifact_client import ArtifactClient
+
+        return ArtifactClient(self._call_domain)
+
+    @property
+    def artifacts_blocking(self) -> ArtifactClient[Reply]:
+        """`artifacts`, for a handler that runs in a thread."""
+        from crewlet.turns.contract.artifact_client import ArtifactClient
+
+        return ArtifactClient(self._call_domain_blocking)
+
+    @property
+    def data(self) -> DataClient[AsyncReply]:
+        """Shared tables: `await turn.data.claim("leads", "status=new")`."""
+        from crewlet.turns.contract.artifact_client import DataClient
+
+        return DataClient(self._call_domain)
+
+    @property
+    def data_blocking(self) -> DataClient[Reply]:
+        """`data`, for a handler that runs in a thread."""
+        from crewlet.turns.contract.artifact_client import DataClient
+
+        return DataClient(self._call_domain_blocking)
 
     async def _call_domain(self, name: str, arguments: Mapping[str, Any]) -> Reply:
         from crewlet.turns.contract.domain_client import reply_of

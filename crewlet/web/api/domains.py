@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 from urllib.parse import unquote
 
 import msgspec
 from starlette.requests import Request
+from starlette.routing import Route
 
 from actors.admin import Refused
 from crewlet.web.api.table import Endpoint
 
 IF_MATCH: Final = "if_match"
+
+
+class Extension(NamedTuple):
+    """A domain's routes that are no verbs, such as downloads. `paths` describes them for OpenAPI.
+
+    `framed` returns the origin that the dashboard may show in frames, or ''."""
+
+    domain: str
+    routes: Sequence[Route]
+    paths: Mapping[str, Any]
+    framed: Callable[[], str]
 
 
 def has_body(request: Request) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -56,8 +57,10 @@ def error_response(error: Exception) -> Response:
     return json_response(status, body, headers)
 
 
-def guarded(app: ASGIApp, origins: Origins) -> ASGIApp:
-    """Check Host and Origin, answer errors as JSON, and add the headers to every response."""
+def guarded(app: ASGIApp, origins: Origins, framed: Callable[[], str] = str) -> ASGIApp:
+    """Check Host and Origin, answer errors as JSON, and add the headers to every response.
+
+    `framed` returns the other origins that a page may show in frames."""
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         started = False
@@ -66,7 +69,10 @@ def guarded(app: ASGIApp, origins: Origins) -> ASGIApp:
             nonlocal started
             started = True
             if message["type"].endswith("http.response.start"):
-                message["headers"] = list((_HEADERS | dict(message["headers"])).items())
+                headers = _HEADERS | dict(message["headers"])
+                if headers.get(b"content-type", b"").startswith(b"text/html") and framed():
+                    headers[b"content-security-policy"] += f"; frame-src {framed()}".encode()
+                message["headers"] = list(headers.items())
             await send(message)
 
         try:

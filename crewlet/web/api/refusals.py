@@ -31,6 +31,8 @@ _BY_CODE: Final = {
     "too_many": 429,
     "internal": 500,
     "provider": 502,
+    "damaged": 500,
+    "store_full": 507,
     "no_event_store": 503,
     **{code: row.http for code, row in {**READ_REFUSALS, **WRITE_REFUSALS}.items()},
 }

@@ -1,0 +1,31 @@
+"""What artifact data adds to a node: its log."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.features.domains.parts import DomainParts
+from crewlet.features.domains.register import StateLog, log_spec
+from crewlet.features.feature import Host, Parts, with_log
+
+
+def _parts() -> DomainParts:
+    from crewlet.features.artifact_data.verbs import PARTS  # only with `artifacts: true`
+
+    return PARTS
+
+
+LOG: Final = StateLog(
+    spec=log_spec("artifact_data", "CREWLET_ARTIFACT_DATA_LOG"),
+    parts=_parts,
+    word="data",
+    path="/data",
+    areas=lambda company: ["all"] * company.artifacts,
+    example="artifacts: true",
+    tool_settings=lambda company: company.artifact_tools,
+)
+
+
+@with_log(LOG)
+async def setup(host: Host) -> Parts:
+    return Parts()

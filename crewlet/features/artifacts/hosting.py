@@ -1,0 +1,46 @@
+"""What a node gives to artifacts: the blob store, and the addresses at which people see them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+from crewlet.broker.blobs import Blobs
+from crewlet.broker.logs import LogError, LogFull, LogMissing, LogRefused
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.refusals import ReadRefused, WriteRefused
+
+
+@dataclass
+class Hosting:
+    """`blobs` is None if the broker has none. An address is empty while its port is closed."""
+
+    blobs: Blobs | None
+    max_bytes: int
+    dashboard_url: str = ""
+    files_url: str = ""
+    _ensured: bool = False
+
+    @asynccontextmanager
+    async def store(self, *, writes: bool) -> AsyncIterator[Blobs]:
+        """Yield the blobs, and turn their errors into the refusals of a read or a write."""
+        if self.blobs is None:
+            why = "the broker given to Node has no `blobs` (crewlet.broker.blobs.Blobs)"
+            raise Rejected("no_blobs", why)
+        try:
+            if writes and not self._ensured:
+                await self.blobs.ensure(self.max_bytes)
+                self._ensured = True
+            yield self.blobs
+        except LogFull:
+            raise Rejected(
+                "store_full",
+                "the store of artifacts is full: raise `artifacts.max_bytes` in the node files, "
+                "or purge artifacts, whose bytes are freed after 24 hours",
+            ) from None
+        except LogRefused as error:
+            self._ensured &= not isinstance(error, LogMissing)
+            raise (WriteRefused if writes else ReadRefused)("broker_refused", str(error)) from error
+        except LogError as error:  # also for a write, which has appended no record yet
+            raise ReadRefused("broker_unreachable", str(error)) from error

@@ -1,0 +1,175 @@
+"""Reads and writes of artifacts that also need the blobs, the tracker or the company."""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from typing import Any, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from actors.failpoints import reached
+from crewlet.features.artifacts import commands, contents, names, questions
+from crewlet.features.artifacts.arguments import (
+    AddVersion,
+    GivenFile,
+    ListArtifacts,
+    Names,
+    NewShare,
+    OfArtifact,
+    OfFile,
+    Publish,
+    ReadFile,
+    SetShare,
+    ShowArtifact,
+    Upload,
+)
+from crewlet.features.artifacts.hosting import Hosting
+from crewlet.features.artifacts.records import Content
+from crewlet.features.artifacts.results import ArtifactDetail, ArtifactList, Located
+from crewlet.features.domains.parts import Access
+from crewlet.features.domains.seats import known_handle
+from crewlet.storage.statelog.answers import Answer, Freshness, Written
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.refusals import ReadRefused
+
+T = TypeVar("T")
+
+
+class FilePart(Struct, frozen=True):
+    base64: bytes
+    next_offset: int | None
+
+
+async def publish(access: Access, args: Publish) -> Written:
+    """The bytes are stored first, so a version never names any that are missing."""
+    key, title = names.checked_key(args.key), " ".join(args.title.split())
+    names.check_paths([file.path for file in args.files])
+    item, item_id = await _item(access, args.item)
+    files: dict[str, str] = {}
+    sizes: dict[str, int] = {}
+    wanted: dict[str, bytes | Content] = {}
+    for file in args.files:
+        files[file.path], sizes[file.path], given = await _content(access, file)
+        wanted[files[file.path]] = given
+        names.check_sizes(sizes)
+    _check_staged(await contents.stage(access, wanted))
+    reached("after_artifact_staged")
+    version = AddVersion(
+        title=title,
+        key=key,
+        base_version=args.base_version if key else 0,
+        item=item,
+        item_id=item_id,
+        note=args.note,
+        files=files,
+    )
+    written = await access.write(commands.ADD_VERSION, version)
+    if "id" in written.result and (dashboard := access.use(Hosting).dashboard_url):
+        return _with(written, url=f"{dashboard}/#/artifacts/{written.result['id']}")
+    return written
+
+
+async def _content(access: Access, file: GivenFile) -> tuple[str, int, bytes | Content]:
+    if sum(map(bool, (file.text, file.base64, file.parts))) > 1:
+        raise Rejected("invalid", f"give the bytes of {file.path} in one way only")
+    if file.parts:
+        joined = await contents.join(access, file.path, file.parts)
+        return joined.sha256, joined.size, joined
+    data = file.base64 or file.text.encode()
+    return await contents.digest_of(file.path, data), len(data), data
+
+
+async def upload(access: Access, args: Upload) -> Written:
+    names.check_sizes({"the upload": len(args.base64)})
+    sha256 = await contents.digest_of("the upload", args.base64)
+    written = await contents.stage(access, {sha256: args.base64})
+    _check_staged(written)
+    unchanged = Written(outcome="unchanged", position=None, op_id=access.op_id)
+    return _with(written or unchanged, sha256=sha256)
+
+
+def _check_staged(written: Written | None) -> None:
+    if written is not None and written.outcome == "unknown":
+        raise ReadRefused("broker_unreachable", "the upload was not confirmed")
+
+
+async def _item(access: Access, key: str) -> tuple[str, str]:
+    """Return the key and the id of an item of the tracker."""
+    if not key:
+        return "", ""
+    if not access.company.projects:
+        raise Rejected("unknown_item", f"there is no item {key}: the company has no `project`")
+    from crewlet.features.tracker import queries
+    from crewlet.features.tracker import questions as tracker
+
+    try:
+        asked = queries.Show(key=key, comments=1)
+    except ValueError as error:
+        raise Rejected("unknown_item", str(error)) from None
+    item = (await access.service.read(tracker.SHOW, asked, surface="operator")).value
+    return item.key, item.id
+
+
+async def list_artifacts(access: Access, args: ListArtifacts) -> Answer[ArtifactList]:
+    _, item_id = await _item(access, args.item)
+    owner = args.owner and (known_handle(access.company, args.owner, access.by) or args.owner)
+    return await access.read(questions.LIST, replace(args, item=item_id, owner=owner))
+
+
+async def show(access: Access, args: ShowArtifact) -> Answer[ArtifactDetail]:
+    answer = await access.read(questions.SHOW, args)
+    shares = [one for one in answer.value.shares if one.expires > access.clock.now()]
+    return replace(answer, value=replace(answer.value, shares=shares))
+
+
+async def file_of(access: Access, args: OfFile) -> tuple[Answer[Located], bytes]:
+    asked = OfFile(artifact=args.artifact, version=args.version, path=args.path)
+    answer = await access.read(questions.LOCATE, asked)
+    return answer, await contents.read(access, answer.value.path, answer.value.content)
+
+
+async def read_part(access: Access, args: ReadFile) -> Answer[FilePart]:
+    answer, data = await file_of(access, args)
+    end = args.offset + names.PART_BYTES
+    return holding(answer, FilePart(data[args.offset : end], end if end < len(data) else None))
+
+
+async def share(access: Access, args: NewShare) -> Written:
+    """The log keeps only the token's digest. A repeat makes another link."""
+    if not (url := access.use(Hosting).files_url):
+        why = "this node shows no artifacts; use a node whose node file has `dashboard`"
+        raise Rejected("no_listener", why)
+    token, valid_s = secrets.token_urlsafe(24), max(1, round(args.days * 86_400))
+    asked = SetShare(artifact=args.artifact, digest=_digest(token), valid_s=valid_s)
+    written = await access.service.write(commands.SHARE, asked, by=access.by)
+    return _with(written, url=f"{url}/s/{token}")
+
+
+async def revoke(access: Access, args: OfArtifact) -> Written:
+    return await access.write(commands.SHARE, SetShare(artifact=args.artifact))
+
+
+async def shared(access: Access, token: str) -> str:
+    """Return the id of the artifact that a link opens. Raises Rejected if there is none."""
+    asked = Names(names=(_digest(token),))
+    # A wrong token must cost the broker nothing, and a revoked one must end at once.
+    for freshness in (Freshness(level="stale"), Freshness(level="linearizable")):
+        read = access.service.read(questions.SHARED, asked, surface="rest", freshness=freshness)
+        if (found := (await read).value).expires <= access.clock.now():
+            raise Rejected("not_found", "this link has ended")
+    return found.artifact
+
+
+def holding(answer: Answer[Any], value: T) -> Answer[T]:
+    """The same read with another value."""
+    return replace(answer, value=value)
+
+
+def _digest(token: str) -> str:
+    return hashlib.sha256(token.encode(errors="replace")).hexdigest()
+
+
+def _with(written: Written, **more: str) -> Written:
+    return replace(written, result={**written.result, **more})

@@ -1,0 +1,83 @@
+"""The verbs and REST routes of artifacts, and everything else that a node takes from them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from crewlet.features.artifacts import arguments, commands, names, operations
+from crewlet.features.artifacts.domain import ARTIFACTS
+from crewlet.features.artifacts.results import ArtifactDetail, ArtifactList
+from crewlet.features.artifacts.tools import TOOLS
+from crewlet.features.domains.parts import Access, DomainParts, Run
+from crewlet.features.operation import Operation
+from crewlet.storage.statelog.answers import Written
+
+REQUEST_BYTES: Final = 2 * names.PART_BYTES
+
+
+async def _trash(access: Access, args: arguments.SetTrashed) -> Written:
+    return await access.write(commands.TRASH, args)
+
+
+async def _purge(access: Access, args: arguments.OfArtifact) -> Written:
+    return await access.write(commands.PURGE, args)
+
+
+VERBS: Final[Mapping[str, Operation[Run]]] = {
+    "artifact.ls": Operation(
+        arguments.ListArtifacts,
+        operations.list_artifacts,
+        route="GET /artifacts",
+        about="Artifacts, the latest first",
+        row=ArtifactList,
+    ),
+    "artifact.show": Operation(
+        arguments.ShowArtifact,
+        operations.show,
+        route="GET /artifacts/{artifact}",
+        about="An artifact with its files and versions",
+        row=ArtifactDetail,
+    ),
+    "artifact.read": Operation(arguments.ReadFile, operations.read_part),
+    "artifact.publish": Operation(
+        arguments.Publish,
+        operations.publish,
+        route="POST /artifacts",
+        about="Publish an artifact or a new version; also as multipart/form-data",
+        body_bytes=REQUEST_BYTES,
+    ),
+    "artifact.upload": Operation(
+        arguments.Upload,
+        operations.upload,
+        route="POST /artifacts/uploads",
+        about="Store one of the `parts` of a file for 24 hours",
+        body_bytes=REQUEST_BYTES,
+    ),
+    "artifact.set": Operation(
+        arguments.SetTrashed,
+        _trash,
+        route="PATCH /artifacts/{artifact}",
+        about="Trash or restore an artifact",
+    ),
+    "artifact.purge": Operation(
+        arguments.OfArtifact,
+        _purge,
+        route="DELETE /artifacts/{artifact}",
+        about="Delete an artifact in the trash with all its versions",
+    ),
+    "artifact.share": Operation(
+        arguments.NewShare,
+        operations.share,
+        route="POST /artifacts/{artifact}/shares",
+        about="Make a link for people without a login",
+    ),
+    "artifact.revoke": Operation(
+        arguments.OfArtifact,
+        operations.revoke,
+        route="DELETE /artifacts/{artifact}/shares",
+        about="End all links to an artifact",
+    ),
+}
+
+PARTS: Final = DomainParts(domain=ARTIFACTS, verbs=VERBS, tools=TOOLS)

@@ -1,0 +1,141 @@
+"""The port that shows artifacts. An agent's HTML is a stranger's, so it gets its own origin.
+
+Browsers send the dashboard's cookie here too. This module never reads it."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import structlog
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, PlainTextResponse, Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from actors.admin import Refused
+from crewlet.features.artifacts import names, operations
+from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
+from crewlet.features.artifacts.hosting import Hosting
+from crewlet.features.domains.parts import Access
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.text_files import decoded
+from crewlet.web.api.refusals import failure_of, status_of
+from crewlet.web.artifacts.documents import markdown_page, share_page
+from crewlet.web.artifacts.sending import Sender, as_attachment
+from crewlet.web.artifacts.tickets import Tickets
+
+log = structlog.get_logger(__name__)
+
+RENDERED_BYTES: Final = 512 * 1024
+"""Longer Markdown is shown as plain text."""
+
+_PATH: Final = re.compile(r"/([ts])/([A-Za-z0-9_-]{32})(?:/(.*))?", re.DOTALL)
+_HEADERS: Final = {
+    b"content-security-policy": b"sandbox; default-src 'none'",
+    b"x-content-type-options": b"nosniff",
+    b"referrer-policy": b"no-referrer",
+    b"x-dns-prefetch-control": b"off",
+    b"x-robots-tag": b"noindex",
+    b"cache-control": b"no-store",
+}
+
+
+def policy(base: str, parent: str) -> str:
+    """Scripts run, and load only what lies below `base`. The parent stops them from navigating."""
+    return (
+        f"sandbox allow-scripts; default-src {base} data: blob: 'unsafe-inline' 'unsafe-eval'; "
+        f"form-action 'none'; base-uri 'none'; frame-ancestors {parent}"
+    )
+
+
+class Listener:
+    """Serves `/t/TICKET/PATH`, the page `/s/TOKEN` of a share, and its files `/s/TOKEN/PATH`."""
+
+    def __init__(self, access: Callable[[], Access], tickets: Tickets, sender: Sender) -> None:
+        self._access = access
+        self._tickets = tickets
+        self._sender = sender
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        started = False
+
+        async def with_headers(message: Message) -> None:
+            nonlocal started
+            if not started:
+                message["headers"] = list((_HEADERS | dict(message["headers"])).items())
+            started = True
+            await send(message)
+
+        try:
+            respond = await self._route(Request(scope))
+            await respond(scope, receive, with_headers)
+        except Exception as error:
+            if not started:
+                await _refusal(error)(scope, receive, with_headers)
+
+    async def _route(self, request: Request) -> ASGIApp:
+        found = _PATH.fullmatch(request.scope["path"])
+        if found is None or request.method not in ("GET", "HEAD"):
+            raise Refused("not_found", "there is nothing at this address")
+        kind, secret, path = found.groups()
+        access = self._access()
+        own = access.use(Hosting).files_url
+        base = f"{own}/{kind}/{secret}/"
+        if kind == "t":
+            ticket = await self._tickets.check(secret)
+            id, version, parent = ticket.artifact, ticket.version, ticket.parent
+        else:
+            id, version, parent = await operations.shared(access, secret), 0, own
+            if not path:
+                shown = (await operations.show(access, ShowArtifact(artifact=id))).value
+                page = share_page(shown, base, request.query_params.get("file", ""))
+                return HTMLResponse(page, headers={"content-security-policy": _page_policy(base)})
+        if path and path.endswith("/"):
+            path += "index.html"
+        framed = request.headers.get("sec-fetch-dest") == "iframe"
+        present = partial(_presented, policy(base, parent), framed)
+        asked = OfFile(artifact=id, version=version, path=path or "")
+        return self._sender.file(access, asked, present)
+
+
+def _page_policy(base: str) -> str:
+    return (
+        f"default-src 'none'; style-src 'unsafe-inline'; frame-src {base}; form-action 'none'; "
+        "base-uri 'none'; frame-ancestors 'none'"
+    )
+
+
+async def _presented(rules: str, framed: bool, path: str, data: bytes) -> Response:
+    """Outside a frame nothing would stop a page from navigating away, so there it is a download.
+
+    A page's scripts, styles and images load all the same."""
+    kind = names.type_of(path)
+    headers = {"content-security-policy": rules, "access-control-allow-origin": "*"}
+    if not framed:
+        headers |= as_attachment(path)
+    elif kind == "text/markdown" and len(data) <= RENDERED_BYTES:
+        with suppress(UnicodeDecodeError):
+            page = await asyncio.to_thread(markdown_page, path, decoded(data, "cp1252"))
+            return HTMLResponse(page, headers=headers)
+    if framed and kind.startswith("text/") and kind != "text/html":
+        kind = "text/plain"
+    if kind.startswith("text/"):
+        with suppress(UnicodeDecodeError):  # otherwise the file's own declaration counts
+            data.decode()
+            kind += "; charset=utf-8"
+    return Response(data, headers={**headers, "content-type": kind})
+
+
+def _refusal(error: Exception) -> Response:
+    """A visitor without a login learns nothing about the node."""
+    if isinstance(error, Rejected) and error.reason == "not_found":
+        return PlainTextResponse("There is no such file, or this link has ended.\n", 404)
+    failure = failure_of(error) if isinstance(error, Refused) else None
+    if failure is not None:
+        return PlainTextResponse(f"{failure.message}\n", status_of(failure))
+    log.warning("artifact_not_served", error=f"{type(error).__name__}: {error}")
+    return PlainTextResponse("The file cannot be read now. Try again later.\n", 503)

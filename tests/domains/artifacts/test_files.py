@@ -1,0 +1,134 @@
+"""Files as spreadsheets save them, and exports that come back unchanged."""
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from crewlet import Rejected
+from crewlet.features.artifact_data.columns import KINDS, MAX_INTEGER
+from crewlet.features.artifact_data.reading import NO_KEY, Options, read_sheet
+from crewlet.features.artifact_data.writing import as_csv, as_json_lines
+
+pytestmark = pytest.mark.certifies(235)
+
+PLAIN = (
+    "name,zip,price,due,ok\nMüller €,01234,1234.5,2027-03-31,true\nB,99999,-2,2027-04-01,false\n"
+)
+GERMAN = "name;zip;price;due;ok\r\nMüller €;01234;1.234,50;31.03.2027;WAHR\r\n"
+GERMAN += "B;99999;-2;01.04.2027;FALSCH\r\n"
+ROWS = [
+    {"name": "Müller €", "zip": "01234", "price": 1234.5, "due": "2027-03-31", "ok": True},
+    {"name": "B", "zip": "99999", "price": -2.0, "due": "2027-04-01", "ok": False},
+]
+FORMS = {
+    "plain": PLAIN.encode(),
+    "bom": PLAIN.encode("utf-8-sig"),
+    "unicode text": PLAIN.replace(",", "\t").encode("utf-16"),
+    "utf-16 without a mark": PLAIN.encode("utf-16-be"),
+    "german": GERMAN.encode("cp1252"),
+    "sep": f"sep=;\r\n{GERMAN}".encode("utf-8-sig"),
+    "mac": PLAIN.replace("\n", "\r").encode(),
+    "blank lines": ("\n" + PLAIN.replace("\n", "\n\n,,,,\n")).encode(),
+    "title": f"Leads, March;;;;\r\n;;;;\r\n{GERMAN}".encode(),
+    "empty columns": PLAIN.replace("\n", ",,\n").encode(),
+    "spaces": PLAIN.replace(",", ", ").encode(),
+    "american": PLAIN.replace("1234.5", '"1,234.50"')
+    .replace("2027-03-31", "3/31/2027")
+    .replace("2027-04-01", "4/1/2027")
+    .encode(),
+}
+
+
+def values(text, **options):
+    data = text.encode() if isinstance(text, str) else text
+    return [row.values for row in read_sheet(data, Options(**options)).rows]
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_every_form_gives_the_same_rows(form):
+    assert values(FORMS[form]) == ROWS
+
+
+@pytest.mark.parametrize(
+    "cell", ["007", "+4930123", "1E5", "12345678901234567890", "1.2.3", "192.168.10.100", "5%"]
+)
+def test_a_code_stays_text(cell):
+    assert values(f"a;b\n{cell};x\n1;y\n")[0]["a"] == cell
+
+
+def test_a_single_column_keeps_its_commas():
+    assert values("price\n1,5\n2,25\n") == [{"price": 1.5}, {"price": 2.25}]
+
+
+def test_what_can_be_read_in_two_ways_needs_an_option_or_another_column():
+    for text, option, wanted in (
+        ("a;b\n1.234;x\n", {"decimal": ","}, 1234),
+        ('a,b\n"1,234",x\n', {"decimal": ","}, 1.234),
+        ("a,b\n01/02/2027,x\n", {"dates": "dmy"}, "2027-02-01"),
+    ):
+        with pytest.raises(Rejected, match=f"line 2: .* may be .*--{next(iter(option))}"):
+            values(text)
+        assert values(text, **option)[0]["a"] == wanted
+    assert values("a;b\n1.234;0,5\n") == [{"a": 1234, "b": 0.5}]
+
+
+@pytest.mark.parametrize(
+    ("data", "why"),
+    [
+        (b"", "no header"),
+        (b"PK\x03\x04", "save the sheet as CSV"),
+        (b'a,b\n1,"x\n2,y\n', "line 2: a quote is not closed"),
+        (b"a,b\n1,2\n3,4\n5,6,7\n", "line 4: it has 3 cells"),
+        (b"id,b\n1,2\n1,3\n", "line 3: line 2 also has the id"),
+        (b"n,b\n1,2\nmany,3\n", "line 3: the column 'n' takes a whole number"),
+        (b'{"a": 1}\n[1]\n', "line 2: this is not a JSON object"),
+        (b"a\n" + b"x\n" * 10_001, "at most 10000 rows"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_bad_file_is_refused_with_its_line(data, why):
+    with pytest.raises(Rejected, match=why):
+        values(data, known={"n": "integer"})
+
+
+def test_columns_get_distinct_names_and_a_store_keeps_its_types():
+    text = "id,Zip,a,a,\n1,12345,yes,y,z\n"
+    found = values(text, key=NO_KEY, known={"zip": "text", "a": "boolean"})
+    assert found == [{"id 2": 1, "zip": "12345", "a": True, "a 2": "y", "column 5": "z"}]
+
+
+def test_an_export_gives_a_spreadsheet_no_formula():
+    rows = [("=1", {"@a": text, "n": -1}) for text in ("=A1", "+1", "-x", "@x")]
+    lines = as_csv({"@a": "text", "n": "integer"}, rows).decode().splitlines()
+    assert lines == ["id,'@a,n", *(f"'=1,'{one},-1" for one in ("=A1", "+1", "-x", "@x"))]
+
+
+AWKWARD = ["'", "=", "-", ",", ";", '"', "\t", " ", "1", "0", ".", "true", "2027-01-02", ":text"]
+AWKWARD += ["a", "A", "é", "\u00a0", "#", "{"]
+texts = st.lists(st.sampled_from([*AWKWARD, "\n", "\r"]), min_size=1, max_size=4).map("".join)
+names = texts.map(lambda text: text.strip(" ")).filter(lambda text: text and min(text) >= " ")
+CELLS = {
+    "text": texts,
+    "integer": st.integers(-MAX_INTEGER, MAX_INTEGER),
+    "number": st.floats(allow_nan=False, allow_infinity=False) | st.just(1.234),
+    "boolean": st.booleans(),
+    "date": st.dates().map(str),
+}
+
+
+@st.composite
+def stores(draw):
+    columns = draw(st.dictionaries(names, st.sampled_from(KINDS), min_size=1, max_size=4))
+    row = st.fixed_dictionaries({name: st.none() | CELLS[kind] for name, kind in columns.items()})
+    return columns, list(draw(st.dictionaries(names, row, min_size=1, max_size=4)).items())
+
+
+@settings(max_examples=150)
+@given(stores())
+def test_an_export_imports_to_the_same_values(store):
+    columns, rows = store
+    for write in (as_csv, as_json_lines):
+        for known in ({}, columns):
+            sheet = read_sheet(write(columns, rows), Options(known=known))
+            assert [(row.id, row.values) for row in sheet.rows] == rows
+            assert sheet.columns == columns or (write is as_json_lines and not known)
