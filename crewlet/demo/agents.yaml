@@ -10,6 +10,7 @@ handler:
   timeout_s: 60
 
 budget: {day: 50 USD}
+artifacts: true
 
 tools:
   board:

@@ -12,6 +12,7 @@ from crewlet.demo.step import Step, reply
 
 DOCS_ITEM: Final = "Write down which screens we support"
 PAGE: Final = "Supported screens"
+SCREENS: Final = {"phone": 320, "tablet": 768, "laptop": 1280}
 
 _PRETEND: Final = "My model is scripted, so I only pretend to do this."
 
@@ -21,6 +22,13 @@ def work_step(handle: str, key: str, tool: str, result: Json | None) -> Step:
     if result is None:
         return Step("work_get", {"key": key})
     if tool == "page_write" and result.get("refused") in (None, "title_taken"):
+        rows = [{"set": name, "values": {"from px": width}} for name, width in SCREENS.items()]
+        columns = {"from px": "integer"}
+        return Step("data_write", {"store": "screens", "ops": rows, "columns": columns})
+    if tool == "data_write":
+        files = [{"path": "index.html", "text": _chart()}]
+        return Step("artifact_publish", {"title": PAGE, "key": "screens", "files": files})
+    if tool == "artifact_publish":
         comment = f"It is on the page {PAGE}."
         return Step("work_update", {"key": key, "state": "done", "comment": comment})
     if "refused" in result:
@@ -32,6 +40,14 @@ def work_step(handle: str, key: str, tool: str, result: Json | None) -> Step:
     if tool == "work_update" and result["state"] == "doing":
         return Step("work_get", {"key": key})
     return reply(f"I finished {key}." if tool == "work_update" else f"I answered on {key}.")
+
+
+def _chart() -> str:
+    bars = "".join(
+        f'<p style="width: {width // 14}%; padding: 1em; background: lavender">{name}: {width} px'
+        for name, width in SCREENS.items()
+    )
+    return f'<!doctype html><body style="font-family: sans-serif"><h1>{PAGE}</h1>{bars}'
 
 
 def _after_reading(handle: str, key: str, item: Json) -> Step:

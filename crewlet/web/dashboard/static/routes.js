@@ -16,6 +16,12 @@ export const ROUTES = [
 
   { path: "/pages", file: "spaces", title: "Pages", icon: "file-text", needs: ["pages"] },
   { path: "/pages/:id", file: "page", under: "/pages" },
+  { path: "/artifacts", file: "artifacts", title: "Artifacts", icon: "paperclip", under: "/pages",
+    needs: ["artifacts"] },
+  { path: "/artifacts/:id", file: "artifact", under: "/artifacts", css: true },
+  { path: "/data", file: "stores", title: "Data", icon: "table", under: "/pages",
+    needs: ["artifact_data"] },
+  { path: "/data/:store", file: "store", under: "/data" },
 
   { path: "/team", file: "team", title: "Team", icon: "users", css: true },
   { path: "/people", file: "people", title: "People", icon: "user", under: "/team",
@@ -65,4 +71,5 @@ export const INBOX_KINDS = {
  *  @type {string[]} */
 export const ITEM_PARTS = [
   "item-budget",
+  "item-artifacts",
 ];

@@ -38,7 +38,7 @@ export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed 
     html`<th scope="col" class=${classOf(column)} style=${{ width: column.width }}>
       ${column.title}
     </th>`;
-  const caption = (column) => (typeof column.title === "string" ? column.title : "");
+  const caption = ({ title, label: plain = "" }) => (typeof title === "string" ? title : plain);
   const cell = (column, row) =>
     html`<td class=${classOf(column)} data-label=${caption(column)}>${column.cell(row)}</td>`;
   const line = (row, index) =>

@@ -10,6 +10,8 @@ import { word } from "../../words.js";
 const WEAKEST_FIRST = ["consistent_prefix", "stale", "session", "linearizable"];
 
 const OFF = {
+  artifacts: ["This company has no artifacts", "artifacts: true"],
+  artifact_data: ["This company has no shared tables", "artifacts: true"],
   tracker: ["This company has no tracker", "project: ENG"],
   pages: ["This company has no pages", "space: handbook"],
 };
