@@ -17,6 +17,7 @@ from crewlet.cli.options import company_argument, data_option, examples, output_
 from crewlet.cli.output import Output
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
+from crewlet.wording import argument
 
 if TYPE_CHECKING:
     from crewlet.node.doctor import Finding
@@ -77,7 +78,7 @@ def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
             yield Finding("skipped", "tool servers", "no node runs", "crewlet up, then try again")
             return
         except Failed as error:
-            yield Finding("failed", check, str(error), f"crewlet apply {file}")
+            yield Finding("failed", check, str(error), f"crewlet apply {argument(str(file))}")
             continue
         errors = [row["problem"] for row in rows if row.get("level") == "error"]
         yield from (Finding("failed", check, text, fix) for text in errors)

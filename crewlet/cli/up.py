@@ -72,6 +72,8 @@ def up(
 
     if (stopped := stop_was_asked()) is not None:
         return stopped
-    found = company is None and COMPANY_FILE.is_file()
-    file = COMPANY_FILE if found else company
-    return run_foreground(file, node, data, port, quiet, apply=apply, mode=mode, or_demo=found)
+    if company is None and COMPANY_FILE.is_file():
+        return run_foreground(
+            COMPANY_FILE, node, data, port, quiet, apply=apply, mode=mode, or_demo=True
+        )
+    return run_foreground(company, node, data, port, quiet, apply=apply, mode=mode)

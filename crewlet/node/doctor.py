@@ -26,6 +26,7 @@ from crewlet.company.problems import Report
 from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
+from crewlet.wording import argument
 
 WAIT_S: Final = 60.0
 PROBE_TOKENS: Final = 256
@@ -97,7 +98,9 @@ def _programs(company: Company, folder: Path) -> Iterator[Finding]:
         if path is None:
             one = Finding("failed", check, f"{program} is not installed", "docs/guide/programs.md")
         elif missing and not spec.pass_env:
-            one = Finding("failed", check, "it has no key", f"crewlet secret set {missing[0]}")
+            one = Finding(
+                "failed", check, "it has no key", f"crewlet secret set {argument(missing[0])}"
+            )
         else:
             one = Finding("ok", check, f"{path}; its key is tried by the first turn")
         found[one] = None

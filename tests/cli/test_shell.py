@@ -144,7 +144,8 @@ def test_the_shell_has_the_commands_that_ask_a_node_and_no_others():
         for name, command in commands(app)
         if any("--on" in parameter.opts for parameter in command.params)
     }
-    assert asking == {*verbs(), "shell"}
+    # `secret set` would take the rest of a piped script as its value.
+    assert asking == {*verbs(), "shell", "secret ls", "secret set"}
     assert not set(LEAVE) & set(console.commands)
 
 

@@ -20,6 +20,7 @@ def own_environment(monkeypatch):
     monkeypatch.setattr(env_file, "_exported", {})
 
 
+@pytest.mark.certifies(710)
 def test_it_fills_only_variables_that_are_not_set(tmp_path):
     (tmp_path / ".env").write_text("T_NAME=File\nT_ROLE=Dev\n")
     (tmp_path / "c.yaml").write_text("name: ${T_NAME}\nroles:\n  - name: ${T_ROLE}\n")
@@ -81,6 +82,7 @@ def test_a_bad_name_or_value_writes_nothing(tmp_path, name, value):
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.certifies(710)
 def test_a_child_gets_only_what_the_file_names_for_it(tmp_path):
     (tmp_path / ".env").write_text("ANTHROPIC_API_KEY=sk-of-the-file\nGH_HOST=h\nDATABASE=d\n")
     text = "name: A\nroles: [{name: Dev, handler: {program: claude, pass_env: [GH_HOST]}}]"

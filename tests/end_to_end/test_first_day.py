@@ -83,6 +83,7 @@ def test_from_an_empty_folder_to_a_commit_on_a_branch_with_one_key(crewlet):
     assert "PATH=" in seen and "ANTHROPIC_API_KEY" not in seen
 
 
+@pytest.mark.certifies(711)
 def test_a_new_key_releases_the_held_seat_without_a_restart(crewlet):
     def step(asked):
         return (
@@ -99,8 +100,6 @@ def test_a_new_key_releases_the_held_seat_without_a_restart(crewlet):
             crewlet("work", "create", "Say hello", "--assignee", "support")
             until(lambda: "`crewlet secret set ANTHROPIC_API_KEY`" in crewlet("why", "support"))
             url = crewlet("dashboard").partition("#")[0]
-
-            crewlet("iam", "set", "ada", "--role", "admin")
 
             def client(role):
                 made = crewlet(

@@ -98,6 +98,7 @@ def test_reviews_and_line_comments_reach_the_author_of_a_pull_request(monkeypatc
     played(monkeypatch, story)
 
 
+@pytest.mark.certifies(712)
 def test_what_happened_while_the_node_was_down_arrives_once_over_several_pages(monkeypatch):
     async def story(scene, github):
         async with scene.up():

@@ -24,6 +24,7 @@ from crewlet.agents.models.openai.wire import Completion, normalised
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelError, ModelReply, Usage
 from crewlet.agents.models.streams import Assembly, mended
 from crewlet.company.sections.endpoint import ModelEndpoint
+from crewlet.wording import argument
 
 MAX_ANSWER_BYTES: Final = 4 * 1024 * 1024
 """Four times a turn's longest answer, because JSON escapes some characters."""
@@ -134,7 +135,8 @@ class BaseClient(ABC):
         names = [tool["function"]["name"] for tool in tools]
         if isinstance(found, ModelError):
             if found.fix == FIX_KEY and endpoint.key is not None and endpoint.key.variable:
-                fix = f"check `key`; `crewlet secret set {endpoint.key.variable}` replaces it"
+                name = endpoint.key.variable
+                fix = f"check `key`; `crewlet secret set {argument(name)}` replaces it"
                 found = structs.replace(found, fix=fix)
             return naming_the_tool(without_key(found, self._key), names)
         return normalised(found, names, len(messages))
