@@ -33,6 +33,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "fleet": "100 to 10,000 seats on a cluster of three servers (ten minutes)",
     "simulate": "hand-offs a minute, and virtual seconds a second, of a simulated fleet",
     "identity": "time and memory of the identity log at 1,000 and at 10,000 people",
+    "learning": "a turn's first message; with --model, what reflection gains on a real model",
     "search": "how well the search of pages ranks, on SciFact (needs SCIFACT_DIR)",
 }
 """The benchmarks, and what each answers."""
@@ -46,15 +47,20 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--json", action="store_true", help="print one object")
     parser.add_argument("--quick", action="store_true", help="fewer rounds, smaller sizes")
     parser.add_argument("--list", action="store_true", help="list the benchmarks")
+    parser.add_argument("--model", default="", help="for `learning`: the model, such as gpt-5-mini")
+    parser.add_argument("--base-url", default="", help="for `learning`: an OpenAI-compatible URL")
     args = parser.parse_args(argv)
     if args.list:
         print("\n".join(f"{name:<12}{question}" for name, question in QUESTIONS.items()))
         return 0
     if args.name is None:
         parser.error("name a benchmark: " + ", ".join(NAMES))
+    options = {"model": args.model, "base_url": args.base_url} if args.model else {}
+    if options and args.name != "learning":
+        parser.error("only the benchmark `learning` takes --model")
     logs.configure()  # logs go to standard error; standard output is the report
     module = importlib.import_module(f"benchmarks.{args.name}")
-    report: Report = module.run(quick=args.quick)
+    report: Report = module.run(quick=args.quick, **options)
     if args.json:
         print(json.dumps(report.as_object()))
     else:
