@@ -154,7 +154,8 @@ class TurnLessons:
 
         company, handle = self._host.company(), turn.seat.handle
         session = await agent_session(turn)
-        is_exposed = session.exposed or handle in company.workspaces
+        workspace = company.workspaces.get(handle)
+        is_exposed = session.exposed or bool(workspace and workspace.repo)
         waits = is_exposed and (company.reviews_lessons(handle) or not session.insiders)
         change = new.proposed_to if waits else new.written_to
         return await self._lessons.change(handle, key, change, handle, turn)
