@@ -51,11 +51,11 @@ class Fleet:
         self.logs = self.broker.logs
         self._stack = stack
 
-    async def start(self, id="n1", company=USING, turn=done, web=False, **settings):
+    async def start(self, id="n1", company=USING, turn=done, web=False, roles=(), **settings):
         node = Node(
             parse_company(company),
             turn=turn,
-            settings=NodeSettings(node=NodeIdentity(id=id), **settings),
+            settings=NodeSettings(node=NodeIdentity(id=id, roles=roles), **settings),
             broker=self.broker.client(id),
             clock=LoopClock(asyncio.get_running_loop()),
             web=web,

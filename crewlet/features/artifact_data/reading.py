@@ -32,6 +32,9 @@ TYPED_NAME: Final = re.compile(rf"(.+):({'|'.join(KINDS)})")
 NO_KEY: Final = "\0"
 """As `key`, it makes a column called `id` an ordinary one."""
 
+_FENCED: Final = re.compile(r"```\w*(\r?\n.*\n)```", re.DOTALL)
+_JSON: Final = re.compile(r'(?:\s*(?:#|//)[^\n]*\n){0,20}\s*(?:\[\s*)?\{\s*["}]')
+_TOTAL: Final = re.compile(r"(grand )?(totals?|sum|summe|gesamt):?", re.IGNORECASE)
 _NOT_TEXT: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x8b")
 
 
@@ -67,7 +70,7 @@ def read_sheet(data: bytes, options: Options) -> Sheet:
     """Raises Rejected with the line and the remedy."""
     sheet = Sheet()
     text = _text_of(data, options.encoding, sheet.notes)
-    if re.match(r'\s*(\[\s*)?\{\s*["}]', text):
+    if _JSON.match(text):
         _read_json(text, options, sheet)
     else:
         _read_csv(text, options, sheet)
@@ -91,7 +94,9 @@ def _text_of(data: bytes, encoding: str, notes: list[str]) -> str:
     if len(data) > MAX_FILE_BYTES:
         raise Rejected("too_large", f"a file to import has at most {MAX_FILE_BYTES >> 20} MiB")
     even, odd = data[0:400:2].count(0), data[1:400:2].count(0)
-    fallback = "utf-16-le" if odd > even else "utf-16-be" if even else "cp1252"
+    fallback = "cp1252"
+    if max(even, odd) > len(data[:400]) // 8:  # UTF-16 without a mark
+        fallback = "utf-16-le" if odd > even else "utf-16-be"
     try:
         text = data.decode(encoding) if encoding else decoded(data, fallback)
     except (UnicodeDecodeError, LookupError) as error:
@@ -99,7 +104,9 @@ def _text_of(data: bytes, encoding: str, notes: list[str]) -> str:
         raise Rejected("bad_file", why) from None
     if not encoding and fallback == "cp1252" and not data.isascii() and len(text) == len(data):
         notes.append("read as Windows-1252; if letters are wrong, import again with --encoding")
-    return text.lstrip("\ufeff")
+    text = text.lstrip("\ufeff")
+    fenced = _FENCED.fullmatch(text.rstrip()) if text.startswith("```") else None
+    return text if fenced is None else fenced[1]
 
 
 def _at(line: int, check: Callable[[], T]) -> T:
@@ -143,7 +150,8 @@ def _read_json(text: str, options: Options, sheet: Sheet) -> None:
     if text.lstrip().startswith("["):
         objects = list(enumerate(_json(1, text, list[dict[str, Any]]), 1))
     else:
-        lines = [(n, line) for n, line in enumerate(re.split(r"\r\n?|\n", text), 1) if line.strip()]
+        every = enumerate(map(str.strip, re.split(r"\r\n?|\n", text)), 1)
+        lines = [(n, line) for n, line in every if line and not line.startswith(("#", "//"))]
         objects = [(n, _json(n, line, dict[str, Any])) for n, line in lines[: limits.MAX_ROWS + 1]]
     given = list(dict.fromkeys(name for _, one in objects for name in one))
     _check_width(len(given))
@@ -190,6 +198,8 @@ def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
     grid = read_grid(text, options.delimiter, options.header_line)
     if grid.above:
         sheet.notes.append(f"the header is line {grid.header.line}; the lines above are left out")
+    if grid.rows and _TOTAL.fullmatch(grid.rows[-1].cells[0].strip()):
+        sheet.notes.append(f"line {grid.rows[-1].line} looks like a total, and is a row like any")
     used = {at for _, cells in grid.rows for at, cell in enumerate(cells) if cell.strip(BLANK)}
     header = {at: one for at, one in enumerate(grid.header.cells) if one.strip(BLANK) or at in used}
     _check_width(len(header))
@@ -210,7 +220,8 @@ def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
     mark = mark or _dot_by_default(grid.delimiter, typed)
     order = options.dates or _agreed([one.orders for one in typed.values()])
     for name, texts in cells.items():
-        kind = sheet.columns[name] = kinds.get(name) or typed[name].kind
+        kind = sheet.columns[name] = kinds.get(name) or typed[name].kind(mark)
+        sheet.notes += typed[name].notes(name, kind) if name in typed else []
         convert = _unescaped if kind == "text" else typed[name].reader(kind, mark, order)
         for row, cell in zip(sheet.rows, texts, strict=True):
             try:
@@ -239,18 +250,29 @@ class Column:
     """The cells of a CSV column, and the conventions under which all of them can be read."""
 
     def __init__(self, cells: Sequence[str]) -> None:
-        self.texts = texts = {text for cell in cells if (text := cell.strip())}
+        filled = [text for cell in cells if (text := cell.strip())]
+        self.gaps = [text for text in filled if spelling.is_gap(text)]
+        self.texts = texts = dict.fromkeys(text for text in filled if not spelling.is_gap(text))
         self.marks = [m for m in MARKS if all(spelling.number(t, m) is not None for t in texts)]
         self.orders = [one for one in DAY_ORDERS if all(spelling.day(t, one) for t in texts)]
 
-    @property
-    def kind(self) -> Kind:
+    def kind(self, mark: Mark | None = None) -> Kind:
         if self.texts and all(spelling.truth(text) is not None for text in self.texts):
             return "boolean"
-        if self.texts and self.marks:
-            numbers = (spelling.number(text, mark) for text in self.texts for mark in self.marks)
+        if self.marks and not all(text.startswith("(") for text in self.texts):
+            marks = _left(self.marks, mark, MARKS)
+            numbers = (spelling.number(text, one) for text in self.texts for one in marks)
             return "integer" if all(isinstance(one, int) for one in numbers) else "number"
         return "date" if self.texts and self.orders else "text"
+
+    def notes(self, name: str, kind: Kind) -> list[str]:
+        """Say which cells are left empty, or keep a column of numbers or dates from its type."""
+        if kind != "text":
+            return [f"in {name!r}, cells such as {gap!r} are left empty" for gap in self.gaps[:1]]
+        sample = list(self.texts)[:200]
+        odd = [text for text in sample if not spelling.any_typed([text])]
+        why = [f"{name!r} is text, because of cells such as {text[:40]!r}" for text in odd[:1]]
+        return why if 2 * len(odd) <= len(sample) else []
 
     def reader(
         self, kind: Kind, mark: Mark | None, order: DayOrder | None
@@ -258,7 +280,7 @@ class Column:
         """The function returns a cell that it cannot read as it is, for the check to refuse."""
 
         def read(cell: str) -> Cell:
-            if not (text := cell.strip()):
+            if not (text := cell.strip()) or spelling.is_gap(text):
                 return None
             ways: list[Cell]
             if kind == "boolean":

@@ -29,6 +29,19 @@ _NUMBERS: Final = {
 }
 """No leading zero or `+`, and an exponent only with its sign: the others are codes."""
 
+_PLAIN: Final = str.maketrans("\u2212－．，０１２３４５６７８９", "--.,0123456789")
+_ACCOUNTING: Final = re.compile(r"\((.+)\)|(.+)-")
+_GAP: Final = re.compile(r"n/a|nan|null|-|#(n/a|nv|div/0!|value!|ref!|num!|name\?)|(?-i:NA)", re.I)
+
+_MONTHS: Final = "january february march april may june july august september october november"
+_MONTH: Final = {
+    form: number
+    for number, name in enumerate(f"{_MONTHS} december".split(), 1)
+    for form in (name, name[:3])
+}
+_NAMED: Final = re.compile(
+    r"(?:(\d\d?)[ -]([a-z]{3,9})|([a-z]{3,9}) (\d\d?)),?[ -](\d{4})", re.ASCII | re.IGNORECASE
+)
 _MIDNIGHT: Final = r"(?:[ T]0?0:00(?::00)?)?"
 _YEAR_FIRST: Final = re.compile(rf"(\d{{4}})([-/.])(\d\d?)\2(\d\d?){_MIDNIGHT}", re.ASCII)
 _YEAR_LAST: Final = re.compile(rf"(\d\d?)([-/.])(\d\d?)\2(\d{{4}}){_MIDNIGHT}", re.ASCII)
@@ -42,7 +55,10 @@ _ANSWERS: Final = {"yes": True, "y": True, "1": True, "no": False, "n": False, "
 
 def number(text: str, mark: Mark) -> int | float | None:
     """None if it is no number with this decimal mark, or an integer that would lose digits."""
-    found = _NUMBERS[mark].fullmatch(text.replace("\u2212", "-"))
+    text = text.translate(_PLAIN)
+    if negative := _ACCOUNTING.fullmatch(text):
+        text = f"-{negative[1] or negative[2]}"
+    found = _NUMBERS[mark].fullmatch(text)
     if found is None:
         return None
     sign, whole, spacer, fraction, exponent = found.groups("")
@@ -62,12 +78,20 @@ def day(text: str, order: DayOrder) -> str | None:
     with suppress(ValueError):
         if found := _YEAR_FIRST.fullmatch(text):
             return date(int(found[1]), int(found[3]), int(found[4])).isoformat()
+        if found := _NAMED.fullmatch(text):
+            month = _MONTH.get((found[2] or found[3]).lower(), 0)
+            return date(int(found[5]), month, int(found[1] or found[4])).isoformat()
         if found := _YEAR_LAST.fullmatch(text):
             first, second = int(found[1]), int(found[3])
             month_first = order == "mdy" and found[2] != "."
             month, of_month = (first, second) if month_first else (second, first)
             return date(int(found[4]), month, of_month).isoformat()
     return None
+
+
+def is_gap(text: str) -> bool:
+    """Whether a program has written this in place of a missing number or date."""
+    return _GAP.fullmatch(text) is not None
 
 
 def truth(text: str, *, lenient: bool = False) -> bool | None:

@@ -27,15 +27,17 @@ def as_csv(columns: Columns, rows: Rows) -> bytes:
         name: [_spelled(values.get(name), kind) for _, values in rows]
         for name, kind in columns.items()
     }
-    header = [
-        f"{name}:{kind}" if Column(cells[name]).kind != kind or TYPED_NAME.fullmatch(name) else name
-        for name, kind in columns.items()
-    ]
+    header = [_heading(name, kind, cells[name]) for name, kind in columns.items()]
     out = io.StringIO(newline="")
     writer = csv.writer(out)
     writer.writerow([ID, *map(_escaped, header)])
     writer.writerows(zip((_escaped(id) for id, _ in rows), *cells.values(), strict=True))
     return out.getvalue().encode()
+
+
+def _heading(name: str, kind: Kind, cells: Sequence[str]) -> str:
+    is_plain = Column(cells).kind() == kind and not TYPED_NAME.fullmatch(name)
+    return name if is_plain else f"{name}:{kind}"
 
 
 def _spelled(cell: Cell, kind: Kind) -> str:

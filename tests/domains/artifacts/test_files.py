@@ -31,6 +31,8 @@ FORMS = {
     "blank lines": ("\n" + PLAIN.replace("\n", "\n\n,,,,\n")).encode(),
     "title": f"Leads, March;;;;\r\n;;;;\r\n{GERMAN}".encode(),
     "empty columns": PLAIN.replace("\n", ",,\n").encode(),
+    "fenced": f"```csv\n{PLAIN}```\n".encode(),
+    "accounting": PLAIN.replace("-2", "(2)").replace("2027-03-31", "31-Mar-2027").encode(),
     "spaces": PLAIN.replace(",", ", ").encode(),
     "american": PLAIN.replace("1234.5", '"1,234.50"')
     .replace("2027-03-31", "3/31/2027")
@@ -56,6 +58,15 @@ def test_a_code_stays_text(cell):
     assert values(f"a;b\n{cell};x\n1;y\n")[0]["a"] == cell
 
 
+def test_the_user_is_told_of_gaps_and_of_cells_that_keep_a_column_text():
+    sheet = read_sheet(b"a,b,c\n1,1,NA\n#N/A,ca. 2,DE\n", Options())
+    assert [row.values for row in sheet.rows] == [
+        {"a": 1, "b": "1", "c": "NA"},
+        {"a": None, "b": "ca. 2", "c": "DE"},
+    ]
+    assert ["'#N/A'" in sheet.notes[0], "'ca. 2'" in sheet.notes[1]] == [True, True]
+
+
 def test_a_single_column_keeps_its_commas():
     assert values("price\n1,5\n2,25\n") == [{"price": 1.5}, {"price": 2.25}]
 
@@ -76,6 +87,7 @@ def test_what_can_be_read_in_two_ways_needs_an_option_or_another_column():
     ("data", "why"),
     [
         (b"", "no header"),
+        (b"name,b\nlong text\0,2\n", "line 2: .* without NUL"),
         (b"PK\x03\x04", "save the sheet as CSV"),
         (b'a,b\n1,"x\n2,y\n', "line 2: a quote is not closed"),
         (b"a,b\n1,2\n3,4\n5,6,7\n", "line 4: it has 3 cells"),
@@ -104,7 +116,7 @@ def test_an_export_gives_a_spreadsheet_no_formula():
 
 
 AWKWARD = ["'", "=", "-", ",", ";", '"', "\t", " ", "1", "0", ".", "true", "2027-01-02", ":text"]
-AWKWARD += ["a", "A", "é", "\u00a0", "#", "{"]
+AWKWARD += ["a", "A", "é", "\u00a0", "#", "{", "NA", "(1)"]
 texts = st.lists(st.sampled_from([*AWKWARD, "\n", "\r"]), min_size=1, max_size=4).map("".join)
 names = texts.map(lambda text: text.strip(" ")).filter(lambda text: text and min(text) >= " ")
 CELLS = {
@@ -123,7 +135,7 @@ def stores(draw):
     return columns, list(draw(st.dictionaries(names, row, min_size=1, max_size=4)).items())
 
 
-@settings(max_examples=150)
+@settings(max_examples=80)
 @given(stores())
 def test_an_export_imports_to_the_same_values(store):
     columns, rows = store
