@@ -158,6 +158,7 @@ chaos-logs: $(STAMP)
 	$(BIN)/python -m tests.chaos.state_logs --minutes $(MINUTES) --seed $(SEED) \
 		$(if $(PLANT),--plant $(PLANT)) $(if $(KEEP),--keep $(KEEP))
 	$(BIN)/python -m tests.chaos.state_logs.identity --seed $(SEED)
+	$(BIN)/python -m tests.chaos.state_logs.artifacts --seed $(SEED)
 
 # All benchmarks take about half an hour. The extra `bench` installs the systems to compare with.
 # BENCH selects benchmarks; QUICK=--quick only checks that they run.
