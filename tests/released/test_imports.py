@@ -47,7 +47,7 @@ PUBLIC_MODULES = """
     crewlet.handlers crewlet.inbound.lookup crewlet.logs crewlet.node.garbage crewlet.queue
     crewlet.sources crewlet.testing crewlet.testing.conformance crewlet.testing.simulation
     crewlet.testing.steps crewlet.testing.strategies crewlet.topics crewlet.turn crewlet.web
-    crewlet.broker.logs crewlet.broker.blobs actors.machines.lease_renewal
+    crewlet.broker.logs actors.machines.lease_renewal
 """
 # The public interface. Nothing here may ever be removed; every other name is internal.
 PUBLIC = {module: sorted(RELEASED[module]) for module in PUBLIC_MODULES.split()} | {
