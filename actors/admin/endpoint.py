@@ -155,13 +155,18 @@ class Connection:
         try:
             async with contextlib.aclosing(rows):
                 async for row in rows:
-                    self._writer.write(encode_row(row))
+                    self._write(encode_row(row))
                     await self._writer.drain()
         except ConnectionError:
             raise
         except Exception as error:
             return error_line(self._failure(verb, error))
         return end_line(End())
+
+    def _write(self, line: bytes) -> None:
+        if self._writer.is_closing():  # uvloop would raise RuntimeError
+            raise ConnectionResetError
+        self._writer.write(line)
 
     def _failure(self, verb: str, error: BaseException) -> Failure:
         if isinstance(error, Refused):
@@ -177,7 +182,7 @@ class Connection:
     async def _close(self, last_line: bytes) -> None:
         """Send the last line and close. Abort the connection if the client does not read."""
         try:
-            self._writer.write(last_line)
+            self._write(last_line)
             async with asyncio.timeout(FAREWELL_S):
                 await self._writer.drain()
                 self._writer.close()

@@ -13,6 +13,7 @@ from collections.abc import AsyncGenerator
 from pathlib import Path
 
 import pytest
+import uvloop
 
 from actors.admin import AdminClient, AlreadyServed, Caller, CallFailed, Endpoint, NotRunning, Verb
 from actors.admin import endpoint as endpoint_module
@@ -181,3 +182,23 @@ def test_a_stop_leaves_the_socket_of_a_successor(tmp_path: Path):
         with served(tmp_path, Verbs().table()) as successor:
             node.stop()
             assert len(list(AdminClient(successor.data_dir).call("count", {"to": 2}))) == 2
+
+
+def test_a_client_that_has_left_causes_no_error_on_uvloop(tmp_path: Path):
+    """Its transports raise on a write after they have closed, which asyncio's ignore."""
+    errors = []
+
+    async def main():
+        asyncio.get_running_loop().set_exception_handler(lambda _, about: errors.append(about))
+        endpoint = Endpoint(tmp_path / "data", Verbs().table())
+        await endpoint.start()
+        with socket.socket(socket.AF_UNIX) as gone:
+            gone.connect(str(endpoint.path))
+            gone.sendall(b'{"verb": "count", "args": {"to": 3}}\n')
+        await asyncio.to_thread(
+            lambda: list(AdminClient(tmp_path / "data").call("count", {"to": 1}))
+        )
+        await endpoint.stop()
+
+    uvloop.run(main())
+    assert errors == []
