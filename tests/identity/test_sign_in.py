@@ -128,6 +128,8 @@ def test_a_wrong_token_or_an_unknown_account_gets_no_session(monkeypatch, config
         configure(node, keys=OIDC)
         for wrong in ({"nonce": "x"}, {"nonce": None}, {"iss": "x"}, {"aud": "x"}, {"exp": 1}):
             assert await provider.sign_in(node, {**ADA, **wrong}) == "unauthorized", wrong
+        for sub in ("", "x" * 256, "a\nb"):
+            assert await provider.sign_in(node, {**ADA, "sub": sub}) == "unauthorized"
         for provider.key in (ECKey.generate_key(), OctKey.import_key(SECRET)):
             assert await provider.sign_in(node, ADA) == "unauthorized"
         provider.key = KEY

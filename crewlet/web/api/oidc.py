@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, Final
@@ -26,8 +27,9 @@ from crewlet.redaction import redacted
 ANSWER_S: Final = 15.0
 METADATA_S: Final = 600.0
 LEEWAY_S: Final = 120
-LONGEST_CLAIM: Final = 255
+LONGEST_EMAIL: Final = 254
 
+_SUB: Final = re.compile(r"[ -~]{1,255}")
 _ALGORITHMS: Final = [
     *(f"{family}{bits}" for family in ("RS", "PS", "ES") for bits in (256, 384, 512)),
     *("EdDSA", "Ed25519"),
@@ -76,10 +78,10 @@ class Provider:
             sub = claims["sub"]
             if "email" not in claims and metadata.userinfo_endpoint:
                 claims = await _get(client, metadata.userinfo_endpoint, with_token=True)
-            if claims.get("sub") != sub or not 0 < len(str(sub)) <= LONGEST_CLAIM:
+            if claims.get("sub") != sub or not _SUB.fullmatch(str(sub)):
                 raise Refused("unauthorized", "the provider named no valid account")
             email = claims.get("email") if claims.get("email_verified") in (True, "true") else ""
-            usable = isinstance(email, str) and len(email) < LONGEST_CLAIM
+            usable = isinstance(email, str) and len(email) <= LONGEST_EMAIL
             return f"{metadata.issuer} {sub}", str(email) if usable else ""
 
     def _claims(self, token: Any, keys: KeySet, metadata: Metadata, nonce: str) -> CodeIDToken:
