@@ -73,6 +73,8 @@ GOOD: dict[str, dict[str, object]] = {
     "company.edit": {"revision": 1, "changes": [{"set": {"mission": "a secret thing"}}]},
     "seat.prompt": {"handle": "dev"},
     "workspace.ls": {},
+    "backup": {},
+    "backup.collect": {},
     "retention.status": {},
     **{f"retention.{name}": {"node": "n1"} for name in ("evict", "readmit")},
     **{f"retention.{name}": {"log": "n1"} for name in ("plan", "snapshot")},
