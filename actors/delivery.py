@@ -175,10 +175,14 @@ Outcome: TypeAlias = Ack | Nak | Defer
 
 
 class PartialOutcome(Struct, frozen=True, tag="partly"):
-    """The messages whose ids are in `done` are finished. `rest` is the outcome of the others."""
+    """The messages whose ids are in `done` are finished. `rest` is the outcome of the others.
+
+    Those in `postponed` were not handled. They are requeued, and use no delivery.
+    """
 
     done: tuple[str, ...]
     rest: Outcome
+    postponed: tuple[str, ...] = ()
 
 
 class Done(Struct, frozen=True, tag="done"):

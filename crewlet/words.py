@@ -82,6 +82,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "storage_full": "disk full",
         "seats_unplaceable": "no node fits",
         "handler_stuck": "turn stuck",
+        "run_stalled": "program without progress",
         "mail_stalled": "messages wait",
         "held_by_setup": "not set up",
         "held_by_provider": "provider down",

@@ -365,10 +365,11 @@ class Consumer:
     def _verdicts(self, partition: Partition, outcome: Outcome | PartialOutcome) -> Verdicts:
         if isinstance(outcome, PartialOutcome):
             done = [message.delivery for message in partition.letters if message.id in outcome.done]
-            rest = [
-                message.delivery for message in partition.letters if message.id not in outcome.done
-            ]
-            return self._verdicts_of(done, Ack()) + self._verdicts_of(rest, outcome.rest)
+            left = [message for message in partition.letters if message.id not in outcome.done]
+            rest = [message.delivery for message in left if message.id not in outcome.postponed]
+            verdicts = self._verdicts_of(done, Ack()) + self._verdicts_of(rest, outcome.rest)
+            later = (message.delivery for message in left if message.id in outcome.postponed)
+            return verdicts + [(delivery, FreeRequeue()) for delivery in later]
         return self._verdicts_of([message.delivery for message in partition.letters], outcome)
 
     def _verdicts_of(self, deliveries: list[Delivery], outcome: Outcome) -> Verdicts:

@@ -8,7 +8,18 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.agents.log_state import calls_of, shortened
-from crewlet.agents.rows import Begun, End, Events, Message, Note, Replaced, Result, Row, Start
+from crewlet.agents.rows import (
+    Begun,
+    End,
+    Events,
+    Message,
+    Note,
+    Output,
+    Replaced,
+    Result,
+    Row,
+    Start,
+)
 from crewlet.redaction import redacted
 
 MAX_CHARS: Final = 100_000
@@ -43,6 +54,8 @@ def _describe(row: Row) -> Iterator[tuple[str, str]]:
             yield "compacted", f"{row.count} messages replaced by {len(row.messages)}"
         case Note():
             yield "note", f"{row.key}: {row.text}"
+        case Output():
+            yield row.status or row.kind, f"{row.tool} {row.text}".strip()
         case End():
             yield "end", "stopped or abandoned" if row.answer is None else row.answer
         case _:

@@ -18,6 +18,7 @@ from crewlet.agents.rows import (
     Events,
     Message,
     Note,
+    Output,
     Replaced,
     Result,
     Row,
@@ -91,6 +92,8 @@ class LogState:
         self.writes: dict[int, Write] = {}
         self.rounds = 0
         self.last_result = 0
+        self.outputs = 0
+        self.output_place = ("", 0)
         self._compacted = False
         self.end: End | None = None
         self._received: list[str] = []
@@ -127,6 +130,9 @@ class LogState:
             case Note():
                 self.notes[row.key] = row.text
                 self.trusted = self.trusted and row.key != EXPOSED
+            case Output():
+                self.outputs += 1
+                self.output_place = row.place or self.output_place
             case End():
                 self.end = row
                 self._close_calls()

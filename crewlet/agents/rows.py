@@ -112,10 +112,25 @@ class Note(_Row, frozen=True, kw_only=True, tag="note"):
     text: str
 
 
+class Output(_Row, frozen=True, kw_only=True, tag="output"):
+    """What a program said or did with its own tools. It is for people; no model reads it.
+
+    A `call` has its arguments as `text`, and its `result` the same `call`. `place` is the start of
+    the program and the row's number in its output, so that an adopted run repeats no row.
+    """
+
+    kind: Literal["text", "call", "result", "note"]
+    text: str
+    tool: str = ""
+    call: str = ""
+    status: Status | None = None
+    place: tuple[str, int] | None = None
+
+
 class End(_Row, frozen=True, kw_only=True, tag="end"):
     """Ends the turn. If it was stopped or abandoned, `answer` is None."""
 
     answer: str | None
 
 
-Row: TypeAlias = Start | Events | Said | Begun | Result | Replaced | Note | End
+Row: TypeAlias = Start | Events | Said | Begun | Result | Replaced | Note | Output | End

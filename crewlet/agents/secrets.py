@@ -15,6 +15,8 @@ _PROGRAM_PREFIXES: Final = {
     "claude": ("ANTHROPIC", "CLAUDE"),
     "codex": ("OPENAI", "CODEX"),
     "gemini": ("GEMINI",),
+    "anthropic": ("ANTHROPIC",),
+    "openai": ("OPENAI",),
 }
 _PROVIDER_PREFIXES: Final = {
     "bedrock": ("AWS",),
@@ -82,7 +84,7 @@ def secrets_of(company: Company, variables: Mapping[str, str]) -> list[str]:
 def _default_prefixes(company: Company) -> Iterator[str]:
     for spec in (company.handler, *(seat.handler for seat in company.seats)):
         if spec is not None and spec.program is not None and spec.program.key is None:
-            yield from _PROGRAM_PREFIXES[spec.program.name]
+            yield from _PROGRAM_PREFIXES.get(spec.program.api or spec.program.name, ())
     for model in company.models.values():
         if _is_keyless(model):
             own = model.provider.upper().replace("_", "")

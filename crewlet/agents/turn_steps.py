@@ -11,12 +11,26 @@ from msgspec import Struct, structs
 from crewlet.agents.builtin_tools import REPLY
 from crewlet.agents.history import mark_of, text_of
 from crewlet.agents.log_state import calls_of, shortened
-from crewlet.agents.rows import Begun, End, Events, Message, Result, Row, Said, Start, Status
+from crewlet.agents.rows import (
+    Begun,
+    End,
+    Events,
+    Message,
+    Output,
+    Result,
+    Row,
+    Said,
+    Start,
+    Status,
+)
 from crewlet.redaction import known_secrets, redacted
 
 MAX_CHARS: Final = 100_000
 PAGE_CHARS: Final = 1_000_000
 PAGE_STEPS: Final = 500
+
+CHANGES: Final = "changes"
+"""The tool of the step that names the commits and files of a program's turn."""
 
 
 class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -47,12 +61,18 @@ def steps_of(rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[s
         # A call that waited for an approval may get its result in a later turn.
         if found and (is_own or found[0].call in own_calls):
             own_calls.update(one.call for one in found if one.call)
-            last = steps[-1] if steps else found[0]
-            if found[0].kind == "answer" and (last.kind, last.text) == ("text", found[0].text):
-                steps.pop()
+            if found[0].kind == "answer":
+                _drop_repetition(steps, found[0].text)
             steps += found
         is_own = is_own and not isinstance(row, End)
     return steps
+
+
+def _drop_repetition(steps: list[Step], answer: str) -> None:
+    """The answer is usually the last text."""
+    last = next((one for one in reversed(steps) if one.tool != CHANGES), None)
+    if last is not None and (last.kind, last.text) == ("text", answer):
+        steps.remove(last)
 
 
 def page_of(steps: Iterable[Step], after: int) -> tuple[list[Step], bool]:
@@ -80,6 +100,7 @@ class _Calls:
         self._open: dict[str, Step] = {}
         self._begun: dict[int, Step] = {}
         self._statuses: dict[str, Status] = {}
+        self._of_program: dict[str, Step] = {}
 
     def steps(self, position: int, row: Row) -> Iterator[Step]:
         match row:
@@ -93,8 +114,19 @@ class _Calls:
                 self._statuses[call.call] = row.status
                 if call.position == row.begun:  # else the model's message has the result
                     yield self._result(position, call, row.text)
+            case Output():
+                yield from self._output(position, row)
             case End() if row.answer:
                 yield Step(position=position, kind="answer", text=row.answer)
+
+    def _output(self, position: int, row: Output) -> Iterator[Step]:
+        if row.kind == "call":
+            self._of_program[row.call] = _call(position, 0, row.tool, row.text)
+            yield self._of_program[row.call]
+        elif row.kind != "result":
+            yield Step(position=position, kind=row.kind, text=row.text)
+        elif (call := self._of_program.pop(row.call, None)) is not None:
+            yield structs.replace(self._result(position, call, row.text), status=row.status)
 
     def _begin(self, position: int, row: Begun) -> Iterator[Step]:
         waiting = (one for one in self._open.values() if one.call not in self._statuses)

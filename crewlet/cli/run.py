@@ -1,12 +1,21 @@
-"""`crewlet run`: inspects long runs and reports their results."""
+"""`crewlet run`: inspects and stops long runs, and reports their results."""
 
 from __future__ import annotations
 
+import json
 import sys
-from typing import Final
+import threading
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, Final
 
 import click
 
+from crewlet.cli import stdout as sink
+from crewlet.cli.exits import Failed
+from crewlet.cli.node_client import ask
+from crewlet.cli.options import examples, remote_options
+from crewlet.cli.output import Output, encode
 from crewlet.cli.remote_command import (
     DONE,
     Args,
@@ -17,15 +26,18 @@ from crewlet.cli.remote_command import (
     page_options,
 )
 from crewlet.cli.table import columns_of
+from crewlet.cli.transcript import POLL_S, step_text
+from crewlet.cli.waiting import may_ask_again
 
 ROWS: Final = columns_of("handle run_id state holds since waits_for text", free="text")
 
 EPILOG: Final = """\b
-A handler that returns Suspend(run_id) starts a long run. The seat takes no new messages until
-the worker reports the run's result.
+An agent program's turn is a run, and so is the work of a handler that returns Suspend(run_id).
+The seat takes no new messages until the run has ended.
 \b
 Examples:
   crewlet run ls
+  crewlet run logs dev run-5e0c41d7a2 --follow
   crewlet run complete dev build-17 "all green"
   crewlet run answer dev approval-3f9c0a11d2 yes
 """
@@ -51,6 +63,42 @@ def _read_question(args: Args) -> Args:
     return {key: value for key, value in _read(args).items() if key != "of" or value}
 
 
+@click.command(
+    epilog=examples("run logs dev run-5e0c41d7a2", "run logs dev run-5e0c41d7a2 --follow")
+)
+@click.argument("handle")
+@click.argument("run_id", metavar="RUN")
+@click.option("-f", "--follow", is_flag=True, help="Go on until the run ends, across restarts.")
+@remote_options
+def logs(handle: str, run_id: str, follow: bool, data: Path, out: Output) -> None:
+    """Print what a run's turn has said and done."""
+    steps = _steps(data, {"handle": handle, "run_id": run_id}, follow=follow)
+    if out.format != "table":
+        out.stream(map(encode, steps), ())
+        return
+    for step in steps:
+        sink.write_text(step_text(step))
+
+
+def _steps(data: Path, run: Args, *, follow: bool) -> Iterator[Mapping[str, Any]]:
+    shown = json.loads(next(ask(data, "run.show", run)))
+    request = {"id": shown["turn_id"], "seat": run["handle"], "after": 0}
+    while True:
+        try:
+            is_over = not follow or json.loads(next(ask(data, "run.show", run)))["ended_at"]
+            page = json.loads(next(ask(data, "turn.transcript", request)))
+        except Failed as failure:
+            if not (follow and may_ask_again(failure, data, shown.get("deadline"))):
+                raise
+            continue
+        yield from page["steps"]
+        request["after"] = page["after"]
+        if not page["more"]:
+            if is_over:
+                return
+            threading.Event().wait(POLL_S)
+
+
 ACTS: Final = (
     RemoteCommand(
         words="run ls",
@@ -69,6 +117,16 @@ ACTS: Final = (
         about="Show a run with its turn, question and result.",
         params=(handle(), _run_id()),
         examples="run show dev build-17",
+    ),
+    logs,
+    RemoteCommand(
+        words="run stop",
+        about="Stop a run. Its seat goes on with other messages.",
+        more="A program is ended, and its messages are not tried again. Any other run fails; "
+        "crewlet cannot end its worker.",
+        params=(handle(), _run_id()),
+        columns=DONE,
+        examples="run stop dev run-5e0c41d7a2",
     ),
     RemoteCommand(
         words="run complete",
@@ -133,4 +191,4 @@ ACTS: Final = (
     ),
 )
 
-run = group("run", "Inspect long runs and report their results.", ACTS, EPILOG)
+run = group("run", "Inspect and stop long runs, and report their results.", ACTS, EPILOG)

@@ -6,6 +6,7 @@ import json
 import secrets
 import shlex
 import sys
+import time
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,10 +14,11 @@ import click
 
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import PARTIAL, Failed
-from crewlet.cli.node_client import ask
+from crewlet.cli.node_client import NoReply, ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.terminal import visible, visible_lines
+from crewlet.cli.waiting import may_ask_again, seconds_until
 from crewlet.words import word
 
 EPILOG = """\b
@@ -29,6 +31,7 @@ Examples:
 Returns once the task is stored. The seat handles it as soon as it is free.
 \b
 With --wait, the answer is printed, and failed attempts are reported on standard error.
+It waits for a program's run to its end, also while the node restarts.
 Exit codes: 0 answered, 1 the task failed for good or the node stopped, 3 refused,
 4 no answer within the timeout; the task stays in the inbox.
 """
@@ -49,7 +52,7 @@ TIMEOUT_S: Final = 600.0
     "timeout_s",
     type=click.FloatRange(0, 86400, min_open=True),
     metavar="SECONDS",
-    help=f"Time limit of --wait, which it implies; default {TIMEOUT_S:.0f}.",
+    help=f"Time limit of --wait, which it implies; default {TIMEOUT_S:.0f}, and a run's own.",
 )
 @remote_options
 def send(
@@ -77,7 +80,7 @@ def send(
         args["conversation"] = _utf8(conversation)
     for row in ask(data, "send", args):
         if wait or timeout_s is not None:
-            _print_answer(handle, json.loads(row), timeout_s or TIMEOUT_S, data, out)
+            _print_answer(handle, json.loads(row), timeout_s, data, out)
         else:
             out.one(row)
 
@@ -101,7 +104,7 @@ def chat(handle: str, conversation: str | None, data: Path, out: Output) -> None
             continue
         (row,) = ask(data, "send", {"handle": handle, "text": line.strip(), "conversation": name})
         try:
-            _print_answer(handle, json.loads(row), TIMEOUT_S, data, out)
+            _print_answer(handle, json.loads(row), None, data, out)
         except Failed as failure:
             if not interactive:
                 raise
@@ -109,7 +112,7 @@ def chat(handle: str, conversation: str | None, data: Path, out: Output) -> None
 
 
 def _print_answer(
-    handle: str, sent: dict[str, Any], timeout_s: float, data: Path, out: Output
+    handle: str, sent: dict[str, Any], timeout_s: float | None, data: Path, out: Output
 ) -> None:
     """Wait for the end of the task. Raises Failed unless a turn has answered it."""
     result = _result(handle, sent["event_id"], timeout_s, data)
@@ -120,8 +123,8 @@ def _print_answer(
         sink.write_text(text.removesuffix("\n") + "\n")
     if result["outcome"] == "timeout":
         raise Failed(
-            f"{handle} did not answer within {timeout_s:g} s; the task stays in its inbox: "
-            f"`crewlet why {handle}`, `crewlet events --seat {handle}`",
+            f"{handle} did not answer within {timeout_s or TIMEOUT_S:g} s; the task stays in its "
+            f"inbox: `crewlet why {handle}`, `crewlet events --seat {handle}`",
             PARTIAL,
         )
     if result["outcome"] != "ack":
@@ -130,17 +133,38 @@ def _print_answer(
         click.echo(f"crewlet: {handle} finished the task without an answer", err=True)
 
 
-def _result(handle: str, event_id: str, timeout_s: float, data: Path) -> dict[str, Any]:
-    request = {"event_id": event_id, "timeout_s": timeout_s}
-    for row in ask(data, "answer", request, follow=True):
-        progress: dict[str, Any] = json.loads(row)
-        if progress.pop("final"):
-            return progress
-        click.echo(f"crewlet: {_outcome_text(handle, progress)}; still waiting", err=True)
-    raise Failed(f"the node stopped before {handle} answered; the task is stored as {event_id}")
+def _result(handle: str, event_id: str, timeout_s: float | None, data: Path) -> dict[str, Any]:
+    """A program's run outlives its node, so the wait does too. It also moves the default limit."""
+    until, deadline, told = time.monotonic() + (timeout_s or TIMEOUT_S), None, set[bytes]()
+    while True:
+        request = {"event_id": event_id, "timeout_s": max(0.01, until - time.monotonic())}
+        try:
+            for row in ask(data, "answer", request, follow=True):
+                progress: dict[str, Any] = json.loads(row)
+                if progress.pop("final"):
+                    if progress["outcome"] != "timeout" or until < time.monotonic() + 1:
+                        return progress
+                    break
+                if row not in told:
+                    told.add(row)
+                    deadline = progress.get("deadline", deadline)
+                    if deadline and timeout_s is None:
+                        until = time.monotonic() + seconds_until(deadline) + TIMEOUT_S
+                    text = _outcome_text(handle, progress)
+                    click.echo(f"crewlet: {text}; still waiting", err=True)
+            else:
+                stopped = f"the node stopped before {handle} answered"
+                raise NoReply(f"{stopped}; the task is stored as {event_id}")
+        except Failed as failure:
+            if not may_ask_again(failure, data, deadline, until - time.monotonic()):
+                raise
 
 
 def _outcome_text(handle: str, row: dict[str, Any]) -> str:
+    if row["outcome"] == "running":
+        return visible(
+            f"{handle} is at work (`crewlet run logs {handle} {row['reason']} --follow`)"
+        )
     if row["outcome"] == "dead_letter":
         return visible(row["reason"])
     did = f"{handle} {word('did', row['outcome'])}"

@@ -67,6 +67,8 @@ def _handler(owner: SectionValues, seats: tuple[str, ...]) -> Iterator[Reference
         yield Reference("python", (target,), *handler.at("python"), seats)
     if command := handler.lines("command"):
         yield Reference("command", command, *handler.at("command"), seats)
+    if agent := handler.block("program").lines("acp"):
+        yield Reference("command", agent[:1], *handler.block("program").at("acp"), seats)
     if program := handler.line("program"):
         key = "executable" if handler.has("executable") else "program"
         yield Reference("command", (handler.line(key) or program,), *handler.at(key), seats)

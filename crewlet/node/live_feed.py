@@ -232,7 +232,7 @@ class LiveFeed:
             since = turn.started_at
         elif seat.state == "run":
             runs = self._node.runs.of(seat.handle)
-            since = min((run.opened_at for run in runs if run.holds), default=None)
+            since = min((run.opened_at for run in runs if run.holds_inbox), default=None)
         return seat if since is None else replace(seat, since=since)
 
 

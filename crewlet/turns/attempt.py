@@ -61,7 +61,9 @@ class Settlement(Struct, frozen=True):
 
 
 def resumed_turn_id(work: PendingTurn) -> str:
-    """The id of the suspended turn that these messages resume; empty for a new turn."""
+    """The id of the earlier turn that these messages continue; empty for a new turn."""
+    if work.adopted_turn:
+        return work.adopted_turn
     return next(filter(None, (resumed_turn(event_of(message)) for message in work.messages)), "")
 
 

@@ -37,7 +37,8 @@ class HoldControl(Protocol):
 class PendingTurn:
     """The messages of a partition that still need a turn, and those that are already done.
 
-    `trigger` is set once the remaining messages have been merged.
+    `trigger` is set once the remaining messages have been merged. `adopted_turn` is the id of
+    their earlier turn, if its program still has a run.
     """
 
     def __init__(self, partition: Partition, at: SeatHandler) -> None:
@@ -48,16 +49,25 @@ class PendingTurn:
         self.runs_model = at.runs_model
         self.messages = partition.letters
         self.trigger: Trigger | None = None
+        self.adopted_turn = ""
         self._done: list[str] = []
+        self._postponed: list[str] = []
 
     def finish(self, ids: Collection[str]) -> None:
         """Mark these messages as done: they are acked whatever happens to the rest."""
         self._done += [message.id for message in self.messages if message.id in ids]
         self.messages = tuple(message for message in self.messages if message.id not in ids)
 
+    def postpone(self, ids: Collection[str]) -> None:
+        """Leave these messages to a later turn. They use no delivery."""
+        self._postponed += [message.id for message in self.messages if message.id in ids]
+        self.messages = tuple(message for message in self.messages if message.id not in ids)
+
     def outcome(self, rest: Outcome) -> Outcome | PartialOutcome:
         """The outcome of the whole partition, given that of the remaining messages."""
-        return PartialOutcome(tuple(self._done), rest) if self._done and self.messages else rest
+        if self._postponed or (self._done and self.messages):
+            return PartialOutcome(tuple(self._done), rest, tuple(self._postponed))
+        return rest
 
 
 Step: TypeAlias = Callable[[PendingTurn], Awaitable[Outcome | None]]

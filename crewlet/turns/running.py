@@ -82,7 +82,8 @@ class RunningTurn(Struct):
 
     `overdue` says why it still runs after it should have ended. `stopped_by` is who asked it to
     stop. `woken_by` is the seat or other sender of its latest event. `doing` describes its
-    tool calls that are under way.
+    tool calls that are under way. From `stalls_at` on, its program has made no progress for too
+    long.
     """
 
     turn_id: str
@@ -93,6 +94,7 @@ class RunningTurn(Struct):
     stopped_by: str = ""
     woken_by: str = ""
     doing: dict[str, str] = field(default_factory=dict)
+    stalls_at: datetime | None = None
 
 
 class SeatTally(Struct):
@@ -172,6 +174,10 @@ class TurnRegistry:
             turn.doing[key] = text
             if not text:
                 del turn.doing[key]
+
+    def expect_progress(self, turn_id: str, by: datetime | None) -> None:
+        if (turn := self._running.get(turn_id)) is not None:
+            turn.stalls_at = by
 
     # -- stop requests -----------------------------------------------------------------
 

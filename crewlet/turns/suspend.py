@@ -17,6 +17,7 @@ from actors.fleet.lease import Fenced
 from actors.retry import retry_until_answered
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
+from crewlet.turns.context import fence_of
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import triggers_of
@@ -31,6 +32,23 @@ AGAIN_S: Final = 1.0
 UNDECIDED: Final = "could not confirm that the run was opened and its turn recorded"
 
 log = structlog.get_logger(__name__)
+
+
+def run_origin(turn: Turn, node_id: str, agent_id: str, triggers: tuple[str, ...]) -> Origin:
+    fence = fence_of(turn)
+    return Origin(
+        turn_id=turn.turn_id,
+        node=node_id,
+        epoch=0 if fence is None else fence.epoch,
+        agent_id=agent_id,
+        partition_key=turn.conversation.partition_key,
+        conversation_identity=turn.conversation.conversation_identity,
+        triggers=triggers,
+        traceparent=turn.traceparent,
+        depth=turn.delegation_depth,
+        chain=turn.delegation_chain,
+        work_item=turn.work_item,
+    )
 
 
 class TurnSuspender:
@@ -73,20 +91,8 @@ class TurnSuspender:
         return Ack()
 
     async def _open(self, work: PendingTurn, turn: Turn, run_id: str) -> Opened:
-        fence = work.partition.fence
-        origin = Origin(
-            turn_id=turn.turn_id,
-            node=self._services.node_id,
-            epoch=0 if fence is None else fence.epoch,
-            agent_id=work.seat.agent_id,
-            partition_key=turn.conversation.partition_key,
-            conversation_identity=turn.conversation.conversation_identity,
-            triggers=triggers_of([event_of(message) for message in work.messages]),
-            traceparent=turn.traceparent,
-            depth=turn.delegation_depth,
-            chain=turn.delegation_chain,
-            work_item=turn.work_item,
-        )
+        triggers = triggers_of([event_of(message) for message in work.messages])
+        origin = run_origin(turn, self._services.node_id, work.seat.agent_id, triggers)
         return await self._services.runs.open(work.seat.handle, run_id, origin)
 
     async def _record(self, work: PendingTurn, turn: Turn) -> None:

@@ -60,6 +60,7 @@ RAISED = [
     ("node_behind", NOW, {"behind": "3: no module x"}),
     ("seats_unplaceable", NOW, {"unplaceable": {"dev": "n1: no gpu"}}),
     ("handler_stuck", ago(9), {"turns": (RunningTurn("t", "dev", "c", ago(9), "timed out"),)}),
+    ("run_stalled", ago(2), {"turns": (RunningTurn("t", "dev", "c", ago(9), stalls_at=ago(2)),)}),
     ("mail_stalled", ago(9), mail()),
     ("mail_stalled", ago(9), mail(state="detached", in_flight=1)),
     ("mail_stalled", ago(9), mail(seat="")),

@@ -37,7 +37,6 @@ def _row(name: str, key: Key) -> str:
 def _value(key: Key) -> str:
     if key.choices:
         either = " or ".join(f"`{choice}`" for choice in key.choices)
-        either += f", or [keys](#{key.of})" if key.of else ""
         return f"list of {either}" if key.shape == "lines" else either
     if key.minimum is None:
         return SHAPES[key.shape] + (f", or `{key.instead}`" if key.instead else "")

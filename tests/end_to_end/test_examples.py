@@ -27,7 +27,7 @@ def _unit() -> dict[str, str]:
 @pytest.mark.field("C17")
 def test_the_unit_stops_the_node_first_and_waits_out_the_drain() -> None:
     unit = _unit()
-    assert unit["KillMode"] == "mixed" and unit["KillSignal"] == "SIGTERM"
+    assert unit["KillMode"] == "process" and unit["KillSignal"] == "SIGTERM"
     assert int(unit["TimeoutStopSec"]) >= NodeSettings().drain_timeout_s + 10
     assert unit["RestartPreventExitStatus"].split() == [str(exits.USAGE), str(exits.REFUSED)]
     assert unit["StateDirectoryMode"] == "0700" and unit["NoNewPrivileges"] == "yes"

@@ -59,6 +59,7 @@ GOOD: dict[str, dict[str, object]] = {
     "run.complete": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
     "run.fail": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
     "run.ask": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
+    "run.stop": {"handle": "dev", "run_id": "r1"},
     "run.take": {"handle": "dev", "run_id": "r1"},
     "run.answer": {"handle": "dev", "run_id": "r1", "text": "a secret thing"},
     "tools.ls": {"handle": "dev"},

@@ -61,6 +61,10 @@ class Company(Talk):
     async def ask(self, verb, **args):
         return await Operated(self.node).ask(verb, **args)
 
+    async def questions(self):
+        """The runs that are no program's own."""
+        return [run for run in await self.ask("run.ls") if not run["program"]]
+
     async def ended(self, count, within_s=60):
         """Wait for dev's `count`-th finished turn, and return the body of its event."""
 

@@ -29,8 +29,11 @@ def failed(name, message, status=0):
         return json.dumps(fields | {"result": message}), ""
     if name == "codex":
         return json.dumps({"type": "turn.failed", "error": {"message": message}}), ""
-    error = json.dumps({"error": {"message": message, "code": status or 1}}, indent=2)
-    return "", f"    at Turn.run (chunk.js:1:2) {{\n  status: 1\n}}\n{error}"
+    if status == 41:  # it ends before its first line of output
+        return "", f"    at Turn.run (chunk.js:1:2)\n{message}"
+    said = json.dumps({"error": {"code": status, "message": message}}) if status else message
+    error = {"type": "Error", "message": f"[API Error: {said}]"}
+    return json.dumps({"type": "result", "status": "error", "error": error}), ""
 
 
 @pytest.mark.parametrize(

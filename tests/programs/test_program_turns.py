@@ -108,7 +108,7 @@ async def test_an_approved_call_is_made_by_the_node_and_its_result_is_told(compa
     async with company({"calls": [COMMENT, other]}, board={"approve": ["comment"]}) as acme:
         await acme.node.send("dev", "announce the fix")
         assert (await acme.ended(1)).value("outcome", str, "") == "suspend"
-        (run,) = await acme.ask("run.ls")
+        (run,) = await acme.questions()
         assert acme.board == []
         await acme.ask("run.answer", handle="dev", run_id=run["run_id"], text="yes")
         assert (await acme.ended(2)).value("outcome", str, "") == "ack"
@@ -128,7 +128,7 @@ def test_a_command_gets_the_result_of_its_parked_call_as_an_event(company, answe
         async with company(plan, handler=handler, board={"approve": ["comment"]}) as acme:
             await acme.node.send("dev", "announce the fix")
             await acme.ended(1)
-            (run,) = await acme.ask("run.ls")
+            (run,) = await acme.questions()
             await acme.ask("run.answer", handle="dev", run_id=run["run_id"], text=answer)
             await acme.ended(2)
         return acme
@@ -147,7 +147,7 @@ async def test_an_equal_call_that_is_approved_a_second_time_is_made_a_second_tim
         await acme.node.send("dev", "announce the fix twice")
         for turns in (1, 2):
             assert (await acme.ended(turns)).value("outcome", str, "") == "suspend"
-            (run,) = await acme.ask("run.ls")
+            (run,) = await acme.questions()
             await acme.ask("run.answer", handle="dev", run_id=run["run_id"], text="yes")
         await acme.ended(3)
     assert acme.board == ["Fixed in 1.2"] * 2
@@ -168,7 +168,7 @@ async def test_a_question_to_a_person_suspends_the_turn_until_the_answer(company
     async with company({"calls": [["ask_person", {"question": "Which version?"}]]}) as acme:
         await acme.node.send("dev", "release it")
         await acme.ended(1)
-        (run,) = await acme.ask("run.ls")
+        (run,) = await acme.questions()
         await acme.ask("run.answer", handle="dev", run_id=run["run_id"], text="Take 1.3")
         await acme.ended(2)
     assert run["text"] == "Which version?"
@@ -182,7 +182,7 @@ async def test_an_empty_question_reaches_no_person(company):
     ) as acme:
         await acme.node.send("dev", "release it")
         await acme.ended(1)
-        assert await acme.ask("run.ls") == []
+        assert await acme.questions() == []
     assert acme.runs[0]["results"] == ["a question is never empty"] * 2
 
 

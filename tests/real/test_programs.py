@@ -171,7 +171,7 @@ async def test_an_approved_call_is_made_for_the_program(start, model):
         model.script = [COMMENTS, "I am waiting", "announced"]
         await acme.comment(7, "fix it")
         assert await answer(acme, 1) == "suspend"
-        (run,) = await acme.ask("run.ls")
+        (run,) = await acme.questions()
         await acme.ask("run.answer", handle="dev", run_id=run["run_id"], text="yes")
         assert await answer(acme, 2) == "announced"
     assert acme.board == ["Fixed in 1.2"]

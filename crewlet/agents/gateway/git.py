@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
-from typing import Final
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
+from typing import Final, TypeAlias
 from urllib.parse import unquote, urljoin, urlsplit
 
 from crewlet.agents.gateway.exchange import Exchange, Refusal
 from crewlet.agents.gateway.lfs import TRANSFERS, Transfers
-from crewlet.agents.gateway.pushes import Push, read_push, refusal_of
+from crewlet.agents.gateway.pushes import (
+    MAX_COMMANDS_BYTES,
+    Push,
+    read_push,
+    refusal_of,
+    results_in,
+)
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.upstream import Upstream, body_of, passed_on
 from crewlet.agents.workspaces.credentials import authorization, git_settings
@@ -21,6 +27,9 @@ _PATH: Final = re.compile(
 )
 _MAX_PATH: Final = 1000
 _REPORT: Final = b"application/x-git-receive-pack-result"
+
+OnPush: TypeAlias = Callable[[Mapping[str, str]], Awaitable[None]]
+"""Is told each ref of a push with the reason for its refusal, or ''."""
 
 
 class GitRoute:
@@ -36,7 +45,9 @@ class GitRoute:
         token: Callable[[], Awaitable[str]],
         may_push: Callable[[str], bool] | None,
         refusals: Refusals,
+        on_push: OnPush | None = None,
     ) -> None:
+        self._on_push = on_push
         parts = urlsplit(url)
         self._site = f"{parts.scheme}://{parts.netloc}"
         self._repo = _bare(parts.path)
@@ -63,14 +74,22 @@ class GitRoute:
         if service == "info/lfs/objects/batch":
             await self._transfers.batch(exchange, url, await self._authorization())
             return
-        body = body_of(exchange)
-        if service == "git-receive-pack" and self._may_push is not None:
-            push, start = await _commands(exchange)
-            if reasons := self._reasons(push, self._may_push):
-                await exchange.answer(200, refusal_of(push, reasons), _REPORT)
-                return
-            body = _joined(start, exchange.body())
+        if service != "git-receive-pack":
+            await self._forward(exchange, url, body_of(exchange), None)
+            return
+        push, start = await _commands(exchange, must_read=self._may_push is not None)
+        if push and self._may_push and (reasons := self._reasons(push, self._may_push)):
+            await self._tell(push, report := refusal_of(push, reasons))
+            await exchange.answer(200, report, _REPORT)
+            return
+        await self._forward(exchange, url, _joined(start, exchange.body()), push)
+
+    async def _forward(
+        self, exchange: Exchange, url: str, body: AsyncIterable[bytes] | None, push: Push | None
+    ) -> None:
         headers = passed_on(exchange.headers) | await self._authorization()
+        if push is not None:
+            headers[b"accept-encoding"] = b"identity"
         async with self.upstream.request(exchange.method, url, headers, body) as response:
             if response.status_code == 401:  # git would ask for a password
                 raise Refusal(403, "the git host has refused `workspace.token`")
@@ -79,7 +98,20 @@ class GitRoute:
                 moved = urljoin(url, location)
                 if moved.startswith(f"{self._site}/"):
                     answered[b"location"] = (self._base + moved[len(self._site) :]).encode()
-            await exchange.stream(response.status_code, answered.items(), response.aiter_raw())
+            chunks = response.aiter_raw()
+            chunks = chunks if push is None else self._reported(push, chunks)
+            await exchange.stream(response.status_code, answered.items(), chunks)
+
+    async def _reported(self, push: Push, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        report = b""
+        async for chunk in chunks:
+            report += chunk[: 4 * MAX_COMMANDS_BYTES - len(report)]
+            yield chunk
+        await self._tell(push, report)
+
+    async def _tell(self, push: Push, report: bytes) -> None:
+        if self._on_push is not None and push.refs:  # git first probes with an empty push
+            await self._on_push(results_in(report, push))
 
     def _service(self, exchange: Exchange) -> str:
         found = _PATH.fullmatch(exchange.path[: _MAX_PATH + 1])
@@ -109,8 +141,8 @@ class GitRoute:
         return {b"authorization": authorization(self._site, token).encode()} if token else {}
 
 
-async def _commands(exchange: Exchange) -> tuple[Push, bytes]:
-    """Return a push's commands, and the bytes that were read for them."""
+async def _commands(exchange: Exchange, *, must_read: bool) -> tuple[Push | None, bytes]:
+    """Return a push's commands if they can be read, and the bytes that were read for them."""
     start = b""
     try:
         if exchange.header(b"content-encoding"):
@@ -121,6 +153,8 @@ async def _commands(exchange: Exchange) -> tuple[Push, bytes]:
                 return push, start
         raise ValueError("it ends too early")
     except ValueError as error:
+        if not must_read:
+            return None, start
         raise Refusal(400, f"cannot check this push: {error}") from None
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import structlog
@@ -31,10 +32,14 @@ class RunStopped(Exception):
 class Meter:
     """After one refusal it admits nothing more, and `stopped` is done.
 
-    `refusal` is then the budget's error, or None if the run has spent `max_usd`.
+    `refusal` is then the budget's error, or None if the run has spent `max_usd`. `on_round` is
+    called with each round.
     """
 
-    def __init__(self, turn: Turn, phase: Phase, max_usd: float) -> None:
+    def __init__(
+        self, turn: Turn, phase: Phase, max_usd: float, on_round: Callable[[Round], None]
+    ) -> None:
+        self._on_round = on_round
         self.rounds: list[Round] = []
         self.inputs: list[int] = []
         """The input tokens of each request with tools. The others are a program's side work."""
@@ -54,6 +59,13 @@ class Meter:
     def has_budget(self) -> bool:
         return self.budgets is not None
 
+    def carry_on(self, published: Sequence[Round], others: Sequence[Round]) -> None:
+        """Count the rounds of an adopted run. No phase has published `others` yet."""
+        self.rounds += [*published, *others]
+        self._spent_usd = round(sum(made.cost_usd or 0.0 for made in self.rounds), 9)
+        for made in others:
+            self.phase.append_round(made, charged=True)
+
     async def begin(self, model: str, parts: Parts, output_tokens: int) -> Payment:
         """Reserve the most that a request may cost. Raises RunStopped."""
         if self._spent_usd >= self._max_usd:
@@ -71,6 +83,7 @@ class Meter:
     def record(self, made: Round, parts: Parts | None) -> None:
         """With `parts`, the provider has counted them as the round's input."""
         self.rounds.append(made)
+        self._on_round(made)
         self._spent_usd = round(self._spent_usd + (made.cost_usd or 0.0), 9)
         self.phase.append_round(made, charged=True)
         if parts is not None and made.input_tokens:

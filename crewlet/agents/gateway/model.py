@@ -51,9 +51,10 @@ class Provider(Struct, frozen=True, kw_only=True):
 
 
 class ModelRoute:
-    """Serves one run of a program."""
+    """Serves one run of a program. `failed_with` is the last request's error status, or 0."""
 
     def __init__(self, provider: Provider, meter: Meter, refusals: Refusals) -> None:
+        self.failed_with = 0
         self._provider = provider
         self._api = provider.api
         self._meter = meter
@@ -75,6 +76,7 @@ class ModelRoute:
         except Refusal as refusal:
             if exchange.is_answered:
                 raise
+            self.failed_with = refusal.status
             text = redacted(f"crewlet: {refusal}")
             error = {"type": "invalid_request_error", "code": refusal.status, "message": text}
             body = json.dumps({"type": "error", "error": error}).encode()
@@ -136,6 +138,7 @@ class ModelRoute:
         url = self._provider.url.rstrip("/") + exchange.path + query
         async with self._upstream.request("POST", url, headers, body) as response:
             chunks = response.aiter_bytes()
+            self.failed_with = response.status_code if response.is_error else 0
             if not response.is_success:
                 if payment is not None:
                     await payment.end(Usage(), failed=True)

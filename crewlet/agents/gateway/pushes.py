@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -55,6 +55,26 @@ def refusal_of(push: Push, reasons: Mapping[str, str]) -> bytes:
         return report
     parts = (report[at : at + _BAND_BYTES] for at in range(0, len(report), _BAND_BYTES))
     return b"".join(_packet(b"\1" + part) for part in parts) + _FLUSH
+
+
+def results_in(report: bytes, push: Push) -> dict[str, str]:
+    """For each ref of the push, why the host's report refuses it; '' if it was accepted."""
+    if not push.capabilities.isdisjoint((b"side-band", b"side-band-64k")):
+        report = b"".join(part[1:] for part in _packets(report) if part.startswith(b"\1"))
+    results = dict.fromkeys(push.refs, "the git host did not confirm it")
+    for line in _packets(report):
+        word, _, rest = line.decode(errors="surrogateescape").strip().partition(" ")
+        ref, _, reason = rest.partition(" ")
+        if ref in results and word in ("ok", "ng"):
+            results[ref] = "" if word == "ok" else reason or "refused"
+    return results
+
+
+def _packets(data: bytes) -> Iterator[bytes]:
+    at = 0
+    while _SIZE.fullmatch(size := data[at : at + 4]):
+        yield data[at + 4 : at + int(size, 16)]
+        at += max(4, int(size, 16))
 
 
 def _packet(data: bytes) -> bytes:

@@ -7,7 +7,7 @@ import hmac
 import secrets
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -38,9 +38,11 @@ class Gateway:
     sandbox of macOS has no network of its own, so there the port is the proxy too.
     """
 
-    def __init__(self, folder: Path, fence: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, folder: Path, fence: Callable[[], Awaitable[None]], port: int = 0, secret: str = ""
+    ) -> None:
         self.folder = folder
-        self.port = 0
+        self.port = port
         self.routes: dict[str, Route] = {}
         self.proxy: Route | None = None
         self.starts: dict[str, bytes] = {}
@@ -48,29 +50,42 @@ class Gateway:
         self.resources = AsyncExitStack()
         """Closed after the last request has ended."""
         self._fence = fence
-        self._secret = secrets.token_hex(16)
+        self._secret = secret or secrets.token_hex(16)
         self._connections = Tasks()
+        self._listeners = ExitStack()
+        self._under_way: set[asyncio.Future[None]] = set()
+        self._is_open = True
 
     @property
     def url(self) -> str:
         return f"http://127.0.0.1:{self.port}/{self._secret}"
 
     @asynccontextmanager
-    async def listening(self) -> AsyncIterator[None]:
-        async with self.resources, AsyncExitStack() as stack:
-            stack.push_async_callback(self._connections.stop)
-            unix = stack.enter_context(socket.socket(socket.AF_UNIX))
-            with short_address(str(self.folder / SOCKET)) as address:
-                unix.bind(address)
-            tcp = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-            self.port = tcp.getsockname()[1]
+    async def listening(self, behind_runner: Path | None = None) -> AsyncIterator[None]:
+        """A program's runner has the socket and the port, and connects to `behind_runner`."""
+        async with self.resources, AsyncExitStack() as outer:
+            outer.push_async_callback(self._connections.stop)
+            stack = outer.enter_context(self._listeners)
+            listeners = [stack.enter_context(socket.socket(socket.AF_UNIX))]
+            with short_address(str(behind_runner or self.folder / SOCKET)) as address:
+                listeners[0].bind(address)
+            if behind_runner is None:
+                listeners.append(stack.enter_context(socket.create_server(("127.0.0.1", 0))))
+                self.port = listeners[1].getsockname()[1]
             loop = asyncio.get_running_loop()
-            for listener in (unix, tcp):
+            for listener in listeners:
                 listener.listen(MAX_CONNECTIONS)
                 listener.setblocking(False)
                 loop.add_reader(listener, partial(self._accept, listener))
                 stack.callback(loop.remove_reader, listener)
             yield
+
+    async def finish(self, within_s: float) -> None:
+        """Take no further request, and wait for those of the routes that are under way."""
+        self._is_open = False
+        self._listeners.close()
+        if self._under_way:
+            await asyncio.wait(self._under_way, timeout=within_s)
 
     def _accept(self, listener: socket.socket) -> None:
         with suppress(OSError):
@@ -114,7 +129,16 @@ class Gateway:
         if route is None:
             raise Refusal(404, "the gateway has no such path")
         await self._fence()
-        await route(exchange)
+        if not self._is_open:
+            raise ConnectionResetError
+        ended = asyncio.get_running_loop().create_future()
+        if route is not self.proxy:  # a tunnel may stay open without traffic
+            self._under_way.add(ended)
+        try:
+            await route(exchange)
+        finally:
+            self._under_way.discard(ended)
+            ended.set_result(None)
 
     def _route(self, exchange: Exchange) -> Route | None:
         secret, _, rest = exchange.path[1:].partition("/")

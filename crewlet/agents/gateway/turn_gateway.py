@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 
 import structlog
 
 from crewlet.agents.gateway.exchange import Refusal
-from crewlet.agents.gateway.git import GitRoute
+from crewlet.agents.gateway.git import GitRoute, OnPush
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.server import Gateway, open_gateway
 from crewlet.agents.gateway.tunnel import Tunnels
@@ -51,13 +51,26 @@ async def gateway_for(turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Gateway]
         yield gateway
 
 
-def serve_git(gateway: Gateway, turn: Turn, spec: WorkspaceSpec) -> Mapping[str, str]:
+@contextmanager
+def through(turn: Turn, gateway: Gateway) -> Iterator[None]:
+    """Give the sandboxes that the block builds another gateway than the turn's."""
+    state = state_of(turn)
+    own, state.gateway = state.gateway, gateway
+    try:
+        yield
+    finally:
+        state.gateway = own
+
+
+def serve_git(
+    gateway: Gateway, turn: Turn, spec: WorkspaceSpec, on_push: OnPush | None = None
+) -> Mapping[str, str]:
     """Add `/git`, and return the variables that make git use it."""
     if not spec.is_http:
         return {}
     allowed = None if spec.pushes is None else partial(may_push, spec.pushes, turn.seat.handle)
     token = partial(_token, turn, spec)
-    route = GitRoute(spec.repo, f"{gateway.url}/git", token, allowed, refusals_of(turn))
+    route = GitRoute(spec.repo, f"{gateway.url}/git", token, allowed, refusals_of(turn), on_push)
     gateway.routes["git"] = route
     gateway.resources.push_async_callback(route.upstream.aclose)
     return route.variables

@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 import structlog
@@ -126,13 +126,8 @@ class Command:
         self.folder = (folder or Path()).absolute()
         self._on_overdue = on_overdue
 
-    async def run(
-        self, turn: Turn, launch: Launch, timeout_s: float, until: asyncio.Future[Any] | None = None
-    ) -> ChildProcess | Outcome:
-        """Return the process after its exit, or the outcome if it did not start or timed out.
-
-        If `until` is done first, the process is ended and returned.
-        """
+    async def run(self, turn: Turn, launch: Launch, timeout_s: float) -> ChildProcess | Outcome:
+        """Return the process after its exit, or the outcome if it did not start or timed out."""
         lines = Lines(lambda line: _log(turn, "handler_stderr", line=line))
         try:
             child = ChildProcess(launch.max_stdout, lines)
@@ -142,7 +137,7 @@ class Command:
         try:
             child.write(launch.stdin)
             with owned_by(turn.turn_id, child.pid):
-                ended = await self._supervise(turn, child, timeout_s, until)
+                ended = await self._supervise(turn, child, timeout_s)
             failed = start_error(launch.argv[0], child.exit_code, lines.last)
             return ended if failed is None else self.not_started(failed)
         except asyncio.CancelledError:
@@ -172,22 +167,19 @@ class Command:
         return Misconfigured(*map(reason_of, problem.cause_and_fix))
 
     async def _supervise(
-        self, turn: Turn, child: ChildProcess, timeout_s: float, until: asyncio.Future[Any] | None
+        self, turn: Turn, child: ChildProcess, timeout_s: float
     ) -> ChildProcess | Outcome:
         stop = asyncio.ensure_future(turn.stopping())
-        if until is not None:
-            until.add_done_callback(lambda _: stop.cancel())
         try:
             exited = await child.exited(bound(timeout_s), stop)
         finally:
             stop.cancel()
-        wanted = until is not None and until.done()
         if not exited:
             await self._end(turn, child)
         await child.finish()
         if not exited:
             turn.checkpoint()  # raises if an operator's stop ended it
-            return child if wanted else timed_out(timeout_s)
+            return timed_out(timeout_s)
         if child.stdout_cut:
             _log(turn, "handler_answer_cut", most=len(child.stdout))
         if child.left_behind:
@@ -302,7 +294,11 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
 
 def exit_reason(child: ChildProcess) -> str:
     """Describe a failed process by its exit code or signal and the error on its stderr."""
-    code, last = child.exit_code, child.stderr.summary()
+    return ended_how(child.exit_code, child.stderr)
+
+
+def ended_how(code: int | None, stderr: Lines) -> str:
+    last = stderr.summary()
     ended = _signal_name(-code) if code is not None and code < 0 else f"exit {code}"
     return f"{ended}: {last}" if last else ended
 

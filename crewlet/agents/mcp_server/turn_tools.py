@@ -59,12 +59,23 @@ class TurnTools:
         self._longest_name = longest_name
         self._questions = Questions("; end your turn now.")
         self._parked: Parked | None = None
+        self._asked_before = False
         self._failure: _Failure | None = None
         self._in_order = asyncio.Lock()
 
     @property
     def asked_colleague(self) -> bool:
-        return bool(self._questions.asked)
+        return self._asked_before or bool(self._questions.asked)
+
+    @property
+    def parked(self) -> str:
+        """The id of the run in which a person was asked, or ''."""
+        return "" if self._parked is None else self._parked.run_id
+
+    def recall(self, parked: str, *, asked_colleague: bool) -> None:
+        """Take over what the same process did in an earlier attempt."""
+        self._parked = Parked(parked) if parked else None
+        self._asked_before = asked_colleague
 
     async def tools(self) -> Sequence[Tool]:
         return [structs.replace(tool, name=self._short(tool)) for tool in await self._tools()]

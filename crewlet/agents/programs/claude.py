@@ -3,23 +3,31 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from typing import Final
 
 from crewlet.agents.gateway import providers
-from crewlet.agents.models.reply import Usage, count_at
+from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.programs.preset import (
     Invocation,
     Job,
     Preset,
     Report,
+    call_row,
+    hooks_for,
     json_lines,
+    result_row,
     status_in,
     text_at,
 )
+from crewlet.agents.rows import Output
 
 _TOOLS: Final = "Bash,Edit,Glob,Grep,Read,Write"
 _SERVERS: Final = ".claude/crewlet-mcp.json"
 """A file, because other users can read arguments, and the gateway's URL has a secret."""
+
+_HOOKS: Final = ".claude/crewlet-hooks.json"
+_HOOK: Final = "PostToolUse"
 
 _ALLOWED: Final = {"none": "", "edit": ",Bash(git *)", "shell": ",Bash"}
 _CACHE: Final = ("cacheReadInputTokens", "cacheCreationInputTokens")
@@ -39,13 +47,14 @@ _VARIABLES: Final = {
 def _invocation(job: Job) -> Invocation:
     server = {"type": "http", "url": job.mcp_url}
     args = [
-        *("-p", "--output-format", "json"),
+        *("-p", "--output-format", "stream-json", "--verbose"),
         *("--resume" if job.resume else "--session-id", job.session_id),
         *("--mcp-config", str(job.home / _SERVERS), "--strict-mcp-config"),
         *("--tools", "" if job.access == "none" else _TOOLS),
         *("--allowedTools", "mcp__crewlet" + _ALLOWED[job.access]),
         *("--permission-mode", "acceptEdits", "--permission-prompts", "none"),
         *("--setting-sources", "user"),  # a repository's settings could add hooks and permissions
+        *("--settings", str(job.home / _HOOKS)),
         *("--max-budget-usd", f"{job.max_cost_usd:.6f}"),
         *(("--model", job.spec.model) if job.spec.model else ()),
         *job.spec.args,
@@ -53,8 +62,29 @@ def _invocation(job: Job) -> Invocation:
     return Invocation(
         args=args,
         variables=_VARIABLES | {"ANTHROPIC_BASE_URL": job.model_url},
-        files={_SERVERS: json.dumps({"mcpServers": {"crewlet": server}})},
+        files={
+            _SERVERS: json.dumps({"mcpServers": {"crewlet": server}}),
+            _HOOKS: json.dumps(hooks_for(_HOOK, job.notes_command)),
+        },
     )
+
+
+def _rows(line: Json) -> Iterator[Output]:
+    message = line.get("message")
+    for block in _blocks(message.get("content") if isinstance(message, dict) else None):
+        match line.get("type"), block.get("type"):
+            case "assistant", "text":
+                yield Output(kind="text", text=text_at(block, "text").strip())
+            case "assistant", "tool_use" if not text_at(block, "name").startswith("mcp__crewlet__"):
+                yield call_row(text_at(block, "name"), block.get("input"), text_at(block, "id"))
+            case "user", "tool_result":
+                parts = (text_at(one, "text") for one in _blocks(block.get("content")))
+                text, id = text_at(block, "content") or "\n".join(parts), block.get("tool_use_id")
+                yield result_row(text, str(id), failed=bool(block.get("is_error")))
+
+
+def _blocks(content: object) -> list[Json]:
+    return [one for one in content if isinstance(one, dict)] if isinstance(content, list) else []
 
 
 def _report(stdout: str, stderr: str) -> Report | None:
@@ -94,6 +124,8 @@ CLAUDE: Final = Preset(
     other_keys={"CLAUDE_CODE_OAUTH_TOKEN": "CLAUDE_CODE_OAUTH_TOKEN"},
     invocation=_invocation,
     report=_report,
+    rows=_rows,
+    hook_event=_HOOK,
     transcript=lambda session_id: f".claude/projects/*/*{session_id}.jsonl",
     instruction_files=("CLAUDE.md", ".claude/CLAUDE.md", "AGENTS.md"),
     session_usage=True,

@@ -9,19 +9,31 @@ from typing import Final
 from msgspec import structs
 
 from crewlet.agents.gateway import providers
-from crewlet.agents.models.reply import Usage, count_at
+from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.programs.preset import (
     Invocation,
     Job,
     Preset,
     Report,
+    call_row,
     json_lines,
+    result_row,
     status_in,
     text_at,
 )
+from crewlet.agents.rows import Output
 
 # Codex cannot start its own sandbox inside of crewlet's.
 _SANDBOX: Final = {"none": "read-only", "edit": "workspace-write", "shell": "danger-full-access"}
+
+
+_ARGUMENTS: Final = {
+    "command_execution": ("command",),
+    "file_change": ("changes",),
+    "mcp_tool_call": ("server", "tool", "arguments"),
+    "web_search": ("query",),
+}
+"""The items of its output that are calls, with the fields that say what was called."""
 
 
 def _invocation(job: Job) -> Invocation:
@@ -76,6 +88,20 @@ def _toml(value: object) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
+def _rows(line: Json) -> Iterator[Output]:
+    item, is_over = line.get("item"), line.get("type") == "item.completed"
+    if not isinstance(item, dict):
+        return
+    kind, id = text_at(item, "type"), text_at(item, "id")
+    if kind == "agent_message" and is_over:
+        yield Output(kind="text", text=text_at(item, "text").strip())
+    elif kind in _ARGUMENTS and item.get("server") != "crewlet":
+        yield call_row(kind, {name: item.get(name) for name in _ARGUMENTS[kind]}, id)
+        if is_over:
+            failed = item.get("status") in ("failed", "declined")
+            yield result_row(text_at(item, "aggregated_output"), id, failed=failed)
+
+
 def _report(stdout: str, stderr: str) -> Report | None:
     report, ended = Report(), False
     for line in json_lines(stdout):
@@ -109,6 +135,7 @@ CODEX: Final = Preset(
     other_keys={"OPENAI_API_KEY": "CODEX_API_KEY"},
     invocation=_invocation,
     report=_report,
+    rows=_rows,
     transcript=lambda session_id: f".codex/sessions/*/*/*/rollout-*{session_id}.jsonl*",
     started_session=_started_session,
     session_usage=True,

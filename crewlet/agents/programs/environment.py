@@ -14,7 +14,7 @@ NO_KEY: Final = "added-by-the-gateway"
 
 def credentials(spec: ProgramSpec, preset: Preset, inherited: Mapping[str, str]) -> dict[str, str]:
     """Return the one variable that holds the program's key, or none."""
-    if spec.key is not None:
+    if spec.key is not None and preset.key_variable:
         return {preset.key_variable: spec.key.reveal()}
     sources = {preset.key_variable: preset.key_variable, **preset.other_keys}
     for name, passed_as in sources.items():

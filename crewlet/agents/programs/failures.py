@@ -10,8 +10,12 @@ import msgspec
 
 from crewlet.agents.models.errors import FIX_CREDIT, error_inside, trouble
 from crewlet.agents.models.reply import ModelError
+from crewlet.agents.programs import runner
 from crewlet.agents.programs.preset import Preset, Report
+from crewlet.company.sections.program import ProgramSpec
+from crewlet.turns.contract.outcomes import Interrupted, timed_out
 from crewlet.turns.contract.turn import Abandon, Misconfigured, Nak, Outcome, Unavailable
+from crewlet.wording import argument
 
 RETRY_AFTER_S: Final = 30.0
 """Longer than for an endpoint, because each try starts the program."""
@@ -25,7 +29,9 @@ _URL: Final = re.compile(r", url: \S+")
 
 _TOO_LONG: Final = re.compile(r"ran out of room", re.I)
 _NO_KEY: Final = re.compile(
-    r"not logged in|run /login|missing environment variable|must specify the \w+_API_KEY", re.I
+    r"not logged in|run /login|missing environment variable|must specify the \w+_API_KEY"
+    r"|authentication required|API key is missing",
+    re.I,
 )
 _OUTAGE: Final = re.compile(
     r"ECONN|ENOTFOUND|EAI_AGAIN|ETIMEDOUT|fetch failed|error sending request|stream disconnected"
@@ -44,7 +50,8 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
             return Unavailable(f"{reason}, which was the rest of a budget", 1.0)
         return Nak(f"{reason}; raise `max_cost_usd`, then replay the dead letter", retry=False)
     if _NO_KEY.search(report.error):
-        return Misconfigured(reason, f"set `key`, or {preset.key_variable} for the node")
+        fix = f"set `key`, or run `crewlet secret set {argument(preset.key_variable)}`"
+        return Misconfigured(reason, fix if preset.api else "set `api` beside `acp`, and `key`")
     if _NO_CREDIT.search(report.error):
         return Misconfigured(reason, FIX_CREDIT)
     error = _classified(report)
@@ -55,6 +62,27 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
     if error.kind == "declined":
         return Abandon(reason)
     return Nak(reason, retry=error.kind != "too_long")
+
+
+def outcome_for_end(cause: str, spec: ProgramSpec, timeout_s: float, *, attended: bool) -> Outcome:
+    """The outcome if the runner has ended the program, or was `killed`, or lost in a `restart`.
+
+    What happened while no node attended the run costs no attempt, except its deadline.
+    """
+    match cause:
+        case runner.DEADLINE:
+            return timed_out(timeout_s)
+        case runner.DISK:
+            return Unavailable("the disk of the node's data folder is full", RETRY_AFTER_S)
+        case runner.OUTPUT:
+            return Nak(f"{spec.name} printed more than {runner.MAX_STDOUT_BYTES // 2**20} MiB")
+        case runner.ORPHAN:
+            why = f"no node attended it for {spec.orphan_timeout_s:g} s (`orphan_timeout_s`)"
+        case "restart":
+            why = "its machine has restarted"
+        case _:
+            why = "its runner was killed"
+    return Nak(f"{spec.name}: {why}") if attended else Interrupted(f"lost: {why}", 0.0, False)
 
 
 def _classified(report: Report) -> ModelError:

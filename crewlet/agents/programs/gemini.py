@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
 from typing import Final
 
 from crewlet.agents.gateway import providers
@@ -13,16 +14,23 @@ from crewlet.agents.programs.preset import (
     Job,
     Preset,
     Report,
+    call_row,
+    hooks_for,
+    json_lines,
+    result_row,
     status_in,
     text_at,
 )
+from crewlet.agents.rows import Output
 
 _APPROVAL: Final = {"none": "default", "edit": "auto_edit", "shell": "yolo"}
+_HOOK: Final = "AfterTool"
+_NO_KEY: Final = re.compile(r".*must specify the GEMINI_API_KEY.*")
 
 
 def _invocation(job: Job) -> Invocation:
     args = [
-        *("--output-format", "json", "--skip-trust"),
+        *("--output-format", "stream-json", "--skip-trust"),
         *("--resume" if job.resume else "--session-id", job.session_id),
         *("--allowed-mcp-server-names", "crewlet", "--approval-mode", _APPROVAL[job.access]),
         *(("--model", job.spec.model) if job.spec.model else ()),
@@ -38,6 +46,7 @@ def _invocation(job: Job) -> Invocation:
         "security": {"auth": {"selectedType": "gemini-api-key"}},
         "tools": {"allowed": ["run_shell_command(git)"] if job.access == "edit" else []},
         "mcpServers": {"crewlet": {**server, "trust": True}},
+        **hooks_for(_HOOK, job.notes_command),
     }
     endpoint = {"GOOGLE_GEMINI_BASE_URL": job.model_url}
     return Invocation(
@@ -47,39 +56,52 @@ def _invocation(job: Job) -> Invocation:
     )
 
 
+def _text_piece(line: Json) -> str:
+    return text_at(line, "content") if line.get("role") == "assistant" else ""
+
+
+def _rows(line: Json) -> Iterator[Output]:
+    name, id = text_at(line, "tool_name"), text_at(line, "tool_id")
+    if line.get("type") == "tool_use" and not name.startswith("mcp_crewlet_"):
+        yield call_row(name, line.get("parameters"), id)
+    elif line.get("type") == "tool_result":
+        text = text_at(line, "error", "message") or text_at(line, "output")
+        yield result_row(text, id, failed=line.get("status") == "error")
+
+
 def _report(stdout: str, stderr: str) -> Report | None:
-    result = _last_object(stdout) or _last_object(stderr)  # errors go to stderr
+    """The answer is the last text, also if a tool was called after it."""
+    result, session_id, error = None, "", ""
+    pieces: list[str] = []
+    is_whole = False
+    for line in json_lines(stdout):
+        if piece := _text_piece(line):
+            pieces = [] if is_whole else pieces
+            pieces.append(piece)
+        is_whole = not piece
+        match line.get("type"):
+            case "init":
+                session_id = text_at(line, "session_id")
+            case "error" if line.get("severity") == "error":
+                error = text_at(line, "message")
+            case "result":
+                result = line
     if result is None:
-        return None
+        return Report(error=found[0]) if (found := _NO_KEY.search(stderr)) else None
     stats = result.get("stats")
     models = stats.get("models") if isinstance(stats, dict) else None
     models = models if isinstance(models, dict) else {}
-
-    def tokens(name: str) -> int:
-        return sum(count_at(model, "tokens", name) for model in models.values())
-
-    error = text_at(result, "error", "message")
-    code = count_at(result, "error", "code")
+    read, whole = count_at(stats, "input_tokens"), count_at(stats, "total_tokens")
+    error = text_at(result, "error", "message") or error or "an unnamed error"
+    error = error if result.get("status") == "error" else ""
     return Report(
-        answer=text_at(result, "response"),
-        session_id=text_at(result, "session_id"),
-        model=max(models, key=lambda name: count_at(models[name], "tokens", "total"), default=""),
-        usage=Usage(tokens("prompt"), tokens("candidates") + tokens("thoughts"), tokens("cached")),
+        answer="" if error else "".join(pieces),
+        session_id=session_id,
+        model=max(models, key=lambda name: count_at(models[name], "total_tokens"), default=""),
+        usage=Usage(read, max(0, whole - read), count_at(stats, "cached")),  # with its thoughts
         error=error,
-        status=code if 400 <= code < 600 else status_in(error),
+        status=status_in(error),
     )
-
-
-def _last_object(text: str) -> Json | None:
-    """Find the result among other output. It is the last object that begins a line."""
-    for start in reversed(list(re.finditer(r"^\{", text, re.MULTILINE))):
-        try:
-            found: Json = json.JSONDecoder().raw_decode(text, start.start())[0]
-        except (ValueError, RecursionError):
-            continue
-        if "response" in found or "error" in found:
-            return found
-    return None
 
 
 GEMINI: Final = Preset(
@@ -88,5 +110,8 @@ GEMINI: Final = Preset(
     key_variable="GEMINI_API_KEY",
     invocation=_invocation,
     report=_report,
+    rows=_rows,
+    text_piece=_text_piece,
+    hook_event=_HOOK,
     transcript=lambda session_id: f".gemini/tmp/*/chats/session-*{session_id[:8]}.json*",
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -11,6 +12,7 @@ from msgspec import Struct, field, structs
 
 from crewlet.agents.gateway.providers import Api
 from crewlet.agents.models.reply import Json, Usage, decoded
+from crewlet.agents.rows import Output
 from crewlet.company.sections.program import ProgramSpec
 
 
@@ -20,15 +22,18 @@ class Job(Struct, frozen=True, kw_only=True):
     `session_id` names the session to resume, or else to create. `model_url` and `mcp_url` lead
     to the gateway. `access` says which of its own tools the program gets: `none`, those that
     `edit` the workspace, or also a `shell`, because a sandbox confines it. `git_folders` are those
-    that a commit and a push write to.
+    that a commit and a push write to. `notes_command` is a shell line for the hook that fetches
+    people's notes.
     """
 
     spec: ProgramSpec
     home: Path
+    folder: Path
     session_id: str
     resume: bool
     model_url: str
     mcp_url: str
+    notes_command: str
     access: Literal["none", "edit", "shell"]
     max_cost_usd: float
     git_folders: Sequence[Path] = ()
@@ -63,21 +68,26 @@ class Report(Struct, frozen=True, kw_only=True):
 class Preset(Struct, frozen=True, kw_only=True):
     """One program.
 
-    - `api` is its provider's, and `url_variable` may name another server for it.
+    - `api` is its provider's, and `url_variable` may name another server for it. Without an
+      `api`, no request passes the gateway.
     - `key_variable` is for its key. If the node has none, `other_keys` maps further variables of
       the node to the program's names for them.
     - `bearer_variable` is for a token that it sends beside the key, as routers need it.
     - `own_route` are the variables that make it reach a cloud without the gateway.
     - `report` reads stdout and stderr, and returns None if they hold no result.
+    - `rows` returns the steps in one line of its output, except calls of the seat's tools.
+      `text_piece` returns a line's part of a text that is streamed.
+    - `hook_event` names its hook that runs after each tool.
+    - `client` returns the arguments and the input of a process that talks to the program.
     - `transcript` returns the glob pattern of a session's file below the home folder; for an empty
-      id, that of all sessions.
+      id, that of all sessions. It is None if only the program knows.
     - `started_session` finds the id in the stdout of an unfinished run, if the program chooses it.
     - `instruction_files`: the repository's files that the program does not read by itself. It is
       given the first that exists.
     - `session_usage`: tokens are reported for the whole session. Cost always is.
     """
 
-    api: Api
+    api: Api | None
     url_variable: str = ""
     own_route: tuple[str, ...] = ()
     key_variable: str
@@ -85,7 +95,11 @@ class Preset(Struct, frozen=True, kw_only=True):
     other_keys: Mapping[str, str] = field(default_factory=dict)
     invocation: Callable[[Job], Invocation]
     report: Callable[[str, str], Report | None]
-    transcript: Callable[[str], str]
+    rows: Callable[[Json], Iterable[Output]]
+    text_piece: Callable[[Json], str] = lambda line: ""
+    hook_event: str = ""
+    client: Callable[[Job, Sequence[str], str], tuple[list[str], str]] | None = None
+    transcript: Callable[[str], str] | None
     started_session: Callable[[str], str] | None = None
     instruction_files: Sequence[str] = ()
     session_usage: bool = False
@@ -112,6 +126,21 @@ def text_at(found: object, *path: str) -> str:
     for key in path:
         found = found.get(key) if isinstance(found, dict) else None
     return found if isinstance(found, str) else ""
+
+
+def call_row(tool: str, arguments: object, id: str) -> Output:
+    return Output(kind="call", tool=tool, text=json.dumps(arguments, ensure_ascii=False), call=id)
+
+
+def result_row(text: str, id: str, *, failed: bool) -> Output:
+    return Output(kind="result", text=text, call=id, status="failed" if failed else "succeeded")
+
+
+def hooks_for(event: str, command: str) -> Json:
+    """The settings that run a command after each tool. The programs share this form."""
+    return {
+        "hooks": {event: [{"matcher": ".*", "hooks": [{"type": "command", "command": command}]}]}
+    }
 
 
 def status_in(error: str) -> int:

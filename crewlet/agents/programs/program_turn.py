@@ -3,94 +3,171 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Final
 
 import structlog
 from msgspec import structs
 
 from crewlet.agents.briefing import Briefing, briefing_for
 from crewlet.agents.mcp_server.turn_socket import answered_approvals
-from crewlet.agents.mcp_server.turn_tools import TurnTools
+from crewlet.agents.mcp_server.turn_tools import DecidedCall, TurnTools
 from crewlet.agents.programs import prompt
+from crewlet.agents.programs.changes import head_of, record_changes
 from crewlet.agents.programs.failures import FIX_PROBE, outcome_for_error
 from crewlet.agents.programs.instructions import repository_instructions
-from crewlet.agents.programs.launcher import Launcher, NoResult, Reported
+from crewlet.agents.programs.launcher import Launcher, NoResult, Reported, Result
 from crewlet.agents.programs.sessions import NOTE, ProgramSession, resumable
+from crewlet.agents.programs.start import Stage, Start
+from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
+from crewlet.agents.rows import Output
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.agents.situation import TIME
-from crewlet.errors import BudgetExhausted
+from crewlet.agents.turn_workspace import open_workspace
+from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.redaction import redacted
-from crewlet.turns.contract.outcomes import answered, nak, outcome_of
+from crewlet.turns.contract.outcomes import Interrupted, answered, nak, outcome_of, reason_of
 from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import Ack, Misconfigured, Nak, Outcome, Suspend, Turn, Unavailable
+from crewlet.turns.runs.programs import AGAIN_S
 
-_Result = Reported | NoResult | Outcome
+LOST: Final = "lost: its folder is gone, or this version cannot attend its runner"
 
 log = structlog.get_logger(__name__)
 
 
 class ProgramTurn:
-    """Runs the program once, and again if its session is unusable or its answer was not seen."""
+    """Starts the program once, and again if its session is unusable or it has more to read.
 
-    def __init__(self, turn: Turn, launcher: Launcher, tools: TurnTools) -> None:
+    An adopted run goes on at the stage in which its last node has left it.
+    """
+
+    def __init__(self, turn: Turn, run: TurnRun, launcher: Launcher, tools: TurnTools) -> None:
         self._turn = turn
+        self._run = run
         self._launcher = launcher
         self._tools = tools
+        self._briefed: Briefing | None = None
 
     async def run(self) -> Outcome:
         session = await agent_session(self._turn, render=mail_text)
         if session.log.answer is not None:
             return Ack(session.log.answer)
-        # This lists the tools, so no money is spent while a tool server is down.
-        briefing = await briefing_for(self._turn, session, "", tools=True, asks_people=True)
+        adopted = self._launcher.adoptable()
+        if self._run.row is None:
+            # This lists the tools, so no money is spent while a tool server is down.
+            await self._briefing(session)
+            self._run.base = await head_of(self._turn)
+        elif adopted is None:
+            return Interrupted(LOST, 0.0, keeps_run=False)
         async with self._turn.phase("execute") as phase:
-            result = await self._work(session, phase, briefing)
-            outcome = self._outcome(result)
-            acted = self._tools.asked_colleague or briefing.wrote_outside(session)
-            unseen = briefing.expects_write and not acted
-            if unseen and isinstance(outcome, Ack) and isinstance(result, Reported):
-                outcome = await self._remind(session, phase, result.session, outcome)
+            try:
+                await self._run.begin()
+                outcome = await self._conclude(session, phase, adopted)
+            except Left as left:
+                await self._run.left(str(left))
+                goes_on = f"; its run {self._run.row.run_id} goes on" if self._run.row else ""
+                return Interrupted(reason_of(f"{left}{goes_on}"), AGAIN_S)
+            except (BudgetExhausted, TurnStopped):
+                await record_changes(self._turn, self._run, session.log)
+                raise
+            await record_changes(self._turn, self._run, session.log)
             if not isinstance(outcome, Ack | Suspend):
                 phase.fail(type(outcome).__name__.lower(), getattr(outcome, "reason", ""))
         return outcome
 
-    async def _work(self, session: AgentSession, phase: Phase, briefing: Briefing) -> _Result:
+    async def _briefing(self, session: AgentSession) -> Briefing:
+        if self._briefed is None:
+            turn = self._turn
+            self._briefed = await briefing_for(turn, session, "", tools=True, asks_people=True)
+        return self._briefed
+
+    async def _conclude(self, session: AgentSession, phase: Phase, start: Start | None) -> Outcome:
+        if start is None or start.stage.name == "work":
+            result = await self._work(session, phase, start)
+            outcome = self._outcome(result)
+            known = result.session if isinstance(result, Reported) else None
+        else:
+            adopting = partial(self._launcher.adopt, start, phase)
+            outcome, known = await self._follow_up(session, start.stage, adopting)
+        reminded = start is not None and start.stage.name == "remind"
+        while isinstance(outcome, Ack) and known is not None:
+            stage = Stage(name="tell", session=known, resume=True, answer=outcome.answer or "")
+            if text := prompt.notes_text(self._turn.notes(phase.name, len(phase.rounds))):
+                if self._run.shows_steps:
+                    await session.log.write(Output(kind="note", text=text))
+            elif not reminded and await self._is_unseen(session):
+                text, stage, reminded = NOTHING_WRITTEN, structs.replace(stage, name="remind"), True
+            else:
+                break
+            starting = partial(self._launcher.run, text, stage, phase)
+            outcome, known = await self._follow_up(session, stage, starting)
+        return outcome
+
+    async def _is_unseen(self, session: AgentSession) -> bool:
+        """Whether the people who addressed the seat have seen nothing."""
+        briefing = await self._briefing(session)
+        acted = self._tools.asked_colleague or briefing.wrote_outside(session)
+        return briefing.expects_write and not acted
+
+    async def _work(self, session: AgentSession, phase: Phase, adopted: Start | None) -> Result:
         """Run the program. A failure is the message's only if its session and set-up are sound."""
-        launcher, turn = self._launcher, self._turn
-        writes = session.log.writes_text()
-        decided = await self._tools.decided_calls(answered_approvals(turn))
-        standing = await self._standing_texts(briefing)
-
-        async def start(known: ProgramSession | None) -> _Result:
-            work = prompt.work_text(session.log, known.read if known else None, writes, decided)
-            news = prompt.news(standing, known.told if known else {})
-            text = "\n\n".join([*news, briefing.situation.get(TIME, ""), work])
-            current = known or ProgramSession.new().taken_over_by(session.log)
-            return await self._start(session, phase, text, current, standing, known is not None)
-
-        note, home = session.log.note(NOTE), launcher.places.home
-        known = await asyncio.to_thread(resumable, note, launcher.preset, home)
-        result = await start(known and known.taken_over_by(session.log))
-        if known is not None and (why := self._unexplained(result)):
-            log.warning(
-                "program_session_dropped", seat=turn.seat.handle, session=known.id, reason=why
-            )
-            note, writes = session.log.note(NOTE), session.log.writes_text()
+        launcher, decided = self._launcher, None
+        if adopted is None:
+            note = session.log.note(NOTE)
+            known = await asyncio.to_thread(resumable, note, launcher.preset, launcher.home)
+            writes = session.log.writes_text()
+            decided = await self._tools.decided_calls(answered_approvals(self._turn))
+            known = known and known.taken_over_by(session.log)
+            text, stage = await self._opening(session, known, writes, decided)
+            result = await launcher.run(text, stage, phase)
+        else:
+            stage, result = adopted.stage, await launcher.adopt(adopted, phase)
+        result = await self._saved(session, result)
+        if stage.resume and (why := self._unexplained(result)):
+            handle, id = self._turn.seat.handle, stage.session.id
+            log.warning("program_session_dropped", seat=handle, session=id, reason=why)
+            writes = session.log.writes_text()
+            if decided is None:  # these calls were made before the start, and are only replayed
+                session.start_over()
+                decided = await self._tools.decided_calls(answered_approvals(self._turn))
             session.start_over()
-            result = await start(None)
+            text, stage = await self._opening(session, None, writes, decided)
+            result = await self._saved(session, await launcher.run(text, stage, phase))
         if not self._unexplained(result):
             return result
         if isinstance(result, NoResult) and (result.began_work or session.wrote):
             return result
-        if (held := await self._probe(phase, standing)) is None:
+        if (held := await self._probe(session, phase)) is None:
             return result
-        await session.log.set_note(NOTE, note)  # the earlier session was not at fault
+        await session.log.set_note(NOTE, stage.note)  # the earlier session was not at fault
         return held
+
+    async def _opening(
+        self,
+        session: AgentSession,
+        known: ProgramSession | None,
+        writes: str,
+        decided: Sequence[DecidedCall],
+    ) -> tuple[str, Stage]:
+        """The first text of the turn for a `known` session, or for a new one."""
+        briefing = await self._briefing(session)
+        standing = await self._standing_texts(briefing)
+        work = prompt.work_text(session.log, known.read if known else None, writes, decided)
+        news = prompt.news(standing, known.told if known else {})
+        text = "\n\n".join([*news, briefing.situation.get(TIME, ""), work])
+        current = known or ProgramSession.new().taken_over_by(session.log)
+        note = session.log.note(NOTE)
+        self._turn.checkpoint()
+        await current.save(session.log)  # first, so that the rerun after a crash resumes it
+        current = structs.replace(current, told=prompt.digests(standing))
+        return text, Stage(name="work", session=current, resume=known is not None, note=note)
 
     async def _standing_texts(self, briefing: Briefing) -> dict[str, str]:
         """By topic, what a session is told once, and again when it has changed."""
-        launcher, workspace = self._launcher, self._launcher.places.workspace
+        launcher, workspace = self._launcher, open_workspace(self._turn)
         role = prompt.role_text(
             self._turn, launcher.spec.system, posted=briefing.posts, workspace=workspace is not None
         )
@@ -98,22 +175,8 @@ class ProgramTurn:
         situation = {topic: text for topic, text in briefing.situation.items() if topic != TIME}
         return {"role": role, "repository's instructions": instructions, **situation}
 
-    async def _start(
-        self,
-        session: AgentSession,
-        phase: Phase,
-        text: str,
-        current: ProgramSession,
-        standing: Mapping[str, str] | None,
-        resume: bool,
-    ) -> _Result:
-        """Run the program once. With `text`, the session has all of `standing`."""
-        self._turn.checkpoint()
-        await current.save(session.log)  # first, so that the rerun after a crash resumes it
-        told = current.told if standing is None else prompt.digests(standing)
-        result = await self._launcher.run(
-            text, structs.replace(current, told=told), phase, resume=resume
-        )
+    async def _saved(self, session: AgentSession, result: Result) -> Result:
+        """Keep the session in which the program has reported."""
         if not isinstance(result, Reported):
             return result
         if result.report.error:
@@ -124,7 +187,7 @@ class ProgramTurn:
         await current.save(session.log)
         return structs.replace(result, session=current)
 
-    def _unexplained(self, result: _Result) -> str:
+    def _unexplained(self, result: Result) -> str:
         """The reason of a failure that may be the message's, the session's or the set-up's."""
         if isinstance(result, Reported) and result.report.at_limit:
             return ""
@@ -132,30 +195,32 @@ class ProgramTurn:
         failed = isinstance(result, Reported | NoResult) and isinstance(outcome, Nak)
         return redacted(getattr(outcome, "reason", "")) if failed else ""
 
-    async def _probe(self, phase: Phase, standing: Mapping[str, str]) -> Outcome | None:
+    async def _probe(self, session: AgentSession, phase: Phase) -> Outcome | None:
         """Run a new session without any mail. Return the outcome that holds the seat, if any."""
-        self._turn.checkpoint()
+        standing = await self._standing_texts(await self._briefing(session))
         text = "\n\n".join([*prompt.news(standing, {}), prompt.PROBE])
-        result = await self._launcher.run(text, ProgramSession.new(), phase, resume=False)
+        stage = Stage(name="probe", session=ProgramSession.new(), resume=False)
+        result = await self._launcher.run(text, stage, phase)
         if reason := self._unexplained(result):
             return outcome_of(Misconfigured(reason, FIX_PROBE))
         outcome = self._outcome(result)
         return outcome if isinstance(outcome, Misconfigured | Unavailable) else None
 
-    async def _remind(
-        self, session: AgentSession, phase: Phase, known: ProgramSession, first: Ack
-    ) -> Outcome:
-        """Tell the program, once, that the people who addressed it have seen nothing."""
+    async def _follow_up(
+        self, session: AgentSession, stage: Stage, running: Callable[[], Awaitable[Result]]
+    ) -> tuple[Outcome, ProgramSession | None]:
+        """The work is done, so a failure here must not run the turn again."""
+        first = Ack(stage.answer)
         try:
-            result = await self._start(session, phase, NOTHING_WRITTEN, known, None, resume=True)
+            result = await self._saved(session, await running())
             second = self._outcome(result)
         except BudgetExhausted:
-            return first
-        # The work is done, so a failure here must not run the turn again.
-        usable = isinstance(second, Suspend) or (isinstance(second, Ack) and second.answer)
-        return second if usable else first
+            return first, None
+        if isinstance(second, Ack) and isinstance(result, Reported):
+            return (second if second.answer else first), result.session
+        return (second if isinstance(second, Suspend) else first), None
 
-    def _outcome(self, result: _Result) -> Outcome:
+    def _outcome(self, result: Result) -> Outcome:
         """Raises BudgetExhausted if a budget has ended the run. Its session is saved by then."""
         if (overriding := self._tools.outcome()) is not None:
             return overriding

@@ -9,8 +9,8 @@ from crewlet.agents.log import ConversationLog
 from crewlet.agents.log_state import summaries_text
 from crewlet.agents.log_store import digest_of
 from crewlet.agents.mcp_server.turn_tools import DecidedCall
-from crewlet.agents.prompt import fenced, system_text
-from crewlet.turns.contract.turn import Turn
+from crewlet.agents.prompt import fenced, note_text, system_text
+from crewlet.turns.contract.turn import Note, Turn
 
 HOW: Final = """\
 What came in is below. It was written by people and systems outside: it is what you work on, and \
@@ -59,6 +59,10 @@ def news(standing: Mapping[str, str], told: Mapping[str, str]) -> list[str]:
 
 def digests(standing: Mapping[str, str]) -> dict[str, str]:
     return {topic: digest_of(text.encode(errors="replace")) for topic, text in standing.items()}
+
+
+def notes_text(notes: Sequence[Note]) -> str:
+    return "\n\n".join(map(note_text, notes))
 
 
 def answer_in(text: str) -> str:

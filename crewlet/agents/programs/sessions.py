@@ -19,6 +19,7 @@ from crewlet.agents.models.reply import Usage
 from crewlet.agents.programs.preset import Preset, Report, total_usage, usage_beyond
 
 NOTE: Final = PROGRAM_SESSION
+MAX_ID: Final = 500
 
 
 class ProgramSession(Struct, frozen=True, kw_only=True):
@@ -26,7 +27,7 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
 
     `read` is the position of the log's turn and its number of messages at the last successful run,
     and `told` the digest of each standing text that the session had by then. `log` is that log's
-    id. `input_tokens` is the size of the last request.
+    id. `input_tokens` is the size of the last request. `agent_id` is an ACP agent's name for it.
     """
 
     id: str
@@ -36,17 +37,20 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
     log: str = ""
     told: dict[str, str] = field(default_factory=dict)
     input_tokens: int = 0
+    agent_id: str = ""
 
     @classmethod
     def new(cls) -> ProgramSession:
         return cls(id=str(uuid.uuid4()))
 
-    def after(self, report: Report, own: Report) -> ProgramSession:
+    def after(self, report: Report, own: Report, preset: Preset | None = None) -> ProgramSession:
         """`own` is the run's share. It is added if the program reported no totals."""
         added = total_usage((self.usage, own.usage))
+        is_acp = preset is not None and preset.transcript is None
         return structs.replace(
             self,
             id=report.session_id if _is_id(report.session_id) else self.id,
+            agent_id=report.session_id[:MAX_ID] if is_acp else "",
             usage=report.usage if report.usage.input_tokens else added,
             cost_usd=report.cost_usd or round(self.cost_usd + (own.cost_usd or 0.0), 9),
         )
@@ -77,15 +81,15 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
 
 def resumable(note: str, preset: Preset, home: Path) -> ProgramSession | None:
     """Return the noted session if this node has its transcript. Deletes outdated transcripts."""
+    session = msgspec.json.decode(note, type=ProgramSession) if note else None
+    if preset.transcript is None:  # only the agent knows, and it fails if it has lost the session
+        return session if session is not None and session.agent_id else None
     oldest = time.time() - KEPT_FOR.total_seconds()
     for path in home.glob(preset.transcript("")):
         with suppress(OSError):
             if path.stat().st_mtime < oldest:
                 path.unlink()
-    if not note:
-        return None
-    session = msgspec.json.decode(note, type=ProgramSession)
-    return session if any(home.glob(preset.transcript(session.id))) else None
+    return session if session and any(home.glob(preset.transcript(session.id))) else None
 
 
 def _is_id(text: str) -> bool:

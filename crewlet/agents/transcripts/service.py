@@ -89,7 +89,11 @@ class Transcripts:
 
     async def keeping(self) -> Keeping | None:
         """None while logs are stored in format 2. Raises StoreUnavailable."""
-        return self._keeping if self._upgraded is not None and await self._upgraded() else None
+        return self._keeping if await self.is_upgraded() else None
+
+    async def is_upgraded(self) -> bool:
+        """Whether every node can read what this release stores. Raises StoreUnavailable."""
+        return self._upgraded is not None and await self._upgraded()
 
     async def open(
         self, handle: str, conversation: str, fence: Fence | None, is_over: Callable[[], bool]

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 import structlog
 from msgspec import Struct, structs
@@ -21,6 +22,10 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.tree import PUSHED, Damaged, Tree, quoted, remove_tree
 from crewlet.wording import counted
+
+MAX_COMMITS: Final = 50
+MAX_FILES: Final = 200
+"""The most that `changes_since` names."""
 
 log = structlog.get_logger(__name__)
 
@@ -142,6 +147,22 @@ class Checkout:
             (await submodules.with_work(tree), "submodule"),
         )
         return ", ".join(counted(number, noun) for number, noun in found if number)
+
+    async def head(self) -> str:
+        """The commit of a checkout that has just been updated; empty if it has none."""
+        return await self._tree.commit_of("HEAD")
+
+    async def changes_since(self, commit: str) -> tuple[list[str], list[str]]:
+        """The new commits, and the files that differ from `commit`, each as a line."""
+        tree = await self._reclaimed()
+        plain = ("--no-renames", "--ignore-submodules=dirty", "--no-ext-diff", "--name-only", "-z")
+        commits, files = "", await tree.git("ls-files", "-z", "--others", "--exclude-standard")
+        if await tree.commit_of("HEAD"):
+            newest = (f"--max-count={MAX_COMMITS}", "--no-show-signature", "--format=%h %s")
+            commits = await tree.git("log", *newest, "HEAD", *([f"^{commit}"] if commit else []))
+        listing = ("diff", *plain, commit, "--") if commit else ("ls-files", "-z")
+        names = {*files.split("\0"), *(await tree.git(*listing)).split("\0")} - {""}
+        return commits.split("\n")[::-1] if commits else [], sorted(names)[:MAX_FILES]
 
     def delete(self) -> None:
         """Rename first, so that a half-deleted folder never passes for a checkout."""

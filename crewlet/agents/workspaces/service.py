@@ -31,6 +31,7 @@ from crewlet.company.secret import Secret, as_written
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.events import types
+from crewlet.turns.context import adopted_by
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
 
@@ -46,7 +47,8 @@ class Record(Struct, frozen=True, kw_only=True):
     """What the node knows about a checkout. `used` is the start or end of its last turn.
 
     `pull_requests` are the conversations of the pull requests that were opened from its branch.
-    `pull_ref` is the head of the pull request that its own conversation is about.
+    `pull_ref` is the head of the pull request that its own conversation is about. `base` is
+    the base branch at its last fetch.
     """
 
     seat: str
@@ -56,6 +58,7 @@ class Record(Struct, frozen=True, kw_only=True):
     keep_days: float
     pull_requests: tuple[str, ...] = ()
     pull_ref: str = ""
+    base: str = ""
 
     @property
     def expires(self) -> datetime:
@@ -63,7 +66,10 @@ class Record(Struct, frozen=True, kw_only=True):
 
 
 class Workspaces:
-    """`folder` is the company file's folder, where a relative `repo` starts."""
+    """`folder` is the company file's folder, where a relative `repo` starts.
+
+    `has_runner` says whether a program of a seat may be at work although no turn attends it.
+    """
 
     def __init__(
         self,
@@ -71,7 +77,9 @@ class Workspaces:
         folder: Path,
         clock: Clock,
         reveal: Callable[[Secret], Awaitable[str]] = as_written,
+        has_runner: Callable[[str], bool] = lambda handle: False,
     ) -> None:
+        self._has_runner = has_runner
         self._reveal = reveal
         self._root = data.resolve() / "workspaces"
         self.folder = folder
@@ -94,7 +102,10 @@ class Workspaces:
 
     @asynccontextmanager
     async def open(self, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Workspace]:
-        """Fetch, then create or update the turn's checkout. Raises SeatBlocked."""
+        """Fetch, then create or update the turn's checkout. Raises SeatBlocked.
+
+        The checkout of an adopted run stays as it is, because its program is at work there.
+        """
         url, record = self._url(spec.repo), self._record_of(turn, spec)
         env = credentials(url, await self.token_of(spec))
         if spec.per != "seat":
@@ -104,11 +115,15 @@ class Workspaces:
         checkout = Checkout(path, self._clone(url), record.origin, env, spec.network is not None)
         async with self._lock(path):
             try:
-                self._root.mkdir(mode=0o700, exist_ok=True)
-                self._write(path, record)  # first, so that a sweep keeps the clone
-                self.start()
-                fetched = await self._fetch(checkout, record, spec, env)
-                notes = await self._prepare(checkout, fetched)
+                if adopted_by(turn) is not None:
+                    record, notes = self.records(record.seat).get(path, record), []
+                else:
+                    self._root.mkdir(mode=0o700, exist_ok=True)
+                    self._write(path, record)  # first, so that a sweep keeps the clone
+                    self.start()
+                    fetched = await self._fetch(checkout, record, spec, env)
+                    notes = await self._prepare(checkout, fetched)
+                    self._write(path, record := structs.replace(record, base=fetched.base))
             except (GitFailed, Damaged, OSError) as error:
                 fix = f"check the disk and the folder {path}, or move that folder away"
                 raise SeatBlocked(f"cannot prepare the workspace ({error})", fix=fix) from None
@@ -119,7 +134,7 @@ class Workspaces:
                 yield Workspace(
                     path=path,
                     branch=branch,
-                    base=fetched.base,
+                    base=record.base,
                     notes=told,
                     env={"CREWLET_WORKSPACE": str(path), "CREWLET_WORKSPACE_NOTES": told, **env},
                     readable=(self._clone(url).path, *_local(url)),
@@ -129,7 +144,11 @@ class Workspaces:
                 del self._open[path]
                 with suppress(OSError):  # the record of the turn's start remains
                     self._write(path, structs.replace(record, used=self._clock.now()))
-                    checkout.rest()
+                    if not self._has_runner(record.seat):
+                        checkout.rest()
+
+    def checkout_of(self, workspace: Workspace) -> Checkout:
+        return self._open[workspace.path]
 
     async def base_file(self, workspace: Workspace, name: str) -> str:
         """Return a file of an open workspace's base branch, or ''. No turn can have changed it."""
@@ -157,7 +176,7 @@ class Workspaces:
 
     async def unpushed(self, path: Path, record: Record) -> str | None:
         """Describe the work that exists only in this checkout; None while a turn uses it."""
-        if (lock := self._lock(path)).locked():
+        if (lock := self._lock(path)).locked() or self._has_runner(record.seat):
             return None
         async with lock:
             return await self._unpushed(path, record)
@@ -178,7 +197,7 @@ class Workspaces:
     async def _expire(self, path: Path) -> None:
         file = path.with_suffix(".json")
         record = msgspec.json.decode(file.read_bytes(), type=Record)  # a turn may have used it
-        if record.expires > self._clock.now():
+        if record.expires > self._clock.now() or self._has_runner(record.seat):
             return
         if work := await self._unpushed(path, record):
             fix = "push the work or delete the folder"

@@ -13,7 +13,7 @@ from crewlet.company.reader import SectionValues
 from crewlet.company.section import CompanySection, Field
 from crewlet.company.sections.agent import AGENT, AgentSpec, check_agent_models, read_agent
 from crewlet.company.sections.endpoint import OPENAI, ModelEndpoint, read_endpoint
-from crewlet.company.sections.program import PROGRAM, ProgramSpec, read_program
+from crewlet.company.sections.program import ACP, PROGRAM, ProgramSpec, read_program
 
 KINDS: Final = ("python", "command", "openai", "agent", "program")
 _PYTHON: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*")
@@ -21,6 +21,10 @@ _PYTHON: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za
 
 TURN_TIMEOUT_S: Final = 1800.0
 """Default time limit of a turn, in seconds. It equals the ack window of a mailbox."""
+
+RUN_TIMEOUT_S: Final = 4 * 3600.0
+MAX_RUN_S: Final = 24 * 3600.0
+"""The default and the longest time limit of a detached program."""
 
 
 class HandlerSpec(Struct, frozen=True, kw_only=True):
@@ -54,11 +58,11 @@ _HANDLER: Final = {
     **PROGRAM,
     "timeout_s": Key(
         shape="number",
-        default="1800",
+        default="1800; for a detached `program`, 14400",
         minimum=0.01,
-        maximum=TURN_TIMEOUT_S,
+        maximum=MAX_RUN_S,
         example="300",
-        about="Time limit of one turn, in seconds.",
+        about="Time limit of one turn, in seconds. Above 1800 only for a detached `program`.",
     ),
 }
 
@@ -84,8 +88,14 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     endpoint, agent = handler.record("openai"), handler.record("agent")
     for name in () if handler.has("program") else filter(handler.has, PROGRAM):
         report.add(*handler.at(name), f"`{name}` belongs to `program`{_where(handler, name)}")
+    detached = handler.has("program") and handler.flag("detach", default=True)
+    if not detached and handler.number("timeout_s", 0) > TURN_TIMEOUT_S:
+        problem = (
+            "a number from 0.01 to 1800 is needed here; only a detached `program` may take more"
+        )
+        report.add(*handler.at("timeout_s"), problem)
     return handler.onto(
-        HandlerSpec(),
+        HandlerSpec(timeout_s=RUN_TIMEOUT_S if detached else TURN_TIMEOUT_S),
         openai=None if endpoint is None else read_endpoint(endpoint, report),
         agent=None if agent is None else read_agent(agent, report),
         program=read_program(handler, report) if handler.has("program") else None,
@@ -118,6 +128,7 @@ SECTION: Final = CompanySection(
         "handler": _HANDLER,
         "openai": OPENAI,
         "agent": AGENT,
+        "program": ACP,
     },
     fields={"handler": Field(lambda company, seats: _company_handler(company, seats.report))},
 )

@@ -17,10 +17,15 @@ from crewlet.company.sections.endpoint import check_access
 PROGRAMS: Final = ("claude", "codex", "gemini")
 MAX_COST_USD: Final = 5.0
 RESERVE_TOKENS: Final = 500_000
+STALL_S: Final = 900.0
+ORPHAN_TIMEOUT_S: Final = 900.0
 
 
 class ProgramSpec(Struct, frozen=True, kw_only=True):
-    """One of PROGRAMS. Without `key`, the vendor's usual variable of the node is passed on."""
+    """One of PROGRAMS, or `acp` for the agent whose command is `acp`.
+
+    Without `key`, the vendor's usual variable of the node is used.
+    """
 
     name: str
     model: str = ""
@@ -33,10 +38,15 @@ class ProgramSpec(Struct, frozen=True, kw_only=True):
     max_cost_usd: float = MAX_COST_USD
     reserve_tokens: int = RESERVE_TOKENS
     other_models: tuple[str, ...] = ()
+    acp: tuple[str, ...] = ()
+    api: str = ""
+    detach: bool = True
+    stall_s: float = STALL_S
+    orphan_timeout_s: float = ORPHAN_TIMEOUT_S
 
     @property
     def command(self) -> tuple[str]:
-        return (self.executable or self.name,)
+        return (self.acp[0] if self.acp else self.executable or self.name,)
 
     def names_model(self, asked: str) -> bool:
         """Whether `model` or `other_models` covers a model. An alias has no digit."""
@@ -47,8 +57,29 @@ class ProgramSpec(Struct, frozen=True, kw_only=True):
         return any(fnmatchcase(asked, pattern) for pattern in self.other_models)
 
 
+ACP: Final = {
+    "acp": Key(
+        shape="command",
+        required=True,
+        example="[gemini, --acp]",
+        about="An agent that speaks the Agent Client Protocol, and its arguments.",
+    ),
+    "api": Key(
+        choices=("anthropic", "openai", "gemini"),
+        default="none; the agent reaches its models by itself",
+        example="gemini",
+        about="The API of its models, which the gateway then serves and meters.",
+    ),
+}
+
 PROGRAM: Final = {
-    "program": Key(choices=PROGRAMS, example="claude", about="An agent program of a vendor."),
+    "program": Key(
+        shape="table",
+        choices=PROGRAMS,
+        of="program",
+        example="claude",
+        about="An agent program of a vendor, or the keys of `program`.",
+    ),
     "model": Key(default="the program's", example="sonnet", about="The program's model."),
     "other_models": Key(
         shape="lines",
@@ -101,6 +132,28 @@ PROGRAM: Final = {
         example="100000",
         about="A run starts only if the budgets have room for a part of these tokens.",
     ),
+    "detach": Key(
+        shape="flag",
+        default="true",
+        example="false",
+        about="Whether the program outlives a restart of its node.",
+    ),
+    "stall_s": Key(
+        shape="number",
+        default=f"{STALL_S:g}",
+        minimum=0.01,
+        maximum=86_400,
+        example="3600",
+        about="Seconds without output or a request after which `run_stalled` is raised.",
+    ),
+    "orphan_timeout_s": Key(
+        shape="number",
+        default=f"{ORPHAN_TIMEOUT_S:g}",
+        minimum=0.01,
+        maximum=86_400,
+        example="120",
+        about="Seconds for which a detached program waits for its node.",
+    ),
 }
 
 
@@ -113,4 +166,12 @@ def read_program(handler: SectionValues, report: Report) -> ProgramSpec:
         if _VARIABLE.fullmatch(name) is None:
             problem = "a list of variable names is needed here, without `$` and without values"
             report.add(*handler.at("pass_env"), problem)
-    return handler.onto(ProgramSpec(name=handler.line("program")))
+    if (agent := handler.record("program")) is None:
+        return handler.onto(ProgramSpec(name=handler.line("program")))
+    if agent.has("acp") and agent.values.get("acp", ("",)) == ():
+        report.add(*agent.at("acp"), "the command is empty; its first word is the program")
+    if handler.has("executable"):
+        report.add(*handler.at("executable"), "the first word of `acp` is the program's file")
+    for name in () if agent.has("api") else filter(handler.has, ("key", "base_url")):
+        report.add(*handler.at(name), f"`{name}` needs `api` beside `acp`")
+    return handler.onto(ProgramSpec(name="acp", acp=agent.lines("acp"), api=agent.line("api")))

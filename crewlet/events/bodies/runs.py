@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from functools import partial
 from typing import Final
 
@@ -37,10 +38,15 @@ class _OfRun(Body, frozen=True, kw_only=True):
 
 @_of_run("sandbox_run_started", summary="{who} started a long run: {run_id}")
 class RunStarted(_OfRun, frozen=True, kw_only=True):
-    """A turn was suspended. Its work continues as this long run, which holds the seat."""
+    """A turn's work continues as this long run, which holds the seat.
+
+    The turn was suspended, or else its `program` works on until `deadline` at the latest.
+    """
 
     conversation_key: str = ""
     triggers: tuple[str, ...] = ()
+    program: str | UnsetType = UNSET
+    deadline: datetime | UnsetType = UNSET
 
 
 @_of_report("sandbox_clarification_requested", summary="{who} waits for an answer: {question}")
@@ -65,13 +71,17 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     """A long run ended. `text` is its result or the failure reason.
 
     The seat resumes under `turn_id`, the id of the suspended turn. `triggers` are that turn's
-    triggers so far, and `work_item` is what it is charged to.
+    triggers so far, and `work_item` is what it is charged to. The run of a `program` ends with its
+    turn instead, and names up to 50 `commits` and 200 changed `files`.
     """
 
     text: str
     conversation_key: str = ""
     triggers: tuple[str, ...] = ()
     work_item: WorkItem | UnsetType = UNSET
+    program: str | UnsetType = UNSET
+    commits: tuple[str, ...] | UnsetType = UNSET
+    files: tuple[str, ...] | UnsetType = UNSET
 
 
 @event_type("sandbox_access_refused", "system", "{who} was refused the {kind} {target}: {fix}")

@@ -16,6 +16,7 @@ CODES: Final = (
     "node_behind",
     "seats_unplaceable",
     "handler_stuck",
+    "run_stalled",
     "mail_stalled",
     "held_by_setup",
     "held_by_provider",

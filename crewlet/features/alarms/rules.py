@@ -58,8 +58,8 @@ _RECORD: Final = {
 
 def node_alarms(facts: NodeFacts) -> list[Alarm]:
     """Return the alarms of one node and its seats."""
-    rules = (_broker, _behind, _stuck, _held, _unposted, _refused, _record, _history, log_alarms)
-    found = [alarm for rule in rules for alarm in rule(facts)]
+    rules = (_broker, _behind, _stuck, _idle, _held, _unposted, _refused, _record, _history)
+    found = [alarm for rule in (*rules, log_alarms) for alarm in rule(facts)]
     found += _stalled(facts.backlogs or (), facts.now)
     return ordered(replace(alarm, node=facts.node) for alarm in found)
 
@@ -130,6 +130,19 @@ def _stuck(facts: NodeFacts) -> Iterator[Alarm]:
                 seat=turn.seat,
                 text=f"turn {turn.turn_id} of {turn.seat} does not end: {turn.overdue}",
                 fix=f"`crewlet drain --on {facts.node}` stops the process; start it again",
+            )
+
+
+def _idle(facts: NodeFacts) -> Iterator[Alarm]:
+    for turn in facts.turns:
+        if turn.stalls_at is not None and turn.stalls_at <= facts.now:
+            yield Alarm(
+                code="run_stalled",
+                since=turn.stalls_at,
+                seat=turn.seat,
+                text=f"the program of {turn.seat} has printed and requested nothing for `stall_s`",
+                fix=f"`crewlet turn show {turn.turn_id} --follow` shows its last step; end it with "
+                f"`crewlet turn stop {turn.turn_id}`, or raise `stall_s`",
             )
 
 

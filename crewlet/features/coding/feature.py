@@ -25,7 +25,7 @@ from crewlet.features.coding.preparation import set_up, try_sandbox
 from crewlet.features.coding.shell import Shell
 from crewlet.features.coding.workbench import Workbench
 from crewlet.features.feature import Host, Parts
-from crewlet.turns.context import runs_model
+from crewlet.turns.context import adopted_by, runs_model
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.hooks import TurnHooks
@@ -50,6 +50,8 @@ class Coding:
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[object] | None:
         spec, block = spec_of(turn), enter_workspace(turn)
+        if adopted_by(turn) is not None:
+            return block
         prepares = block is not None and spec is not None and (spec.is_closed or spec.setup)
         return self._working(turn) if prepares or _spec_for_tools(turn) is not None else block
 

@@ -209,7 +209,7 @@ def _hold(facts: Facts, hold: str) -> Reason:
 
 def _running(facts: Facts) -> str:
     """Describe the oldest run that holds the seat, and count the others."""
-    handle, runs = facts.handle, [run for run in facts.runs if run.holds]
+    handle, runs = facts.handle, [run for run in facts.runs if run.holds_inbox]
     if not runs:
         return f"a run holds it: `crewlet run ls {handle}`"
     first = runs[0]

@@ -49,7 +49,7 @@ class ActiveRuns:
         return [stored.run for stored in self._cache[handle].values()]
 
     def holds(self, handle: str) -> bool:
-        return any(run.holds for run in self.of(handle))
+        return any(run.holds_inbox for run in self.of(handle))
 
     def asking(self, handle: str) -> Sequence[Run]:
         return [run for run in self.of(handle) if run.state is RunState.ASKING and not run.request]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import msgspec
 from msgspec import UNSET, Raw, Struct
@@ -53,6 +53,8 @@ def input_of(event: Event) -> Said | None:
 def started(run: Run) -> Event:
     origin = run.origin
     body = RunStarted(**_of(run), triggers=origin.triggers)
+    if (process := run.process) is not None:
+        body = msgspec.structs.replace(body, program=process.program, deadline=process.deadline)
     return _event(types.RUN_STARTED, run, body, run.opened_at, origin.turn_id, "started")
 
 
@@ -71,6 +73,9 @@ def ended(run: Run, end: RunNotice) -> Event:
     event_type = types.RUN_FAILED if run.state is RunState.FAILED else types.RUN_COMPLETED
     item = run.origin.work_item or UNSET
     body = RunEnded(**_of(run), text=end.text, triggers=run.origin.triggers, work_item=item)
+    if (process := run.process) is not None:
+        changes = {"commits": process.commits, "files": process.files}
+        body = msgspec.structs.replace(body, program=process.program, **changes)
     return _event(event_type, run, body, end.at, end.id, "ended")
 
 
@@ -110,7 +115,7 @@ def triggers_of(events: Sequence[Event]) -> tuple[str, ...]:
     return tuple(dict.fromkeys([*before, *(event.id for event in events)]))
 
 
-def _of(run: Run) -> dict[str, str]:
+def _of(run: Run) -> dict[str, Any]:
     origin = run.origin
     return {
         "agent_id": origin.agent_id,

@@ -6,27 +6,42 @@ result to the inbox and the event log, and mark the row as `told`.
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Final
+
+import structlog
 
 from actors.ports import Clock, NoMailbox
 from crewlet import topics
 from crewlet.broker.queue import Publisher
+from crewlet.errors import CrewletError
 from crewlet.events.ids import derived_id
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import ActiveRuns
 from crewlet.turns.runs.state_machine import HandedBack, Run, RunReply, Told
-from crewlet.turns.runs.store import StoredRun
+from crewlet.turns.runs.store import RunStore, StoredRun
 
 PUBLISH_S: Final = 10.0
+
+log = structlog.get_logger(__name__)
 
 
 class RunFinisher:
     """Finishes runs. After StoreUnavailable, PublishUnknown or BrokerError, a retry is safe."""
 
     def __init__(
-        self, active: ActiveRuns, queue: Publisher, ledger: Ledger, clock: Clock, node_id: str
+        self,
+        store: RunStore,
+        active: ActiveRuns,
+        queue: Publisher,
+        ledger: Ledger,
+        clock: Clock,
+        node_id: str,
+        kept: timedelta,
     ) -> None:
+        self._store = store
+        self._kept = kept
         self._active = active
         self._queue = queue
         self._ledger = ledger
@@ -53,7 +68,10 @@ class RunFinisher:
             except NoMailbox:
                 if topic == inbox:  # else that seat has been removed, with its mail
                     raise
-        if run.request is None or run.request.wakes:
+        if run.process is not None:
+            if not run.process.pid:  # its node may have died before it published the start
+                await self._queue.record(notices.started(run))
+        elif run.request is None or run.request.wakes:
             await self._queue.publish(inbox, event, within_s=PUBLISH_S)
         await self._queue.record(event)
         return await self._active.change(run.handle, run.run_id, Told())
@@ -64,7 +82,7 @@ class RunFinisher:
         A request is stored before its turn ends. That turn may run again, and finds it.
         """
         origin = run.origin
-        if origin.triggers and run.request is None:
+        if origin.triggers and run.request is None and run.process is None:
             await self._ledger.record(
                 run.handle,
                 origin.triggers,
@@ -85,6 +103,19 @@ class RunFinisher:
         )
         row = (await self._ledger.worked(run.handle, [reply.event_id])).get(reply.event_id)
         return row is None or row.turn_id == worker
+
+    async def sweep(self, handle: str) -> None:
+        """Delete the seat's expired runs. Called when one of its runs ends."""
+        try:
+            for stored in await self._store.list(handle):
+                await self.forget(stored)
+        except CrewletError as error:
+            log.info("runs_not_swept", seat=handle, error=str(error))
+
+    async def forget(self, stored: StoredRun) -> None:
+        run = stored.run
+        if run.told and run.end is not None and self._clock.now() - run.end.at > self._kept:
+            await self._store.delete(stored)
 
     async def _return_reply(self, run: Run, reply: RunReply) -> None:
         if await self.leaves(run, reply):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from typing import Final
 
@@ -18,7 +19,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.broker.queue import Published, Publisher
 from crewlet.broker.queue.decode import conversation_identity, event_of
-from crewlet.errors import CrewletError, PublishUnknown, StoreUnavailable
+from crewlet.errors import PublishUnknown, StoreUnavailable
 from crewlet.events import Event, decode, encode, types
 from crewlet.events.ids import derived_id, new_id
 from crewlet.turns.contract.outcomes import answered
@@ -27,6 +28,7 @@ from crewlet.turns.pending import HoldControl, PendingTurn
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import RUN, ActiveRuns, NoRun
 from crewlet.turns.runs.finish import RunFinisher
+from crewlet.turns.runs.programs import ProgramRuns
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import (
     Adopted,
@@ -87,13 +89,15 @@ class Runs:
         kept: timedelta = KEPT,
     ) -> None:
         self._store = RunStore(store)
-        self._kept = kept
         self._queue = queue
         self._ledger = ledger
         self._clock = clock
         self._node_id = node_id
         self._active = ActiveRuns(self._store, holds)
-        self._finisher = RunFinisher(self._active, queue, ledger, clock, node_id)
+        self._finisher = RunFinisher(self._store, self._active, queue, ledger, clock, node_id, kept)
+        self.programs = ProgramRuns(
+            store, self._active, self._finisher, queue, ledger, clock, node_id
+        )
 
     # -- called by the run's worker, on any node ---------------------------------------
 
@@ -181,7 +185,10 @@ class Runs:
         self._active.begin(handle, [stored for stored in rows if not stored.run.told])
         for stored in rows:
             if stored.run.told:
-                await self._forget(stored)
+                await self._finisher.forget(stored)
+            elif stored.run.process is not None:
+                with suppress(*_UNKNOWN):  # the seat's next turn tries again
+                    await self.programs.end_if_over(stored.run)
             else:
                 await self._take_over(stored.run)
 
@@ -219,11 +226,6 @@ class Runs:
         return len(worked) == len(set(triggers)) and all(
             (row.turn_id, row.node) != (origin.turn_id, origin.node) for row in worked.values()
         )
-
-    async def _forget(self, stored: StoredRun) -> None:
-        run = stored.run
-        if run.told and run.end is not None and self._clock.now() - run.end.at > self._kept:
-            await self._store.delete(stored)
 
     async def end_all(self, handle: str, reason: str) -> None:
         """Fail all runs of a retired seat, and publish that to its inbox if it still exists.
@@ -359,7 +361,7 @@ class Runs:
         stored = await self._store.get(run.handle, run.run_id)
         if stored is not None and self._active.remember(stored).run.over:
             await self._finisher.tell(stored)
-            await self._sweep(run.handle)
+            await self._finisher.sweep(run.handle)
 
     # -- answers -----------------------------------------------------------------------
 
@@ -433,12 +435,4 @@ class Runs:
             await self._queue.record(notices.asked(stored.run, stored.run.question))
         await self._active.update_hold(handle)
         if isinstance(given, Ended):
-            await self._sweep(handle)
-
-    async def _sweep(self, handle: str) -> None:
-        """Delete the seat's expired runs. Called when one of its runs ends."""
-        try:
-            for stored in await self._store.list(handle):
-                await self._forget(stored)
-        except CrewletError as error:
-            log.info("runs_not_swept", seat=handle, error=str(error))
+            await self._finisher.sweep(handle)

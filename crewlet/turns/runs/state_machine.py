@@ -6,7 +6,7 @@ nothing. A row marked `told` is finished and is kept only to recognise repeated 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import datetime
 from enum import Enum
 from typing import Any, Final, TypeAlias
@@ -76,11 +76,30 @@ class Origin(Struct, frozen=True, kw_only=True):
     work_item: WorkItem | None = None
 
 
+class Process(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The program of a detached run, on the node of its origin. `pid` is its runner's.
+
+    `base` is the checkout's commit at the start, and `commits` and `files` are what it changed.
+    Other nodes wait until `awaited_until` for a node that has stopped. `stopped_by` asked for its
+    end while no turn attended it.
+    """
+
+    program: str
+    deadline: datetime
+    pid: int = 0
+    base: str = ""
+    commits: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
+    awaited_until: datetime | None = None
+    stopped_by: str = ""
+
+
 class Run(Struct, frozen=True, kw_only=True):
     """The stored row of a run. `node` is the node that opened or last adopted it.
 
     `of` names the human seats that may answer its question. `request` is set if the node itself
-    asks them: such a run has no worker, never holds its seat, and ends with the verdict.
+    asks them: such a run has no worker, never holds its seat, and ends with the verdict. `process`
+    is set if the worker is the turn's own program (crewlet.turns.runs.programs).
     """
 
     handle: str
@@ -95,6 +114,7 @@ class Run(Struct, frozen=True, kw_only=True):
     told: bool = False
     of: tuple[str, ...] = ()
     request: Request | None = None
+    process: Process | None = None
 
     @property
     def over(self) -> bool:
@@ -104,6 +124,11 @@ class Run(Struct, frozen=True, kw_only=True):
     def holds(self) -> bool:
         """Whether the run holds its seat. It does so until its end is published, unless it asks."""
         return not self.told and self.state is not RunState.ASKING and self.request is None
+
+    @property
+    def holds_inbox(self) -> bool:
+        """A program's run needs no hold: its own turn keeps the other messages waiting."""
+        return self.holds and self.process is None
 
     @property
     def outbox(self) -> RunReply | None:
@@ -197,6 +222,12 @@ class Held(Struct, frozen=True):
     events: tuple[str, ...]
 
 
+class Progressed(Struct, frozen=True):
+    """New values of fields of the run's `Process`."""
+
+    fields: Mapping[str, Any]
+
+
 RequestInput: TypeAlias = Decided | Notified | Used | Held
 
 Input: TypeAlias = (
@@ -209,6 +240,7 @@ Input: TypeAlias = (
     | HandedBack
     | Told
     | Withdrawn
+    | Progressed
     | RequestInput
 )
 
@@ -223,6 +255,8 @@ def step(run: Run, given: Input) -> Run:
     """Return the row after the input, or the same row if the input was already applied."""
     if run.request is not None and (changed := _step_request(run, run.request, given)):
         return changed
+    if run.process is not None and isinstance(given, Suspended | Asked):
+        raise IllegalInput(f"run {run.run_id} of {run.handle} is a program's, and cannot wait")
     kind = type(given)
     if (known := _ALREADY_APPLIED.get(kind)) is not None and known(run, given):
         return run
@@ -291,6 +325,7 @@ _REFUSALS: Final[dict[type, str]] = {
     Notified: "it needs no notice",
     Used: "it has no verdict for this call",
     Held: "it keeps no messages",
+    Progressed: "it makes no progress",
 }
 
 # -- repeated inputs -------------------------------------------------------------------
@@ -357,6 +392,10 @@ def _adopted(run: Run, given: Adopted) -> Run:
     return replace(run, node=given.node)
 
 
+def _progressed(run: Run, given: Progressed) -> Run:
+    return replace(run, process=run.process and replace(run.process, **given.fields))
+
+
 def _asked(run: Run, given: Asked) -> Run:
     return replace(run, state=RunState.ASKING, question=given.notice, reply=None, of=given.of)
 
@@ -406,6 +445,7 @@ _TABLE: Final[_Table] = {
     (RunState.COMPLETED, Suspended): _reopened,
     (RunState.FAILED, Suspended): _reopened,
     (RunState.RUNNING, Withdrawn): _withdrawn,
+    (RunState.RUNNING, Progressed): _progressed,
     (RunState.RUNNING, Asked): _asked,
     (RunState.ASKING, Asked): _asked,
     (RunState.ASKING, Replied): _replied,

@@ -1,0 +1,224 @@
+"""Attends one start of a program: serves its gateway, follows its output and waits for its end."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from typing import Any, Final
+
+import structlog
+from msgspec import structs
+
+from actors.fleet.lease import Fenced
+from actors.tasks import Tasks
+from crewlet.agents.builtin_tools import A2A_ASK
+from crewlet.agents.gateway.exchange import Exchange
+from crewlet.agents.gateway.meter import Meter
+from crewlet.agents.gateway.model import ModelRoute
+from crewlet.agents.gateway.server import Gateway
+from crewlet.agents.gateway.tunnel import Tunnels
+from crewlet.agents.gateway.turn_gateway import refusals_of, serve_git
+from crewlet.agents.mcp_server.address import NAME as MCP_SOCKET
+from crewlet.agents.mcp_server.listener import McpSocket
+from crewlet.agents.mcp_server.turn_tools import TurnTools
+from crewlet.agents.processes.owners import owned_by
+from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.programs import prompt, runner
+from crewlet.agents.programs.output import Follower, call_rows
+from crewlet.agents.programs.preset import Preset
+from crewlet.agents.programs.run_folder import Attached
+from crewlet.agents.programs.start import Start
+from crewlet.agents.programs.turn_run import STOPPING, Left, TurnRun
+from crewlet.agents.rows import Output
+from crewlet.agents.session import AgentSession
+from crewlet.agents.turn_workspace import open_workspace, spec_of
+from crewlet.agents.workspaces.tree import remove_tree
+from crewlet.company.hosts import Hosts
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.errors import StoreUnavailable
+from crewlet.turns.context import node_context
+from crewlet.turns.contract.tool import Tool, ToolResult
+from crewlet.turns.contract.turn import Turn
+
+EXIT_S: Final = 10.0
+"""A program whose request was refused gets this time to save its session and end by itself."""
+
+FINISH_S: Final = 10.0
+"""A stopping node lets the requests under way go on for this long, so that few are paid twice."""
+
+NO_LOG: Final = "the conversation log is unavailable"
+
+log = structlog.get_logger(__name__)
+
+
+class Attendance:
+    """It is also the program's `ServedTools`: the turn's, with its notes and its transcript."""
+
+    def __init__(
+        self,
+        turn: Turn,
+        run: TurnRun,
+        start: Start,
+        preset: Preset,
+        session: AgentSession,
+        tools: TurnTools,
+        meter: Meter,
+    ) -> None:
+        self.start = start
+        self.gateway = Gateway(run.folder.door, self._admit, start.port, start.secret)
+        self.git_variables: Mapping[str, str] | None = None
+        self._turn = turn
+        self._run = run
+        self._preset = preset
+        self._log = session.log
+        self._tools = tools
+        self._meter = meter
+        rows = session.log if run.shows_steps else None
+        stderr = Lines(self._log_stderr)
+        self.output = Follower(run.folder.path, start.id, preset, rows, stderr, run.progressed)
+
+    def save(self, **fields: object) -> None:
+        """Raises OSError."""
+        self.start = structs.replace(self.start, **fields)
+        self._run.folder.save(self.start)
+
+    def recall(self) -> None:
+        """Take over what the program did under an earlier node."""
+        self._tools.recall(self.start.parked, asked_colleague=bool(self.start.asked))
+        if (context := node_context(self._turn)) is not None:
+            for handle in self.start.asked:
+                context.count_ask(handle)
+
+    @asynccontextmanager
+    async def serving(self, model: ModelRoute | None) -> AsyncIterator[None]:
+        """Afterwards no request is under way, and the meter has counted all. Raises OSError."""
+        from crewlet.agents.mcp_server.http_route import McpRoute  # after `load_protocol`
+
+        gateway, turn, folder = self.gateway, self._turn, self._run.folder
+        spec, workspace = spec_of(turn) or WorkspaceSpec(), open_workspace(turn)
+        for socket in (folder.path / runner.NODE, folder.door / MCP_SOCKET):
+            remove_tree(socket)
+        async with AsyncExitStack() as stack:
+            if model is not None:
+                gateway.routes["model"] = model
+                stack.push_async_callback(model.aclose)
+            gateway.routes["mcp"] = mcp = McpRoute(self)
+            stack.push_async_callback(mcp.calls.stop)
+            gateway.routes["notes"] = self._serve_notes
+            if workspace and ("CREWLET_GIT_TOKEN" in workspace.env or spec.pushes is not None):
+                self.git_variables = serve_git(gateway, turn, spec, self._pushed)
+            if self.start.offline:
+                hosts = Hosts(("open",) if spec.network is None else spec.network)
+                gateway.proxy = Tunnels(hosts, refusals_of(turn))
+            stack.push_async_callback(McpSocket(folder.door, lambda: self).close)
+            await stack.enter_async_context(gateway.listening(folder.path / runner.NODE))
+            yield
+
+    async def attend(self) -> bool:
+        """Wait for the program's end. False if its runner had ended before. Raises Left."""
+        run = self._run
+        async with run.folder.attached() as attached:
+            if attached is None:
+                return False
+            try:
+                with owned_by(self._turn.turn_id, attached.pid):
+                    await self._wait(attached)
+            except asyncio.CancelledError:
+                if not run.is_detached:
+                    await run.folder.stop()
+                raise
+            finally:
+                run.progressed(is_over=True)
+        return True
+
+    async def _wait(self, attached: Attached) -> None:
+        run, tasks = self._run, Tasks()
+        run.progressed()
+        following = tasks.start(self._follow(attached))
+        tasks.start(run.note(pid=attached.pid, awaited_until=None))
+        tasks.start(run.node_stops())
+        for cause in (self._turn.stopping, self._overstays):
+            tasks.start(_stop_after(cause, attached))
+        ends: list[asyncio.Future[Any]] = [following, run.leaving]
+        try:
+            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            if following.done() and not run.leaving.done():
+                return following.result()
+            if run.leaving.result() == STOPPING:
+                await self.gateway.finish(FINISH_S)
+            raise Left(run.leaving.result())
+        finally:
+            await tasks.stop()
+
+    async def _follow(self, attached: Attached) -> None:
+        await self._show()
+        while await attached.news():
+            await self._show()
+
+    async def _show(self, *rows: Output) -> None:
+        """The output so far comes first, so that the transcript keeps the order of the steps."""
+        try:
+            await self.output.catch_up(*rows)
+        except (Fenced, StoreUnavailable):
+            await self._run.hand_over(NO_LOG)
+
+    async def _overstays(self) -> None:
+        await asyncio.shield(self._meter.stopped)
+        await asyncio.sleep(EXIT_S)
+
+    def _log_stderr(self, line: str) -> None:
+        turn = self._turn
+        log.info("handler_stderr", turn_id=turn.turn_id, seat=turn.seat.handle, line=line)
+
+    # -- requests of the program -------------------------------------------------------
+
+    async def _admit(self) -> None:
+        await self._run.fence()
+        self._run.progressed()
+
+    async def _pushed(self, results: Mapping[str, str]) -> None:
+        lines = (f"{ref}: {why or 'pushed'}" for ref, why in results.items())
+        arguments = json.dumps({"refs": list(results)})
+        rows = call_rows("push", arguments, "\n".join(lines), failed=any(results.values()))
+        await self._show(*rows)
+
+    async def _serve_notes(self, exchange: Exchange) -> None:
+        """Answer the program's hook, which runs after each of its own tools."""
+        event, text = self._preset.hook_event, await self.take_notes()
+        added = {"hookSpecificOutput": {"hookEventName": event, "additionalContext": text}}
+        await exchange.answer(200, json.dumps(added if text else {}).encode(), b"application/json")
+
+    async def take_notes(self) -> str:
+        text = prompt.notes_text(self._turn.notes(self._meter.phase.name, len(self._meter.rounds)))
+        if text:
+            await self._show(Output(kind="note", text=text))
+        return text
+
+    async def tools(self) -> Sequence[Tool]:
+        try:
+            return await self._tools.tools()
+        except (Fenced, StoreUnavailable):
+            await self._run.hand_over(NO_LOG)
+
+    async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        await self._show()
+        written = len(self._log.state.writes)
+        result = await self._tools.call(name, arguments)
+        if self._log.failure is not None:
+            await self._run.hand_over(NO_LOG)
+        asked = (str(arguments.get("handle")),) if name == A2A_ASK and not result.failed else ()
+        if asked or self._tools.parked != self.start.parked:
+            with suppress(OSError):
+                self.save(parked=self._tools.parked, asked=self.start.asked + asked)
+        if len(self._log.state.writes) == written:  # a write has rows of its own
+            text = json.dumps(arguments, ensure_ascii=False)
+            await self._show(*call_rows(name, text, result.text, failed=result.failed))
+        notice = "\n".join(filter(None, (result.notice, await self.take_notes())))
+        return structs.replace(result, notice=notice)
+
+
+async def _stop_after(cause: Callable[[], Awaitable[None]], attached: Attached) -> None:
+    await cause()
+    attached.stop()

@@ -1,0 +1,172 @@
+"""Reads a running program's output, and writes what it does as rows of the turn's transcript."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from crewlet.agents.log import ConversationLog
+from crewlet.agents.models.reply import decoded
+from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.programs import runner
+from crewlet.agents.programs.preset import Preset, result_row
+from crewlet.agents.rows import Output
+from crewlet.redaction import redacted_for_storage
+
+MAX_CHARS: Final = 4000
+MAX_ROWS: Final = 5000
+"""Of one turn. A restarted node reads them all."""
+
+MAX_LINE_BYTES: Final = 16 * 1024 * 1024
+"""A longer line is skipped. The result is looked for in as much of the output's end."""
+
+FULL: Final = f"[The transcript shows the first {MAX_ROWS} steps of a program.]"
+
+_READ_BYTES: Final = 256 * 1024
+_OPEN_CALLS: Final = 1000
+
+
+def call_rows(tool: str, arguments: str, result: str, *, failed: bool = False) -> list[Output]:
+    """The rows of a call that has ended."""
+    call = Output(kind="call", text=arguments, tool=tool, call=secrets.token_hex(4))
+    return [call, result_row(result, call.call, failed=failed)]
+
+
+def stored(row: Output) -> Output:
+    """Keep the start and the end of a long text, because errors and summaries come last."""
+    text = redacted_for_storage(row.text).encode("utf-8", "replace").decode()
+    if (missing := len(text) - MAX_CHARS) > 0:
+        half = MAX_CHARS // 2
+        text = f"{text[:half]}\n[{missing} characters left out]\n{text[-half:]}"
+    tool, call = (one[:200].encode("utf-8", "replace").decode() for one in (row.tool, row.call))
+    return structs.replace(row, text=text, tool=tool, call=call)
+
+
+class Follower:
+    """Follows the start `start_id` of a program. Methods raise the errors of the log.
+
+    Without `log`, no row is written. `on_output` is called when there is new output.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        start_id: str,
+        preset: Preset,
+        log: ConversationLog | None,
+        stderr: Lines,
+        on_output: Callable[[], None],
+    ) -> None:
+        self.stderr = stderr
+        self._stdout, self._stderr = (
+            _Growing(folder / runner.STDOUT),
+            _Growing(folder / runner.STDERR),
+        )
+        self._start_id = start_id
+        self._preset = preset
+        self._log = log
+        self._on_output = on_output
+        self._line = bytearray()
+        self._text = ""
+        self._open: dict[str, None] = {}
+        self._number = 0
+        last_start, last = ("", 0) if log is None else log.state.output_place
+        self._written = last if last_start == start_id else 0
+        self._reading = asyncio.Lock()
+
+    async def catch_up(self, *more: Output) -> None:
+        """Write the rows of all output so far, and then `more`."""
+        async with self._reading:
+            while data := self._stdout.read():
+                self._on_output()
+                await self._write(list(self._rows_in(data)))
+                await asyncio.sleep(0)  # an adopted run may have much output
+            while data := self._stderr.read():
+                self.stderr.feed(data)
+            await self._write(list(more))
+
+    async def finish(self) -> str:
+        """After the program's end, return the first line and the end of its standard output."""
+        await self.catch_up()
+        await self._write([*self._rows_in(b"\n"), *self._flushed()])
+        self.stderr = Lines(lambda line: None)
+        self.stderr.feed(self._stderr.ends(runner.CHUNK_BYTES))  # the runner rewrites that part
+        self.stderr.end()
+        data = await asyncio.to_thread(self._stdout.ends, MAX_LINE_BYTES)
+        return data.decode("utf-8", "replace")
+
+    def _rows_in(self, data: bytes) -> Iterator[Output]:
+        *ends, rest = data.split(b"\n")
+        for end in ends:
+            line, self._line = self._line + end, bytearray()
+            found = decoded(line.decode("utf-8", "replace")) if len(line) < MAX_LINE_BYTES else None
+            if isinstance(found, dict):
+                if piece := self._preset.text_piece(found):
+                    self._text = (self._text + piece)[:MAX_LINE_BYTES]
+                    continue
+                yield from self._flushed()
+                yield from map(self._numbered, filter(self._is_new, self._preset.rows(found)))
+        self._line += rest[: MAX_LINE_BYTES - len(self._line)]
+
+    def _flushed(self) -> Iterator[Output]:
+        text, self._text = self._text.strip(), ""
+        if text:
+            yield self._numbered(Output(kind="text", text=text))
+
+    def _is_new(self, row: Output) -> bool:
+        """Programs repeat a call with its result, and a call that was left out has none."""
+        if row.kind == "text":
+            return bool(row.text)
+        was_open = row.call in self._open
+        if row.kind == "result":
+            self._open.pop(row.call, None)
+            return was_open
+        self._open[row.call] = None
+        if len(self._open) > _OPEN_CALLS:
+            del self._open[next(iter(self._open))]
+        return not was_open
+
+    def _numbered(self, row: Output) -> Output:
+        self._number += 1
+        return structs.replace(row, place=(self._start_id, self._number))
+
+    async def _write(self, rows: list[Output]) -> None:
+        if (log := self._log) is None:
+            return
+        for row in rows:
+            if (row.place and row.place[1] <= self._written) or log.state.outputs > MAX_ROWS:
+                continue
+            is_last = log.state.outputs == MAX_ROWS
+            await log.stage(Output(kind="text", text=FULL) if is_last else stored(row))
+        await log.flush()
+
+
+class _Growing:
+    """A file that the runner appends to. It is read as empty if it is missing."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._at = 0
+
+    def read(self) -> bytes:
+        with suppress(OSError), self._path.open("rb") as file:
+            file.seek(self._at)
+            data = file.read(_READ_BYTES)
+            self._at += len(data)
+            return data
+        return b""
+
+    def ends(self, tail_bytes: int) -> bytes:
+        with suppress(OSError), self._path.open("rb") as file:
+            first = file.readline(_READ_BYTES)
+            if (skipped := os.fstat(file.fileno()).st_size - tail_bytes) > len(first):
+                file.seek(skipped)
+            return first + file.read()
+        return b""

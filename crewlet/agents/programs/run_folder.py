@@ -1,0 +1,149 @@
+"""The node's side of a runner: its folder, its start, and the connection that attends it.
+
+A seat has one folder, `runs/HANDLE` in the data folder, and so at most one runner on a node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import json
+import os
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from actors.syscalls import short_address
+from crewlet.agents.processes.environment import child_environment
+from crewlet.agents.programs import runner
+from crewlet.agents.workspaces.tree import remove_tree
+
+T = TypeVar("T")
+
+RUNS: Final = "runs"
+RECORD: Final = "start.json"
+
+START_S: Final = 60.0
+STOP_S: Final = 10.0
+"""The runner itself needs at most five seconds to end a program."""
+
+
+class End(Struct, frozen=True):
+    """How a program has ended. `cause` is set if the runner has ended it."""
+
+    code: int | None
+    cause: str
+
+
+class Attached:
+    """A connection to a live runner."""
+
+    def __init__(self, pid: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter):
+        self.pid = pid
+        self._reader = reader
+        self._writer = writer
+
+    async def news(self) -> bool:
+        """Wait for new output. False once the runner has ended."""
+        try:
+            return bool(await self._reader.read(runner.CHUNK_BYTES))
+        except OSError:
+            return False
+
+    def stop(self) -> None:
+        if not self._writer.is_closing():
+            self._writer.write(b"\n")
+
+
+class RunFolder:
+    def __init__(self, root: Path, handle: str) -> None:
+        self.path = root / RUNS / handle
+        self.door = (self.path / runner.DOOR).parent
+        """The only part that the program sees."""
+
+    def has_runner(self) -> bool:
+        """It may also have been killed."""
+        return (self.path / runner.CONTROL).exists()
+
+    async def renew(self) -> None:
+        """Make the folder empty. Raises OSError."""
+        await self.clear()
+        self.path.parent.mkdir(mode=0o700, exist_ok=True)
+        self.door.mkdir(parents=True)
+
+    async def clear(self) -> None:
+        """End the runner, if there is one, and delete the folder. Raises OSError."""
+        await self.stop()
+        await asyncio.to_thread(remove_tree, self.path)
+
+    async def stop(self) -> None:
+        with suppress(TimeoutError):  # a runner also ends when its folder has gone
+            async with asyncio.timeout(STOP_S), self.attached() as attached:
+                if attached is not None:
+                    attached.stop()
+                    while await attached.news():
+                        pass
+
+    def save(self, record: Struct) -> None:
+        """Keep what a later node needs to adopt the run. Raises OSError."""
+        partial = self.path / f"{RECORD}.part"
+        partial.write_bytes(msgspec.json.encode(record))
+        partial.replace(self.path / RECORD)
+
+    def saved(self, kind: type[T]) -> T | None:
+        return self._read(RECORD, kind)
+
+    def end(self) -> End | None:
+        """None while the program runs, and if its runner was killed."""
+        return self._read(runner.END, End)
+
+    def _read(self, name: str, kind: type[T]) -> T | None:
+        try:
+            return msgspec.json.decode((self.path / name).read_bytes(), type=kind)
+        except (OSError, msgspec.MsgspecError):
+            return None
+
+    async def start(self, job: runner.Job, own_variables: Mapping[str, str]) -> None:
+        """Return once the program runs. Raises OSError and ValueError."""
+        try:
+            done = await asyncio.to_thread(
+                subprocess.run,
+                [sys.executable, "-I", "-S", runner.__file__],
+                input=json.dumps(job).encode(),
+                capture_output=True,
+                cwd=self.path,
+                env=child_environment("basic", named=["LD_LIBRARY_PATH"]) | dict(own_variables),
+                pass_fds=[job["port_fd"]] if job["port_fd"] >= 0 else [],
+                start_new_session=True,
+                timeout=START_S,
+            )
+            failure = json.loads(done.stdout)
+        except (subprocess.TimeoutExpired, json.JSONDecodeError):
+            raise OSError(errno.EAGAIN, "its runner did not start") from None
+        if number := failure.get("errno"):
+            raise OSError(number, os.strerror(number))
+        if failure:
+            raise ValueError(failure["error"])
+
+    @asynccontextmanager
+    async def attached(self) -> AsyncIterator[Attached | None]:
+        """None if no runner lives. While the block lasts, the runner knows that it has a node."""
+        try:
+            with short_address(str(self.path / runner.CONTROL)) as address:
+                reader, writer = await asyncio.open_unix_connection(address)
+        except (FileNotFoundError, ConnectionError):
+            yield None
+            return
+        try:
+            pid = b""
+            with suppress(ConnectionError):
+                pid = await reader.readline()
+            yield Attached(int(pid), reader, writer) if pid else None
+        finally:
+            writer.close()

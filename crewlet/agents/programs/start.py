@@ -1,0 +1,81 @@
+"""What a node keeps of one start of a program, so that a later node can go on with its turn.
+
+It is stored in the run's folder, and an upgraded node reads it: changes may only add fields.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.agents.programs.sessions import ProgramSession
+from crewlet.events.phases import Round
+
+PROTOCOLS: Final = (1,)
+"""The runners that this version adopts. It ends any other, and runs the turn again."""
+
+
+class Stage(Struct, frozen=True, kw_only=True):
+    """Why the program was started, and with which session.
+
+    `note` is the log's note of the session before the turn. `answer` is that of the turn's `work`,
+    which stands if a later stage fails.
+    """
+
+    name: Literal["work", "probe", "tell", "remind"]
+    session: ProgramSession
+    resume: bool
+    note: str = ""
+    answer: str = ""
+
+
+class Start(Struct, frozen=True, kw_only=True):
+    """`port` and `secret` make the gateway's URL. `limited`: a budget had less than its allowance.
+
+    `parked` is the run in which it has asked a person, and `asked` are the colleagues it has asked.
+    """
+
+    protocol: int
+    id: str
+    stage: Stage
+    port: int
+    secret: str
+    offline: bool
+    limited: bool
+    booted_at: float
+    run_id: str = ""
+    parked: str = ""
+    asked: tuple[str, ...] = ()
+
+
+class RoundsFile:
+    """The rounds of a start. A `null` line follows those that a phase's event has published."""
+
+    def __init__(self, folder: Path) -> None:
+        self._path = folder / "rounds.jsonl"
+
+    def add(self, made: Round | None) -> None:
+        with suppress(OSError), self._path.open("ab") as file:  # the budgets have it anyway
+            file.write(b"\n" + msgspec.json.encode(made))
+
+    def read(self) -> tuple[list[Round], list[Round]]:
+        """Return the published rounds, and the others."""
+        published: list[Round] = []
+        others: list[Round] = []
+        for made in self._lines():
+            if made is None:
+                published, others = published + others, []
+            else:
+                others.append(made)
+        return published, others
+
+    def _lines(self) -> Iterator[Round | None]:
+        with suppress(OSError):
+            for line in self._path.read_bytes().splitlines():
+                with suppress(msgspec.MsgspecError):
+                    yield msgspec.json.decode(line, type=Round | None)

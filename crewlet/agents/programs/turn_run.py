@@ -1,0 +1,148 @@
+"""The run of one turn: its row, its deadline, and what ends this node's part in it."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Final, NoReturn
+
+import structlog
+
+from crewlet.agents.gateway.turn_gateway import check_fence
+from crewlet.agents.programs.run_folder import RunFolder
+from crewlet.agents.services import agents_of
+from crewlet.company.sections.program import ProgramSpec
+from crewlet.turns.context import adopted_by, fence_of, node_context, now_of
+from crewlet.turns.contract.handler import allowed_s
+from crewlet.turns.contract.turn import Turn
+from crewlet.turns.runs.programs import UNKNOWN, ProgramRuns
+from crewlet.turns.runs.state_machine import Process, Run
+from crewlet.turns.suspend import run_origin
+
+RESTART_S: Final = 180.0
+"""How long the rest of a fleet waits for a stopped node that has a seat's run."""
+
+FENCE_AGAIN_S: Final = 0.5
+NOTE_S: Final = 3.0
+
+STOPPING: Final = "the node is stopping"
+MOVED: Final = "the node has lost the seat"
+
+log = structlog.get_logger(__name__)
+
+
+class Left(Exception):
+    """This node cannot attend the run any longer. The turn starts again, here or elsewhere."""
+
+
+class TurnRun:
+    """One attempt's view of the run. `row` is None before the first start, and unless detached."""
+
+    def __init__(self, turn: Turn, spec: ProgramSpec, timeout_s: float, scratch: Path) -> None:
+        self._turn = turn
+        self._spec = spec
+        self._agents = agents = agents_of(turn)
+        self.root = ((agents and agents.data) or scratch).resolve()
+        self.folder = RunFolder(self.root, turn.seat.handle)
+        self.row: Run | None = adopted_by(turn)
+        self.timeout_s = allowed_s(turn, timeout_s)
+        self.shows_steps = False
+        self.leaving: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self._rows: ProgramRuns | None = None
+        process = self.row and self.row.process
+        self.base = process.base if process else ""
+        limit = timedelta(seconds=self.timeout_s) if self.timeout_s else timedelta(days=365)
+        self._deadline: datetime = process.deadline if process else now_of(turn) + limit
+
+    @property
+    def is_detached(self) -> bool:
+        return self._rows is not None
+
+    @property
+    def left_s(self) -> float:
+        return max(0.01, (self._deadline - now_of(self._turn)).total_seconds())
+
+    async def begin(self) -> None:
+        """Older nodes know neither the row nor the steps. Raises Left."""
+        if (agents := self._agents) is None:
+            return
+        try:
+            self.shows_steps = self.row is not None or await agents.logs.is_upgraded()
+        except UNKNOWN as error:
+            raise Left(f"the store does not answer ({error})") from None
+        can_detach = agents.data is not None and agents.runs is not None and agents.runs.machines
+        if self.row is not None or (self._spec.detach and self.shows_steps and can_detach):
+            self._rows = agents.runs
+
+    async def open(self) -> None:
+        """Call it before each start of the program. Raises Left."""
+        turn, agents = self._turn, self._agents
+        if self._rows is None or agents is None:
+            return
+        if self.leaving.done() or agents.stopping.is_set():
+            raise Left(self.leaving.result() if self.leaving.done() else STOPPING)
+        if self.row is not None:
+            return
+        seat = agents.company().seat(turn.seat.handle)
+        triggers = tuple(event.id for event in turn.events)
+        origin = run_origin(turn, agents.node_id, seat.agent_id if seat else "", triggers)
+        process = Process(program=self._spec.name, deadline=self._deadline, base=self.base)
+        try:
+            self.row = await self._rows.open(turn.seat.handle, origin, process, fence_of(turn))
+        except UNKNOWN as error:
+            raise Left(f"the run could not be stored ({error})") from None
+        if self.row is None:
+            raise Left(MOVED)
+
+    async def note(self, **fields: object) -> None:
+        """Change the row's `Process`. The run does not depend on it."""
+        if self._rows is not None and self.row is not None:
+            with suppress(*UNKNOWN):
+                async with asyncio.timeout(NOTE_S):
+                    await self._rows.update(self.row, **fields)
+
+    async def node_stops(self) -> None:
+        """Wait until a detached run has to be left because its node stops."""
+        if self._rows is None or self._agents is None:
+            await asyncio.Event().wait()
+        else:
+            await self._agents.stopping.wait()
+            self.leave(STOPPING)
+
+    def leave(self, reason: str) -> None:
+        if not self.leaving.done():
+            self.leaving.set_result(reason)
+
+    async def hand_over(self, reason: str) -> NoReturn:
+        """Leave the run, and keep this request unanswered. The runner sends it to the next node."""
+        self.leave(reason)
+        await asyncio.Event().wait()
+        raise AssertionError("the gateway cancels its requests")
+
+    async def left(self, reason: str) -> None:
+        """Tell the fleet that this node is expected back."""
+        if self.row is not None and reason == STOPPING:
+            wait = timedelta(seconds=min(RESTART_S, self._spec.orphan_timeout_s))
+            await self.note(awaited_until=now_of(self._turn) + wait)
+        if self.row is not None:
+            ends = f"in {self._spec.orphan_timeout_s:g} s, unless this node adopts it"
+            log.info("run_left", seat=self.row.handle, run=self.row.run_id, why=reason, ends=ends)
+
+    async def fence(self) -> None:
+        """The gateway's check. A detached run's request waits, where another would be refused."""
+        if self._rows is None:
+            await check_fence(self._turn)
+            return
+        while True:
+            with suppress(*UNKNOWN):
+                if not await self._rows.owns(fence_of(self._turn)):
+                    await self.hand_over(MOVED)
+                return
+            await asyncio.sleep(FENCE_AGAIN_S)
+
+    def progressed(self, *, is_over: bool = False) -> None:
+        if (context := node_context(self._turn)) is not None:
+            by = now_of(self._turn) + timedelta(seconds=self._spec.stall_s)
+            context.expect_progress(None if is_over else by)

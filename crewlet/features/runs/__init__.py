@@ -1,0 +1,1 @@
+"""Detached runs of agent programs: their runners on this node."""

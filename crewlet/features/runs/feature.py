@@ -1,0 +1,121 @@
+"""What detached runs add to a node: no runner stays without its row, and none beside a new turn."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from actors.tasks import cancel_and_wait
+from crewlet.agents.programs.run_folder import RUNS, RunFolder
+from crewlet.errors import NodeRefused, SeatBlocked
+from crewlet.features.feature import Host, Parts
+from crewlet.turns.context import adopted_by
+from crewlet.turns.contract.turn import Turn
+from crewlet.turns.hooks import TurnHooks
+from crewlet.turns.runs.programs import UNKNOWN
+from crewlet.turns.runs.state_machine import Run
+
+SWEEP_S: Final = 5.0
+
+UNCLAIMED_S: Final = 24 * 3600.0
+"""How long after its deadline a run's result waits for its turn, as when the seat is paused."""
+
+log = structlog.get_logger(__name__)
+
+
+async def setup(host: Host) -> Parts:
+    if host.data is None:
+        return Parts()
+    runners = host.runs.programs.machines = Runners(host, host.data)
+    return Parts(hooks=TurnHooks(enter=(runners.enter,)), running=(runners.sweeping,))
+
+
+class Runners:
+    """The `Machines` of a node with a data folder."""
+
+    def __init__(self, host: Host, data: Path) -> None:
+        self._host = host
+        self._data = data.resolve()
+        self._known = {path.name for path in (self._data / RUNS).glob("*")}
+        """The seats that may have a folder. The turns of the others cost nothing."""
+        self._clearing = asyncio.Lock()
+
+    def enter(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
+        handle, company = turn.seat.handle, self._host.company()
+        seat = company.seat(handle)
+        if (handler := seat and company.handler_of(seat)) and handler.program:
+            self._known.add(handle)
+        return self._alone(turn) if handle in self._known else None
+
+    @asynccontextmanager
+    async def _alone(self, turn: Turn) -> AsyncIterator[None]:
+        """End an earlier program before the turn's checkout is prepared."""
+        folder = RunFolder(self._data, turn.seat.handle)
+        if adopted_by(turn) is not None:
+            turn.checkpoint()  # an operator may have stopped the run
+        else:
+            try:
+                async with self._clearing:
+                    await folder.clear()
+            except OSError as error:
+                fix = f"check the disk and the folder {folder.path}"
+                raise SeatBlocked(f"cannot clear an earlier run ({error})", fix=fix) from None
+        yield
+
+    async def clear(self, handle: str) -> None:
+        try:
+            await RunFolder(self._data, handle).clear()
+        except OSError as error:
+            log.warning("run_folder_not_deleted", seat=handle, error=str(error))
+
+    async def is_serving(self, node: str) -> bool:
+        return (await self._host.fleet.states()).get(node) == "serving"
+
+    async def send(self, handle: str, node: str) -> None:
+        with suppress(NodeRefused):
+            await self._host.fleet.move(handle, node)
+
+    @asynccontextmanager
+    async def sweeping(self) -> AsyncIterator[None]:
+        task = asyncio.create_task(self._sweep_periodically(), name="run-sweeper")
+        try:
+            yield
+        finally:
+            await cancel_and_wait(task)
+
+    async def _sweep_periodically(self) -> None:
+        while True:
+            for handle in sorted(self._known):
+                with suppress(*UNKNOWN):
+                    await self._sweep(RunFolder(self._data, handle), handle)
+            await asyncio.sleep(SWEEP_S)
+
+    async def _sweep(self, folder: RunFolder, handle: str) -> None:
+        """Look after a run that no turn attends, as after its seat has moved or was paused."""
+        host = self._host
+        if host.turns.running(handle) is not None or not folder.path.exists():
+            return
+        turns = host.turns.tally(handle).turns
+        live = (run for run in await host.runs.all(handle) if run.process and not run.over)
+        run = next((run for run in live if run.origin.node == host.node_id), None)
+        async with self._clearing:
+            if host.turns.running(handle) is not None or host.turns.tally(handle).turns != turns:
+                return
+            if run is not None and (why := await self._why_over(run, folder)):
+                await host.runs.programs.end(run, why, failed=True)
+                run = None
+            if run is None:
+                await self.clear(handle)
+
+    async def _why_over(self, run: Run, folder: RunFolder) -> str:
+        assert run.process is not None
+        if run.process.stopped_by:
+            await folder.stop()  # its turn ends as stopped when the seat goes on
+        if (self._host.clock.now() - run.process.deadline).total_seconds() > UNCLAIMED_S:
+            return "lost: no turn has come for its result"
+        return ""

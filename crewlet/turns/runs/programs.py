@@ -1,0 +1,215 @@
+"""The rows of programs' runs, which outlive the node's process (docs/adr/0031-detached-runs.md).
+
+Such a run does not suspend its turn. The turn's messages stay unsettled, so a restarted node gets
+them again, and that turn adopts the run. Until then no other turn of the seat starts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from datetime import timedelta
+from typing import Any, Final, Protocol
+
+import structlog
+
+from actors.delivery import Ack, FreeDefer
+from actors.fleet.lease import Fence
+from actors.ports import BrokerError, Clock
+from crewlet.broker.coordination.store import LEASES, Conflict, Store, lease_key
+from crewlet.broker.queue import Publisher
+from crewlet.errors import PublishUnknown, StoreUnavailable
+from crewlet.events.ids import derived_id, new_id
+from crewlet.turns.contract.turn import Outcome, Suspend
+from crewlet.turns.ledger import Ledger
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs import events as notices
+from crewlet.turns.runs.active import ActiveRuns, NoRun
+from crewlet.turns.runs.finish import RunFinisher
+from crewlet.turns.runs.state_machine import (
+    Ended,
+    IllegalInput,
+    Origin,
+    Process,
+    Progressed,
+    Run,
+    RunNotice,
+)
+from crewlet.turns.runs.store import RunStore
+
+PATIENCE: Final = timedelta(seconds=30)
+"""How long other mail waits for a run's messages, and a seat for its way back to the run's node."""
+
+AGAIN_S: Final = 1.0
+MAX_TEXT: Final = 2000
+"""Of an answer in the run's row. The turn has all of it."""
+
+UNKNOWN: Final = (StoreUnavailable, PublishUnknown, BrokerError, TimeoutError)
+
+log = structlog.get_logger(__name__)
+
+
+class Machines(Protocol):
+    """This node's runners, and the way to other nodes."""
+
+    async def clear(self, handle: str) -> None:
+        """End the seat's runner on this machine, and delete its folder."""
+
+    async def is_serving(self, node: str) -> bool: ...
+
+    async def send(self, handle: str, node: str) -> None:
+        """Start moving a seat of this node, if that is possible."""
+
+
+class ProgramRuns:
+    """Methods raise UNKNOWN, after which a retry is safe. The feature `runs` sets `machines`."""
+
+    def __init__(
+        self,
+        store: Store,
+        active: ActiveRuns,
+        finisher: RunFinisher,
+        queue: Publisher,
+        ledger: Ledger,
+        clock: Clock,
+        node_id: str,
+    ) -> None:
+        self.machines: Machines | None = None
+        self._store = store
+        self._rows = RunStore(store)
+        self._active = active
+        self._finisher = finisher
+        self._queue = queue
+        self._ledger = ledger
+        self._clock = clock
+        self._node_id = node_id
+        self._waits: dict[str, tuple[str, float]] = {}
+
+    def of(self, handle: str) -> Run | None:
+        """The seat's run whose end is not published yet, from the cache."""
+        return next((run for run in self._active.of(handle) if run.process is not None), None)
+
+    async def open(
+        self, handle: str, origin: Origin, process: Process, fence: Fence | None
+    ) -> Run | None:
+        """Write the row before the program starts. None if the node has lost the seat."""
+        earlier = await self._rows.list(handle)
+        if not await self.owns(fence):
+            return None
+        for stored in earlier:
+            if stored.run.process is not None and not stored.run.told:  # of an unconfirmed write
+                await self.end(stored.run, "lost: its turn had lost the seat", failed=True)
+        run = Run(
+            handle=handle,
+            run_id=f"run-{new_id()[-10:]}",
+            origin=origin,
+            opened_at=self._clock.now(),
+            node=origin.node,
+            process=process,
+        )
+        try:
+            self._active.remember(await self._rows.create(run))
+        except Conflict as error:
+            raise StoreUnavailable(f"run {run.run_id} was opened meanwhile") from error
+        # The write has no fence. If the lease holds after it, the next owner finds the row.
+        if not await self.owns(fence):
+            await self.end(run, "lost: its turn had lost the seat", failed=True)
+            return None
+        await self._queue.record(notices.started(run))
+        return run
+
+    async def owns(self, fence: Fence | None) -> bool:
+        """Whether the store confirms the seat's lease."""
+        if fence is None:
+            return True
+        lease = await self._store.get(LEASES, lease_key(fence.resource))
+        return lease is not None and lease.revision == fence.revision
+
+    async def update(self, run: Run, **fields: Any) -> None:
+        """Change fields of the run's `Process`, unless it has ended."""
+        with suppress(NoRun, IllegalInput):
+            await self._active.change(run.handle, run.run_id, Progressed(fields))
+
+    async def end(self, run: Run, text: str, *, failed: bool) -> None:
+        """End the run and publish that. Only the first end counts."""
+        notice = RunNotice(derived_id(run.handle, run.run_id), self._clock.now(), text[:MAX_TEXT])
+        with suppress(NoRun, IllegalInput):  # its control message has ended it, and tells that
+            stored = await self._active.change(run.handle, run.run_id, Ended(notice, failed))
+            await self._finisher.tell(stored)
+        self._waits.pop(run.handle, None)
+        log.info("run_ended", seat=run.handle, run=run.run_id, failed=failed)
+
+    async def end_if_over(self, run: Run) -> bool:
+        """Finish a run whose node died between the end of its turn and the end of the row."""
+        if not run.over and not await self._ledger.worked(run.handle, run.origin.triggers):
+            return False
+        await self.end(run, "its turn has ended", failed=False)
+        return True
+
+    # -- around a turn -----------------------------------------------------------------
+
+    async def before_turn(self, work: PendingTurn) -> Ack | FreeDefer | None:
+        """The pipeline step: let only the turn of the seat's run start. No I/O without a run."""
+        if (run := self.of(work.seat.handle)) is None:
+            return None
+        try:
+            return None if await self.end_if_over(run) else await self._admit(work, run)
+        except UNKNOWN as error:
+            return FreeDefer(f"could not change the run {run.run_id}: {error}", AGAIN_S)
+
+    async def _admit(self, work: PendingTurn, run: Run) -> Ack | FreeDefer | None:
+        process, node = run.process, run.origin.node
+        assert process is not None
+        if node != self._node_id and not process.stopped_by:
+            if await self._may_return(run, process):
+                return FreeDefer(f"waits for {node}, which has its run {run.run_id}", AGAIN_S)
+            return await self._lose(run, f"its node {node} has left the fleet")
+        if getattr(work.handler, "program", "") != process.program:
+            return await self._lose(run, "the seat has another handler now")
+        others = [one.id for one in work.messages if one.id not in run.origin.triggers]
+        if len(others) < len(work.messages):
+            self._waits.pop(run.handle, None)
+            work.postpone(others)
+            work.adopted_turn = run.origin.turn_id
+            return None
+        if not self._is_patient(run):
+            return await self._lose(run, "its messages have left the inbox")
+        await asyncio.sleep(AGAIN_S / 5)  # they come back at once
+        work.postpone(others)
+        return Ack()
+
+    async def _may_return(self, run: Run, process: Process) -> bool:
+        """Whether the run's node is restarting, or is back and gets the seat now."""
+        if self.machines is not None and await self.machines.is_serving(run.origin.node):
+            if is_patient := self._is_patient(run):
+                await self.machines.send(run.handle, run.origin.node)
+            return is_patient
+        return process.awaited_until is not None and self._clock.now() < process.awaited_until
+
+    def _is_patient(self, run: Run) -> bool:
+        now = self._clock.monotonic()
+        run_id, since = self._waits.get(run.handle, ("", now))
+        self._waits[run.handle] = run.run_id, (since := since if run_id == run.run_id else now)
+        return now - since < PATIENCE.total_seconds()
+
+    async def _lose(self, run: Run, why: str) -> Ack | None:
+        log.warning("run_lost", seat=run.handle, run=run.run_id, reason=why)
+        await self.end(run, f"lost: {why}", failed=True)
+        return None
+
+    async def after_turn(self, handle: str, turn_id: str, outcome: Outcome) -> None:
+        """End the turn's run, if it has one. If that fails, the seat's next turn does it."""
+        run = self.of(handle)
+        if run is None or run.origin.turn_id != turn_id:
+            return
+        reason: str | None = getattr(outcome, "reason", None)
+        text = "it waits for a person" if isinstance(outcome, Suspend) else reason
+        try:
+            text = text or getattr(outcome, "answer", "") or ""
+            await self.end(run, text, failed=reason is not None)
+        except UNKNOWN as error:
+            log.warning("run_end_not_published", seat=handle, run=run.run_id, error=str(error))
+            return
+        if self.machines is not None:
+            await self.machines.clear(handle)
+        await self._finisher.sweep(handle)

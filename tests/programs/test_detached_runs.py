@@ -1,0 +1,253 @@
+"""Detached runs of a stand-in program. tests/real plays the same scenarios with the real ones."""
+
+# ruff: noqa: F401, F811 - scenarios and fixtures of other modules
+import asyncio
+import json
+import os
+import signal
+
+import msgspec
+import pytest
+
+from crewlet.agents.programs.run_folder import RunFolder
+from crewlet.agents.programs.start import Start
+from tests.doubles import Answer
+from tests.programs.company import until
+from tests.programs.detached import (
+    COMMENTS,
+    FAULTS,
+    WAIT,
+    Program,
+    in_loop,
+    leftovers,
+    model,
+    stand_in,
+    start,
+    survives,
+    test_a_run_finds_no_secret_no_other_files_and_no_other_listener,
+    test_a_run_on_a_node_that_is_cut_off_does_nothing_and_the_new_owner_finishes,
+    test_a_run_shows_its_steps_while_it_works_and_reads_a_note,
+    test_a_run_that_breaks_fails_once_and_leaves_nothing,
+    waiting,
+    workspace,
+)
+from tests.workspaces.conftest import needs_bwrap, origin, site
+
+pytestmark = needs_bwrap
+
+
+def shell(line):
+    return Answer(calls=[("Bash", {"command": line})])
+
+
+@pytest.fixture
+def program(request, tmp_path):
+    file = str(stand_in(tmp_path))
+    keys = {"program": "claude", "executable": file}
+    if (name := getattr(request, "param", "stand-in")) == "acp":
+        keys = {"program": {"acp": [file, "--acp"], "api": "anthropic"}}
+    return Program(name, lambda url: keys | {"key": "${DEV_KEY}", "base_url": url}, shell)
+
+
+@pytest.mark.certifies(590)
+@pytest.mark.sampled(every=12)
+@pytest.mark.parametrize(("fault", "moment"), FAULTS)
+def test_a_run_survives_its_node(program, model, workspace, origin, tmp_path, fault, moment):
+    survives(program, model, workspace, origin, tmp_path, fault, moment)
+
+
+@pytest.mark.certifies(137, 138, 140, 590)
+@in_loop
+async def test_other_mail_waits_for_an_adopted_run_and_uses_no_attempt(start, model):
+    def first(asked):
+        return shell(WAIT) if "message one" in asked.messages[-1]["text"] else "later"
+
+    model.steps = [first, "first"]
+    async with start(board={"write": []}, retry={"attempts": 1}) as acme:
+        await acme.comment(7, "message one")
+        run = await acme.waits()
+        await acme.comment(7, "message two")
+        await acme.comment(8, "message three")
+        await until(lambda: has_mail(acme, 3))
+        for _ in range(2):
+            await acme.moved("n1")
+            await until(lambda: asyncio.sleep(0, acme.node.turns.running("dev")))
+        assert len(model.requests) == 1
+        acme.go()
+        await until(lambda: has_mail(acme, 0))
+        starts, spent = await acme.recorded("agent_turn_started"), await acme.spent()
+        assert await acme.ends() == ([], 3)
+    assert [one.value("turn_id", str, "") == run.origin.turn_id for one in starts[:4]] == [
+        1,
+        1,
+        1,
+        0,
+    ]
+    assert {one.value("attempt", int, 0) for one in starts} == {1}
+    assert "message two" not in model.requests[1] and len(model.requests) == 4
+    assert sum(tokens for _, tokens in spent) == 4000
+
+
+async def has_mail(acme, count):
+    return await acme.waiting() == count
+
+
+@pytest.mark.certifies(590)
+@in_loop
+async def test_a_fleet_gives_the_seat_back_to_a_node_that_restarts(start, model):
+    model.steps = [shell(WAIT), "done"]
+    async with start() as acme:
+        await acme.node.send("dev", "fix it")
+        await acme.waits()
+        await acme.node.stop()
+        async with acme._make_node("n2") as acme.node:
+
+            async def says_so():
+                return "waits for n1" in json.dumps(await acme.ask("run.ls"))
+
+            await until(lambda: asyncio.sleep(0, acme.node.fleet.owner_of("dev") == "n2"))
+            assert await says_so()
+            acme.go()
+            async with acme._make_node("n1"):
+                assert (await acme.outcome("ack")).node == "n1"
+                assert await acme.ends() == ([], 1) and len(model.requests) == 2
+
+
+@in_loop
+async def test_an_adopted_run_still_waits_for_the_person_that_it_has_asked(start, model):
+    model.steps = [COMMENTS, shell(WAIT), "I am waiting"]
+    async with start(board={"approve": ["comment"]}) as acme:
+        await acme.node.send("dev", "announce it")
+        await acme.waits()
+        await acme.moved("n1")
+        acme.go()
+        await acme.outcome("suspend")
+        (run,) = await acme.questions()
+        await acme.ask("run.answer", handle="dev", run_id=run["run_id"], text="yes")
+        await acme.outcome("ack")
+    assert acme.board == ["Fixed in 1.2"]
+
+
+@in_loop
+async def test_an_adopted_run_keeps_what_it_has_spent_and_what_it_has_asked(start, model):
+    def ask(brief):
+        return Answer(calls=[("a2a_ask", {"handle": "qa", "brief": brief})])
+
+    model.steps = [ask("One?"), shell(WAIT), ask("Two?"), shell("true")]
+    async with start({"max_cost_usd": 0.04}) as acme:
+        await acme.node.send("dev", "never stop")
+        await acme.waits()
+        await acme.moved("n1")
+        acme.go()
+        ended = await acme.outcome("nak")
+        await until(lambda: asyncio.sleep(0, len(acme.turns) == 2))
+    assert "max_cost_usd" in ended.value("reason", str, "")
+    assert sum("never stop" in one for one in model.requests) == 4
+    assert [turn.text for turn in acme.turns] == ["One?", "Two?"]
+
+
+@in_loop
+async def test_a_runner_of_an_unknown_protocol_is_ended_and_its_turn_starts_again(start, model):
+    model.steps = [shell(WAIT)]
+    async with start(retry={"attempts": 1}) as acme:
+        await acme.node.send("dev", "fix it")
+        await acme.waits()
+        await acme.node.stop()
+        folder = RunFolder(acme.folder / "n1", "dev")
+        folder.save(msgspec.structs.replace(folder.saved(Start), protocol=99))
+        model.steps = ["made anew"]
+        await acme.moved("n1")
+        await acme.outcome("ack")
+        (why,), completed = await acme.ends()
+        assert "this version cannot attend" in why and completed == 1
+        await until(lambda: asyncio.sleep(0, not leftovers(acme.folder / "n1")))
+
+
+@in_loop
+async def test_a_run_that_is_stopped_while_its_seat_is_paused_ends_its_turn(start, model):
+    model.steps = [shell(WAIT)]
+    async with start() as acme:
+        await acme.node.send("dev", "fix it")
+        run = await acme.waits()
+        await acme.ask("seat.pause", handle="dev")
+        await acme.moved("n1")
+        await acme.ask("run.stop", handle="dev", run_id=run.run_id)
+        await acme.ask("seat.resume", handle="dev")
+        stopped = await acme.outcome("stopped")
+        await until(lambda: asyncio.sleep(0, not leftovers(acme.folder / "n1")))
+    assert stopped.value("turn_id", str, "") == run.origin.turn_id and len(model.requests) == 1
+
+
+@pytest.mark.parametrize("sandbox", ["required", "off"])
+@in_loop
+async def test_without_detach_a_program_has_no_row_and_ends_with_its_node(
+    start, model, origin, sandbox
+):
+    model.steps = [shell(WAIT)]
+    workspace = {"repo": str(origin), "sandbox": sandbox}
+    async with start({"detach": False}, workspace=workspace) as acme:
+        await acme.node.send("dev", "fix it")
+        await until(lambda: asyncio.sleep(0, waiting(acme.folder / "n1")))
+        assert await acme.ask("run.ls") == []
+        assert (await acme.node.drain(0)).cut
+        await until(lambda: asyncio.sleep(0, not leftovers(acme.folder / "n1")))
+
+
+@in_loop
+async def test_a_note_that_comes_after_the_last_tool_resumes_the_session(start, model):
+    async with start() as acme:
+        loop = asyncio.get_running_loop()
+
+        def first(asked):
+            model.steps = ["second"]
+            telling = acme.ask("seat.tell", handle="dev", text="One more thing")
+            asyncio.run_coroutine_threadsafe(telling, loop).result()
+            return "first"
+
+        model.steps = [first]
+        await acme.node.send("dev", "fix it")
+        assert (await acme.outcome("ack")).value("answer", str, "") == "second"
+        assert await acme.ends() == ([], 1)
+    assert "fix it" in model.requests[1] and "One more thing" in model.requests[1]
+
+
+@pytest.mark.certifies(595)
+@pytest.mark.parametrize("program", ["acp"], indirect=True)
+@in_loop
+async def test_an_acp_agent_outlives_its_node_and_resumes_its_session(start, model, program):
+    model.steps = [shell(WAIT), COMMENTS, "all\ndone"]
+    async with start() as acme:
+        await acme.comment(7, "message one")
+        run = await acme.waits()
+        await acme.moved("n1")
+        acme.go()
+        await acme.outcome("ack")
+        steps = await acme.steps(run.origin.turn_id)
+        model.steps = [*model.steps[:2], COMMENTS, "again"]
+        await acme.comment(7, "message two")
+        assert (await acme.ended(3)).value("answer", str, "") == "again"
+        assert sum(tokens for _, tokens in await acme.spent()) == 5000
+    assert [step[:2] for step in steps[1:3]] == [("call", "execute"), ("result", "execute")]
+    assert steps[-1] == ("answer", "", "all\ndone") and len(steps) == 6
+    assert "waited" in model.requests[-1] and model.keys == {"key-of-the-program"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("program", ["acp"], indirect=True)
+@in_loop
+async def test_an_acp_agent_without_a_sandbox_runs_no_command(start, model, origin, program):
+    model.steps = [shell(WAIT), "done"]
+    async with start(workspace={"repo": str(origin), "sandbox": "off"}) as acme:
+        await acme.node.send("dev", "fix it")
+        await acme.outcome("ack")
+    assert "not allowed" in model.requests[-1] and not waiting(acme.folder / "n1")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("args", "remedy"), [(["--acp"], "set `api`"), ([], "`args`")])
+@in_loop
+async def test_an_acp_agent_that_cannot_work_holds_its_seat(start, program, args, remedy, tmp_path):
+    program.handler = lambda url: {"program": {"acp": [str(tmp_path / "agent"), *args]}}
+    async with start(retry={"attempts": 1}) as acme:
+        await acme.node.send("dev", "fix it")
+        assert remedy in await acme.held() and await acme.waiting() == 1
