@@ -10,6 +10,8 @@ from typing import IO, Any, Final, TypeAlias
 import msgspec
 from msgspec import Struct
 
+from actors.syscalls import flush_to_disk
+
 
 class Head(Struct, frozen=True, tag="head"):
     """The first frame. A restore purges the subjects of `forget`."""
@@ -56,7 +58,7 @@ def append(path: Path, frames: list[Frame]) -> None:
 def seal(path: Path) -> tuple[int, str]:
     """Write the file to the disk. Return its size and its SHA-256."""
     with path.open("rb") as file:
-        os.fsync(file.fileno())
+        flush_to_disk(file.fileno())
         digest = hashlib.file_digest(file, "sha256").hexdigest()
         return file.tell(), digest
 
