@@ -22,7 +22,7 @@ FIX_TRUNCATED: Final = (
 )
 FIX_FIXED: Final = (
     "use a larger context, or shorten the prompt: `read` and `write` of each tool server, "
-    "`work_tools`, `page_tools`, `memory`, `system`"
+    "`work_tools`, `page_tools`, `artifact_tools`, `memory`, `system`"
 )
 
 

@@ -245,6 +245,17 @@ def test_every_route_of_artifacts_and_data_with_every_kind_of_token():
     on_fleet(test)
 
 
+def test_one_node_of_the_fleet_runs_the_collector():
+    async def test(fleet):
+        node = await start(fleet)
+        await publish(node, {"a": "named"})
+        await node.node.parts.broker.blobs.put("1-a", b"stray")
+        await asyncio.sleep(70)
+        assert [one.subject for one in _records(fleet) if b'"strays":["1-a"]' in one.body]
+
+    on_fleet(test)
+
+
 def test_without_the_key_there_is_no_route_and_no_tool():
     async def test(fleet):
         node = await fleet.start()

@@ -1,5 +1,7 @@
 """Files as spreadsheets save them, and exports that come back unchanged."""
 
+from pathlib import Path
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -49,6 +51,17 @@ def values(text, **options):
 @pytest.mark.parametrize("form", FORMS)
 def test_every_form_gives_the_same_rows(form):
     assert values(FORMS[form]) == ROWS
+
+
+@pytest.mark.parametrize("name", ["semicolons-1252.csv", "tabs-utf16.csv"])
+def test_a_file_that_libreoffice_saved(name):
+    rows = values((Path(__file__).parent / "libreoffice" / name).read_bytes())
+    assert [list(row.values()) for row in rows] == [
+        ["Müller GmbH", "Köln", "05067", 3, 1234.5, "2027-03-31", True],
+        ["Doe, Jane", "New York", "10001", 12000, 0.25, "2027-04-01", False],
+        ["Café €", "Paris", "75001", -7, 99.99, "2027-12-15", True],
+        ["Zed", None, "20095", None, 15000.75, None, False],
+    ]
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,10 @@ function Frame({ artifact: { id, version }, path }) {
   return html`<${Failure} error=${ticket.error} />
     ${ticket.base &&
     html`<iframe class="artifact-frame" sandbox="allow-scripts" referrerpolicy="no-referrer"
-      title=${path} src=${ticket.base + escaped(path)} />`}`;
+      title=${path} src=${ticket.base + escaped(path)} />
+      <p class="muted small">
+        Shown in a sandbox. If it stays empty, your browser cannot reach ${new URL(ticket.base).host}.
+      </p>`}`;
 }
 
 async function readText(url) {
