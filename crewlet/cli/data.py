@@ -85,7 +85,7 @@ def _selected(call: StateCall, args: Json, limit: int = ALL_ROWS) -> Json:
 @click.command("ls", epilog=examples("data ls"))
 @read_options
 def ls(call: StateCall, out: Output) -> None:
-    """List the stores."""
+    """List the stores with their columns."""
     stores = call("data.ls")["stores"]
     for one in stores if out.format == "table" else ():
         one.update(columns=_described(one["columns"]), changed=f"{one['changed'][:19]}Z")
@@ -153,7 +153,7 @@ def put(call: StateCall, out: Output, store: str, id: str | None, **args: Any) -
 @click.argument("ids", nargs=-1, required=True)
 @write_options
 def rm(call: StateCall, out: Output, store: str, ids: tuple[str, ...]) -> None:
-    """Delete rows."""
+    """Delete rows by their ids."""
     reply = call("data.put", {"store": store, "ops": [{"delete": id} for id in ids]})
     out.written(reply, columns_of("store row_count:rows outcome"))
 

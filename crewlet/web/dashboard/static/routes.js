@@ -49,7 +49,7 @@ export const ROUTES = [
     { path: "/dead-letters", file: "dead-letters", title: "Dead letters", icon: "mail-warning" },
     { path: "/fleet", file: "fleet", title: "Fleet", icon: "server" },
     { path: "/replication", file: "replication", title: "Replication", icon: "network",
-      needs: ["iam", "tracker", "pages"] },
+      needs: ["iam", "tracker", "pages", "artifacts"] },
   ].map((page) => ({ ...page, under: "system" })),
   { path: "/conversations/:id", file: "conversation", under: "/conversations" },
   { path: "/events/:id", file: "events", under: "/events" },
