@@ -70,7 +70,8 @@ def guarded(app: ASGIApp, origins: Origins, framed: Callable[[], str] = str) -> 
             started = True
             if message["type"].endswith("http.response.start"):
                 headers = _HEADERS | dict(message["headers"])
-                if headers.get(b"content-type", b"").startswith(b"text/html") and framed():
+                # A 304 has no type, and its policy replaces that of the cached page.
+                if headers.get(b"content-type", b"text/html").startswith(b"text/html") and framed():
                     headers[b"content-security-policy"] += f"; frame-src {framed()}".encode()
                 message["headers"] = list(headers.items())
             await send(message)

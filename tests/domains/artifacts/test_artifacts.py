@@ -207,6 +207,10 @@ def test_a_ticket_opens_one_version_on_any_node_until_its_session_or_its_hour_en
         assert (
             (await tab.get("/")).headers["content-security-policy"].endswith(f"frame-src {FILES}")
         )
+        page = await tab.get("/")
+        again = await tab.get("/", headers={"if-none-match": page.headers["etag"]})
+        assert again.status_code == 304
+        assert again.headers["content-security-policy"] == page.headers["content-security-policy"]
         await tab.delete("/session", headers=OWN)
         assert (await other.files.get(ticket["url"])).status_code == 404
         assert (await other.files.get(kept["url"])).status_code == 200

@@ -183,7 +183,7 @@ export default function Artifact({ params: { id }, query }) {
       </p>`}
       <div class="with-aside">
         <div><${Preview} artifact=${artifact} file=${file} /></div>
-        <div class="stack">
+        <div class="aside stack">
           <${Files} artifact=${artifact} current=${file.path} query=${query} />
           <${Links} artifact=${artifact} write=${write} />
           <${Versions} artifact=${artifact} />
@@ -191,7 +191,7 @@ export default function Artifact({ params: { id }, query }) {
       </div>`;
   }
   return html`<${DomainPage} domain="artifacts" title=${head?.title ?? "Artifact"} of=${result}
-    about=${head && html`<${About} artifact=${head} />`} servedLast
+    about=${head && html`<${About} artifact=${head} />`}
     actions=${head && html`<${Actions} artifact=${head} write=${write} />`}>
     ${content}
   <//>`;

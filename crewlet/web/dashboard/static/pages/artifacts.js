@@ -33,7 +33,7 @@ export default function Artifacts({ query: { trashed } }) {
     : html`<${Empty} icon="paperclip" title="No artifacts yet">
         Ask an agent to publish a report, a page or a chart, or publish files of your own.
       <//>`;
-  return html`<${DomainPage} domain="artifacts" title="Artifacts" of=${result} servedLast
+  return html`<${DomainPage} domain="artifacts" title="Artifacts" of=${result}
     actions=${html`<${Publish} primary />`}
     controls=${html`<${Filters}><${CheckFilter} name="trashed" label="Trash" /><//>`}>
     ${({ rows, more }) => html`<${Card}>

@@ -95,7 +95,7 @@ export default function Store({ params: { store }, query }) {
     <${TextFilter} name="where" label="Filter" placeholder="status=open; name~part" />
   <//>`;
   const empty = html`<${Empty} title=${query.where ? "No rows match" : "No rows yet"} />`;
-  return html`<${DomainPage} domain="artifact_data" title=${store} of=${result} servedLast
+  return html`<${DomainPage} domain="artifact_data" title=${store} of=${result}
     about=${head && matching + counted(head.row_count, "row")} controls=${controls}
     actions=${operator && head && add}>
     ${({ rows, more, last }) => html`<${Card}>

@@ -20,7 +20,7 @@ export default function Stores() {
   const empty = html`<${Empty} icon="table" title="No tables yet">
     Ask an agent to keep a list in a table, or bring a sheet with <code>crewlet data import</code>.
   <//>`;
-  return html`<${DomainPage} domain="artifact_data" title="Data" of=${result} servedLast>
+  return html`<${DomainPage} domain="artifact_data" title="Data" of=${result}>
     ${({ stores }) => html`<${Card}>
       <${Table} label="Tables" columns=${COLUMNS} rows=${stores} rowKey=${({ store }) => store}
         empty=${empty} />
