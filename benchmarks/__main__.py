@@ -35,6 +35,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "identity": "time and memory of the identity log at 1,000 and at 10,000 people",
     "learning": "a turn's first message; with --model, what reflection gains on a real model",
     "search": "how well the search of pages ranks, on SciFact (needs SCIFACT_DIR)",
+    "derived": "time and memory of search by meaning and of usage, at two sizes",
 }
 """The benchmarks, and what each answers."""
 

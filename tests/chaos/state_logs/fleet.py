@@ -60,6 +60,8 @@ class LogFleet(Fleet):
 
     def __init__(self, folder: Path, *, networks: bool, plant: str = "") -> None:
         super().__init__(folder, seats=3, servers=3, networks=networks)
+        self.keys = ""
+        """Further lines of the company file. Set them before the block is entered."""
         self.tokens: dict[str, str] = {}
         self.held_down: set[str] = set()
         self.exits: Counter[int] = Counter()
@@ -75,7 +77,7 @@ class LogFleet(Fleet):
         roles = [f"  - {{name: {seat}}}\n" for seat in self.seats]
         roles += [f"  - {{name: {person}, kind: human}}\n" for person in PEOPLE]
         path = self.folder / "company.yaml"
-        path.write_text(COMPANY + "".join(roles))
+        path.write_text(COMPANY + "".join(roles) + self.keys)
         return path
 
     async def boot(self) -> None:

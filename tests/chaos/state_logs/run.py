@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Callable
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 import msgspec
@@ -16,6 +17,7 @@ from tests.chaos.processes import until
 from tests.chaos.state_logs import copies
 from tests.chaos.state_logs.checks import judge
 from tests.chaos.state_logs.clients import LEVELS, Clients
+from tests.chaos.state_logs.derived import Derived, embeddings
 from tests.chaos.state_logs.faults import Faults
 from tests.chaos.state_logs.fleet import STALLED, LogFleet
 from tests.chaos.state_logs.seen import Seen
@@ -45,13 +47,18 @@ async def play(
 ) -> Outcome:
     """Run in this folder, which keeps the nodes' logs and `seen.json`."""
     seen = Seen()
-    async with LogFleet(folder, networks=Namespaces.possible(), plant=plant) as fleet:
+    fleet = LogFleet(folder, networks=Namespaces.possible(), plant=plant)
+    derived = Derived(fleet)
+    async with AsyncExitStack() as stack:
+        stack.enter_context(embeddings(fleet))
+        await stack.enter_async_context(fleet)
         await fleet.boot()
         clients = Clients(fleet, seen, seed)
         faults = Faults(fleet, clients, seed, say)
         await clients.start()
         began = time.monotonic()
         sampling = asyncio.create_task(copies.sample_forever(fleet, seen))
+        stack.callback(asyncio.create_task(derived.read_forever()).cancel)
         try:
             await faults.play(began + 60 * minutes - RESTORE_S)
             await asyncio.sleep(began + 60 * minutes - time.monotonic())
@@ -66,8 +73,9 @@ async def play(
             sampling.cancel()
             clients.cancel()
             (folder / "seen.json").write_bytes(msgspec.json.encode(seen, enc_hook=dict))
-        counts = _counts(seen)
-        found = judge(seen) | {
+        found = {"usage and vectors": await derived.violations()}
+        counts = _counts(seen) | {"usage and vectors": dict(derived.counts)}
+        found |= judge(seen) | {
             "unexpected": seen.surprises + _crashes(fleet),
             "too few": _too_few(counts, faults.kinds, minutes),
         }
