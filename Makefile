@@ -162,7 +162,7 @@ chaos-logs: $(STAMP)
 
 # All benchmarks take about half an hour. The extra `bench` installs the systems to compare with.
 # BENCH selects benchmarks; QUICK=--quick only checks that they run.
-BENCH ?= learning search actors machine pull publish turns slow_disk agents statelog catch_up completion boot trips \
+BENCH ?= learning search derived actors machine pull publish turns slow_disk agents statelog catch_up completion boot trips \
 	handoff simulate idle aged fleet
 QUICK ?=
 bench: $(STAMP)

@@ -20,3 +20,12 @@ def test_the_page_has_the_figures_of_usage_in_each_grouping(open_tab, demo):
     assert f"{usage['total']['tokens']:,}" in main.locator(".stats").inner_text()
     assert main.locator(".failure").count() == 0
     tab.check()
+
+
+@pytest.mark.certifies(440)
+def test_hostile_keys_stay_text(open_tab, demo):
+    tab = open_tab(demo)
+    tab.hostile()
+    for by in ("seat", "item", "model"):
+        tab.go(f"/spend?by={by}").locator("td", has_text="onerror").first.wait_for()
+        tab.check()

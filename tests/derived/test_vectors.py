@@ -223,7 +223,7 @@ def test_a_refused_text_holds_up_no_other_and_a_full_log_costs_nothing_twice(mod
         await write(node, "Runbook", "rollback release")
         await asyncio.sleep(400)
         assert "is full" in (await alarms(node))[0]
-        await node.node.broker.logs.set_capacity(SPEC.stream, 2**20)
+        await node.ask("retention.set-capacity", log="vectors", size=2**30)
         await asyncio.sleep(65)
         found = await search(node, "undo deployment")
         assert (hits(found), found["unembedded"]) == ([("Runbook", "meaning")], 0)

@@ -20,6 +20,7 @@ with node(killed=True):
 REOPEN = """
 with node():
     found = {"documents": documents(), "state": state()}
+    assert query("usage")["total"]["cost_usd"] == query("spend")["total"]["cost_usd"] == 0.055
     finish()
 """
 RESTORE = """

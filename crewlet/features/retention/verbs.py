@@ -6,7 +6,7 @@ import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
@@ -17,6 +17,7 @@ from crewlet.features.operation import ACT, SHOWN, Done, Nothing, Rows, Verbs, t
 from crewlet.features.retention.keepers import NodeRetention
 from crewlet.storage.statelog import writes
 from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.derived import MAX_RECORD_BYTES
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import Position
@@ -91,6 +92,14 @@ _GATE: Final = {"target": the_node, "people_only": True, "route": ACT, "row": Ga
 VERBS: Final = Verbs["RetentionVerbs"]()
 
 
+class _Derived(NamedTuple):
+    """A derived log, which has no `Domain`."""
+
+    name: str
+    stream: str
+    max_record_bytes: int = MAX_RECORD_BYTES
+
+
 class RetentionVerbs:
     """`alive` lists the nodes that hold a session."""
 
@@ -131,7 +140,11 @@ class RetentionVerbs:
 
     @VERBS.add("retention.set-capacity", Capacity, target=_the_log, people_only=True)
     async def resize(self, args: Capacity, caller: Caller) -> Rows:
-        domain, logs = self._domain(args.log), self._retention.logs
+        spec = self._service.register.get(args.log)
+        domain: Domain | _Derived = (
+            _Derived(spec.name, spec.stream) if spec and spec.no_barrier else self._domain(args.log)
+        )
+        logs = self._retention.logs
         if args.size < MIN_CAPACITY:
             raise Refused("too_small", f"a log needs at least {MIN_CAPACITY >> 20} MiB", USAGE)
         state = await logs.state(domain.stream)

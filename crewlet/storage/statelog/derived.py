@@ -18,7 +18,15 @@ from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
 from actors.tasks import cancel_and_wait
 from crewlet import topics
-from crewlet.broker.logs import LogEntry, LogError, LogMissing, LogSpec, LogState, StateLogs
+from crewlet.broker.logs import (
+    LogEntry,
+    LogError,
+    LogFull,
+    LogMissing,
+    LogSpec,
+    LogState,
+    StateLogs,
+)
 from crewlet.storage.record.rows import micros
 from crewlet.storage.statelog.answers import Level
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused
@@ -84,7 +92,12 @@ class DerivedLog:
         write that arrives late cannot undo a newer one."""
         if not self._exists:
             await self.ensure()
-        return (await self.logs.append(self.stream, subject, body, expect=expect)).seq
+        try:
+            return (await self.logs.append(self.stream, subject, body, expect=expect)).seq
+        except LogFull as full:
+            raise LogFull(
+                f"{full}; run `crewlet retention set-capacity {self.name} SIZE`"
+            ) from None
 
     async def purge_older(self, age: timedelta) -> None:
         since = micros(self.clock.now() - age)

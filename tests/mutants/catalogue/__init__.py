@@ -14,6 +14,7 @@ from tests.mutants.catalogue import (
     dashboard,
     dashboard_export,
     delivery,
+    derived,
     dispatch,
     effects,
     fleet,
@@ -105,6 +106,7 @@ TIERS = (
     traces,
     statelog,
     log_callers,
+    derived,
     wakes,
     workspaces,
 )

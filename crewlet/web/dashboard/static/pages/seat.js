@@ -140,26 +140,28 @@ function Asks({ handle }) {
   <//>`;
 }
 
+const costOfUsage = (row) => costOf({ ...row, unpriced_rounds: row.unpriced_requests });
+
 const spendColumns = (title) => [
-  { title, cell: (group) => group.key },
-  { title: "Requests", cell: (group) => number(group.rounds), number: true },
-  { title: "Tokens", cell: (group) => number(group.tokens), number: true },
-  { title: "Cost", cell: (group) => costOf(group) ?? "–", number: true },
+  { title, cell: (row) => row.key },
+  { title: "Requests", cell: (row) => number(row.requests), number: true },
+  { title: "Tokens", cell: (row) => number(row.tokens), number: true },
+  { title: "Cost", cell: (row) => costOfUsage(row) ?? "–", number: true },
 ];
 
 function Spend({ handle }) {
-  const tables = ({ total, since, by_model, by_day }) => html`
+  const tables = ({ total, since, rows, days, timezone }) => html`
     <${Facts} items=${[
-      ["Since", html`<${Time} at=${since} />`],
+      ["Since", since],
       ["Tokens", number(total.tokens)],
-      ["Cost", costOf(total)],
+      ["Cost", costOfUsage(total)],
     ]} />
-    <${Table} label="Spend by model" columns=${spendColumns("Model")} rows=${by_model} />
-    <${Table} label="Spend by day" columns=${spendColumns("Day (UTC)")}
-      rows=${by_day.filter((day) => day.rounds).reverse()} />`;
-  return html`<${Loaded} of=${useGet("/spend", { seat: handle }, { every: 30 })}>
-    ${(answer) => html`${partial(answer)}
-      ${answer.total.rounds ? tables(answer) : html`<${Empty}>No model request is recorded.<//>`}`}
+    <${Table} label="Spend by model" columns=${spendColumns("Model")} rows=${rows} />
+    <${Table} label="Spend by day" columns=${spendColumns(`Day (${timezone})`)}
+      rows=${days.filter((day) => day.requests).reverse()} />`;
+  const none = html`<${Empty}>No model request is recorded.<//>`;
+  return html`<${Loaded} of=${useGet("/usage", { seat: handle, by: "model" }, { every: 30 })}>
+    ${(usage) => (usage.total.requests ? tables(usage) : none)}
   <//>`;
 }
 

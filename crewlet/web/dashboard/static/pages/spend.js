@@ -96,8 +96,8 @@ function Totals({ usage }) {
   return html`<${Stats} items=${stats} /><${Days} usage=${usage} />`;
 }
 
-function Group({ usage }) {
-  const { title, figures, none = "Unknown", name = String, count } = GROUPS[usage.by];
+function Group({ by, usage }) {
+  const { title, figures, none = "Unknown", name = String, count } = GROUPS[by];
   const measure = count ?? measureOf(usage);
   const share = (row) => row[measure] / usage.total[measure] || 0;
   function key(row) {
@@ -112,7 +112,7 @@ function Group({ usage }) {
   return html`<${Table}
     label="By ${title.toLowerCase()}"
     columns=${[{ title, cell: key }, { title: "Share", width: "24%", minor: true, cell: bar }, ...figures]}
-    rows=${usage.by === "day" ? usage.rows.toReversed() : usage.rows}
+    rows=${by === "day" ? usage.rows.toReversed() : usage.rows}
     rowKey=${(row) => row.key}
     empty=${html`<${Empty} title="No ${title.toLowerCase()} was used in this period" />`}
   />`;
@@ -195,7 +195,7 @@ export default function Spend({ query }) {
     ${usage.data?.days.length > 0 &&
     html`<${Card}>
         <${Tabs} name="by" label="Group by" tabs=${TABS} />
-        <${Loaded} of=${by === "seat" ? usage : other}>${(data) => html`<${Group} usage=${data} />`}<//>
+        <${Loaded} of=${by === "seat" ? usage : other}>${(data) => html`<${Group} by=${by} usage=${data} />`}<//>
       <//>
       <${Horizon} usage=${usage.data} />`}
   <//>`;
