@@ -70,7 +70,6 @@ class LocalEmbedder:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
             env=child_environment("basic", named=named) | {"HF_HUB_DISABLE_TELEMETRY": "1"},
-            start_new_session=True,  # Ctrl-C is for the node, which still searches while it drains
         )
         await _answer(child := self._child, LOAD_S)
         return child

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import sys
 from pathlib import Path
 from typing import Any, Final
@@ -58,6 +59,9 @@ class Model:
 
 def main(folder: str = "") -> None:
     """A line with a text in place of a list is an error, and the last one."""
+    # The node still searches while it drains. A session of its own would keep Ctrl-C away too, but
+    # Linux may schedule each session as a group, which undoes the low priority.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
     answers = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # what a library prints must not mix with the answers
     try:
