@@ -204,7 +204,7 @@ function Trail() {
   <//>`;
 }
 
-export default function PeoplePage({ query }) {
+function WithIdentity({ query }) {
   const { role, login } = session.use();
   const write = useWrite("iam");
   /** @type {State<{ View: Function, props: Json } | null>} */
@@ -213,11 +213,6 @@ export default function PeoplePage({ query }) {
   const close = () => setDialog((now) => (now === dialog ? null : now)); // it may open another
   const load = (read) => readRows(read, "/iam/people", {}, { field: "people", count: MOST_PEOPLE });
   const reading = useReading("iam", "people", load, { every: 10 });
-  if (reading.error?.code === "domain_off") {
-    return html`<${Page} title="People"><${Empty} icon="user" title="People have no logins yet">
-      Write <code>iam: true</code> in the company file to give each person a login and a role.
-    <//><//>`;
-  }
   const tabs = {
     people: "People",
     ...(login && { tokens: role === "admin" ? "Tokens" : "My tokens" }),
@@ -242,4 +237,14 @@ export default function PeoplePage({ query }) {
     ${tab === "history" && html`<${Trail} />`}
     ${dialog && html`<${dialog.View} ...${dialog.props} onClose=${close} />`}
   <//>`;
+}
+
+export default function PeoplePage({ query }) {
+  const status = useGet("/status", null, { every: 10 });
+  if (status.data?.rows[0].domains?.iam) return html`<${WithIdentity} query=${query} />`;
+  return html`<${Page} title="People"><${Loaded} of=${status}>
+    ${() => html`<${Empty} icon="user" title="People have no logins yet">
+      Write <code>iam: true</code> in the company file to give each person a login and a role.
+    <//>`}
+  <//><//>`;
 }
