@@ -179,6 +179,19 @@ def test_a_persons_logins_end_on_every_node_and_never_return(verb, args):
 
 
 @pytest.mark.certifies(761)
+def test_a_node_that_still_has_a_person_disabled_accepts_their_new_token():
+    async def test(one, two):
+        old = on(two, await with_token(one, "ada"))
+        await asyncio.sleep(1 - asyncio.get_running_loop().time() % 1)  # a new period of the cache
+        await iam(one, "set", login="ada", disabled=True)
+        assert code(await old.get("/session")) == UNAUTHORIZED
+        await iam(one, "set", login="ada", disabled=False)
+        assert code(await on(two, await with_token(one, "ada", name="new")).get("/session")) == OK
+
+    on_nodes(test, "n1", "n2", company=COMPANY)
+
+
+@pytest.mark.certifies(761)
 def test_a_node_that_cannot_tell_answers_503_and_all_else_works(monkeypatch):
     async def test(node):
         ada, machine = await with_session(node, "ada"), await with_token(node, "", name="ci")

@@ -163,7 +163,9 @@ def test_join_covers_exactly_one_domain_and_takes_no_other_persons_place(monkeyp
             ("x@y@example.com", "unknown_person"),
             ("kim@example.com", "unknown_person"),
         ):
-            assert await provider.sign_in(node, {**ADA, "sub": email, "email": email}) == person
+            assert (
+                await provider.sign_in(node, {**ADA, "sub": ascii(email), "email": email}) == person
+            )
         joined = await iam(node, "show", login="kim-2")
         assert (joined["role"], joined["seat"]) == ("viewer", "")
 

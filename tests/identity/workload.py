@@ -29,7 +29,7 @@ class Workload:
     def __init__(self, fleet, rng, now):
         self.fleet, self.rng, self.now = fleet, rng, now
         self.counts, self.violations, self.positions = Counter(), [], []
-        self.ending = False
+        self.ending, self._people = False, {}
 
     async def start(self):
         await self.write("iam.rm", login="chair", until=("applied",))
@@ -63,7 +63,11 @@ class Workload:
                     op_id = new_op_id(self.now(), self.rng)
                 await asyncio.sleep(0.5)
         if outcome == "applied":
-            self.positions.append(rows[0]["position"])
+            # A node that lags may append a change that is already made, which leaves no entry.
+            person = [rows[0].get(name) for name in ("id", "role", "seat", "state", "epoch")]
+            if person != self._people.get(args["login"]):
+                self.positions.append(rows[0]["position"])
+            self._people[args["login"]] = person
 
     async def _hold(self, login):
         """Only this task changes its person, so it knows whether each of its tokens is valid."""

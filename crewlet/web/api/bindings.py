@@ -145,5 +145,9 @@ def _former_seat(company: Company, grant: Grant) -> str:
 
 
 def _has_reached(person: Person | None, grant: Grant) -> bool:
-    """Whether a stale row is at least as new as the grant, so that it may refuse the grant."""
-    return person is not None and person.id == grant.person_id and person.epoch >= grant.epoch
+    """Whether a stale row is at least as new as the grant, so that it may refuse the grant.
+
+    Enabling keeps the epoch, so a disabled row is older than any grant of its epoch."""
+    if person is None or person.id != grant.person_id:
+        return False
+    return person.epoch > grant.epoch or (person.epoch == grant.epoch and person.state == "active")
