@@ -44,8 +44,10 @@ DASHBOARD_PORT: Final = 18400
 ARTIFACTS_PORT: Final = 18500
 LEAST_BLOB_BYTES: Final = 8 * 2**20
 
-_URL: Final = re.compile(r"https?://(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?/?")
-_URL_RULE: Final = "write a scheme and a host without a path, such as https://crewlet.example.com"
+_URL: Final = re.compile(
+    r"https?://(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)*/?"
+)
+_URL_RULE: Final = "write a scheme, a host and perhaps a path, such as https://example.com/crewlet"
 LONGEST_DRAIN_S: Final = 3600
 _ID_RULE: Final = "use lower-case letters, digits, '-' and '_', at most 63"
 NODE_ROLES: Final = ("data", "ingress", "seats", "workers")
@@ -211,7 +213,7 @@ _DASHBOARD: Final = {
     ),
     "url": Key(
         example="https://crewlet.example.com",
-        about="The address that browsers use, if a proxy or a host name leads to the listener.",
+        about="The address that browsers use behind a proxy or a host name. It may have a path.",
     ),
 }
 
@@ -366,7 +368,7 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
                 f"node.labels: {shown(name)} is not a valid name: "
                 "use lower-case letters, digits and '_'"
             )
-    if settings.dashboard and (url := settings.dashboard.url) and not _is_origin(url):
+    if settings.dashboard and (url := settings.dashboard.url) and not _is_address(url):
         raise ConfigError(f"dashboard.url: {shown(url)} is not valid: {_URL_RULE}")
     if settings.dashboard and (faults := settings.dashboard.faults()):
         raise ConfigError("dashboard.{}: {}".format(*faults[0]))
@@ -434,7 +436,7 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
 def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings | None:
     if block is None:
         return None
-    if (url := block.line("url")) and not _is_origin(url):
+    if (url := block.line("url")) and not _is_address(url):
         report.add(*block.at("url"), f"{block.written('url')} is not valid: {_URL_RULE}")
     settings = block.onto(DashboardSettings(), **read_sign_in(block))
     for key, why in () if report or report.skipped else settings.faults():
@@ -443,14 +445,14 @@ def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings
 
 
 def _artifacts_url_fault(url: str, dashboard: DashboardSettings | None) -> str:
-    if url and (urlsplit(url).path.strip("/") if _is_origin(url) else True):
+    if url and (urlsplit(url).path.strip("/") if _is_address(url) else True):
         return "write a scheme and a host without a path, such as https://files.example.com"
     if url and dashboard and urlsplit(url.lower())[:2] == urlsplit(dashboard.url.lower())[:2]:
         return "artifacts need another host or port than the dashboard, because they run scripts"
     return ""
 
 
-def _is_origin(url: str) -> bool:
+def _is_address(url: str) -> bool:
     try:
         return bool(_URL.fullmatch(url)) and urlsplit(url).port != 0
     except ValueError:  # an invalid IPv6 address or port

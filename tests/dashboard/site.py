@@ -100,9 +100,12 @@ class Site:
 
 
 @contextlib.contextmanager
-def running(company: str = "", node: str = "") -> Iterator[Site]:
+def running(company: str = "", node: str = "", env: str = "") -> Iterator[Site]:
     # A short folder, because the path of a socket is limited in length.
     with tempfile.TemporaryDirectory(prefix="cr-", dir="/tmp") as folder:
+        if env:
+            Path(folder, ".env").touch(0o600)
+            Path(folder, ".env").write_text(env)
         site = Site(Path(folder), company, node)
         try:
             site.start()

@@ -9,7 +9,13 @@ from tests.dashboard.browser import Tab
 # A busy machine may cause these answers, and the page then shows a failure with good reason.
 BUSY = {429, 503, 504}
 
-ROUTES = "async () => (await import('./static/routes.js')).ROUTES.map(({ path }) => path)"
+# Without the pages of the domains that the demo does not use.
+ROUTES = """async (used) => {
+  const { ROUTES } = await import("./static/routes.js");
+  const isUsed = (page) => page?.needs?.some((domain) => used.includes(domain)) ?? true;
+  const above = (page) => ROUTES.find(({ path }) => path === page.under);
+  return ROUTES.filter((page) => isUsed(page) && isUsed(above(page))).map(({ path }) => path);
+}"""
 
 LINKS = """async () => {
   const { ROUTES } = await import("./static/routes.js");
@@ -38,7 +44,7 @@ def open_and_check(tab: Tab, link: str, answers: dict[int, str]) -> None:
 def test_every_page_opens_without_an_error(open_tab, demo):
     tab, answers = open_tab(demo), {}
     tab.page.on("response", lambda answer: answers.update({answer.status: answer.url}))
-    routes = tab.page.evaluate(ROUTES)
+    routes = tab.page.evaluate(ROUTES, list(demo.call("status")[0]["domains"]))
     # A route with a parameter is opened through the first link to it.
     links = {(route, None): route for route in routes if ":" not in route}
     waiting = list(links.values())

@@ -12,6 +12,7 @@ from urllib.parse import quote, urlsplit
 import pytest
 
 from crewlet.web.api import static
+from crewlet.words import WORDS
 from tests.dashboard import busy_company, site
 from tests.dashboard.browser import HOSTILE, PHONE
 from tests.dashboard.busy_company import ROUNDS, asking
@@ -73,7 +74,7 @@ def test_every_page_shows_the_demo(open_tab, demo):
     tab = open_tab(demo)
     expected = {
         "events": "agent_turn_completed",
-        "turns": "github:octo/site#12",
+        "turns": "octo/site#12 on github",
         "conversations": "github:octo/site#13",
         "approvals": '"number": 13',
         "asks": "Every page works on screens",
@@ -118,7 +119,7 @@ def test_a_trace_is_a_tree_from_the_webhook_to_the_asked_seat(open_tab, demo):
     assert (4, "turn", "writer") not in steps(main)
     tab.page.keyboard.press("Space")
     main.get_by_role("link", name="turn writer").press("Enter")
-    main.get_by_role("heading", name="Turn of writer").wait_for()
+    main.get_by_role("heading", name="Turn of Writer").wait_for()
     assert (4, "turn", "triage") not in steps(tab.settled())
     assert main.locator("tr.current b").inner_text() == "writer"
 
@@ -226,7 +227,7 @@ def test_events_are_filtered_in_the_url_paged_and_zoomed(open_tab, busy):
     tab.page.go_back()
     main.get_by_role("link", name="agent_turn_completed").click()
     assert '"outcome": "abandon"' in main.locator("pre").inner_text()
-    assert "failed: abandon" in tab.go("/turns?failed=true").inner_text()
+    assert "gave up" in tab.go("/turns?failed=true").inner_text()
     assert main.locator("tbody tr").count() == 1
 
 
@@ -254,6 +255,9 @@ def module(browser, name, script, argument):
 
     def serve(route):
         path = urlsplit(route.request.url).path[1:]
+        if path == "words.json":
+            route.fulfill(json=WORDS)
+            return
         route.fulfill(**{"path": static.ROOT / path} if path else {"content_type": "text/html"})
 
     with browser.new_context() as context:

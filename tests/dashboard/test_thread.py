@@ -10,7 +10,7 @@ import pytest
 
 from tests.dashboard import site
 from tests.dashboard.browser import HOSTILE
-from tests.dashboard.test_work_pages import button, link, shows
+from tests.dashboard.test_work_pages import button, link, shows, titled
 from tests.dashboard.work_company import read, write
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import until
@@ -79,7 +79,7 @@ def test_a_person_watches_steers_approves_and_reads(tab, open_tab, company, axe)
     shows(tab.settled(), "Nothing waits for you")
     body = "Kim was charged **twice** in March. Check the invoice and refund what is too much."
     write(running, "work.new", project="LUM", title="Refund Kim", body=body, assignee="support")
-    shows(tab.go("/work").locator(".item-card"), "support is working")
+    shows(tab.go("/work").locator(".item-card"), "Support is working")
     main = tab.go("/work/LUM-1")
     shows(main, "Working…")
     asked(vendor, 1)
@@ -88,7 +88,7 @@ def test_a_person_watches_steers_approves_and_reads(tab, open_tab, company, axe)
     shows(tab.page, "passed to the running turn")
     button(tab.page, "Dismiss").click()
     answers.put(LOOK_UP)
-    main.get_by_text("billing: get_customer").click()
+    main.get_by_text("billing: get customer").click()
     shows(main.locator(".call"), "last_invoice_usd")
     assert "tells you: Only the March invoice" in asked(vendor, 2)
     looks(tab, "thread-running", axe)
@@ -104,7 +104,7 @@ def test_a_person_watches_steers_approves_and_reads(tab, open_tab, company, axe)
     shows(tab.go("/"), "Waiting for you")
     assert tab.page.title().startswith("(1) Inbox")
     looks(tab, "inbox", axe)
-    link(main, "LUM-1").click()
+    link(main, "LUM-1 Refund Kim").click()
     for _ in range(2):
         answers.put("Refunded **480 USD** to Kim.")
     button(main.locator(".thread"), "Approve").click()
@@ -155,8 +155,13 @@ def test_a_chat_has_a_memory_and_an_address(tab, company, axe):
     tab.page.reload()
     shows(main.locator(".thread"), "No surprises.")
     shows(main.locator(".thread"), "Draft a tagline")
-    assert main.locator(".bubble .entry-head b").all_inner_texts() == ["ada", "support"] * 2
+    assert main.locator(".bubble .entry-head b").all_inner_texts() == ["Ada", "Support"] * 2
     looks(tab, "chat", axe)
+    button(main, "Make this a task").first.click()
+    button(tab.page, "File it").click()
+    answers.put("On it.")
+    shows(titled(tab, "LUM-1: Draft a tagline").locator("blockquote"), "surprises your customers")
+    shows(main.locator(".bubble"), "On it.")
 
 
 def test_the_same_in_a_terminal(company):

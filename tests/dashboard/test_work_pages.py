@@ -67,6 +67,19 @@ def cards(tab):
     return sorted(tab.page.locator(".item-card .title .key").all_inner_texts())
 
 
+def pick(scope, label, option):
+    """Choose an option in the picker of a field."""
+    scope.get_by_role("button", name=f"{label}:").click()
+    scope.get_by_role("combobox", name=label).fill(option)
+    scope.get_by_role("option", name=option).first.click()
+
+
+def search(tab, text):
+    tab.page.keyboard.press("/")
+    tab.page.get_by_role("combobox", name="Search").fill(text)
+    return tab.page.get_by_role("dialog")
+
+
 def new_item(running, title, **fields):
     return write(running, "work.new", project="ENG", title=title, **fields)["key"]
 
@@ -74,10 +87,13 @@ def new_item(running, title, **fields):
 def test_every_page_says_how_it_was_served(open_tab, full):
     tab = open_tab(full)
     for name, route in routes(full).items():
-        text = tab.go(route).inner_text()
+        main = tab.go(route)
+        if name != "replication":
+            assert "Served at" not in main.inner_text(), name
+            main.get_by_text("Up to date").click()
+        text = main.inner_text()
         assert "Served at stale" in text, name
         assert re.search(r"CREWLET_(TRACKER|PAGES)_LOG@1:\d+", text), name
-        assert name == "replication" or "no lag" in text, name
         tab.shot(name)
     assert text.count("of 1 GiB") == 2
 
@@ -100,7 +116,7 @@ def test_the_board_has_columns_flags_and_filters(open_tab, full):
     tab = open_tab(full)
     main = tab.go("/work")
     assert "Waits for ENG-1" in main.get_by_role("region", name="To do").inner_text()
-    assert "Question to boss" in main.get_by_role("region", name="Doing").inner_text()
+    assert "Question to Boss" in main.get_by_role("region", name="Doing").inner_text()
     assert "Rename the plans" in main.get_by_role("region", name="Done").inner_text()
     for query, keys in {
         "project=OPS": ["OPS-1"],
@@ -119,10 +135,11 @@ def test_the_board_has_columns_flags_and_filters(open_tab, full):
 
 def test_an_item_and_its_turns_link_to_each_other(open_tab, full):
     tab = open_tab(full)
-    tab.page.get_by_role("searchbox", name="Find by id").fill("eng-1")
+    link(tab.page, "Board").first.wait_for()
+    search(tab, "eng-1")
     tab.page.keyboard.press("Enter")
     main = titled(tab, "ENG-1: Sign-up")
-    for text in ("Release 1.2", "Add a test for narrow screens", "filed it", "asks boss"):
+    for text in ("Release 1.2", "Add a test for narrow screens", "filed it", "asks Boss"):
         assert text in main.inner_text()
     main.get_by_title("Open the turn").first.click()
     titled(tab, "Turn").locator(".facts").get_by_role("link", name="ENG-1", exact=True).click()
@@ -164,13 +181,16 @@ def test_pages_have_a_tree_links_revisions_and_diffs(open_tab, full):
 def test_the_reader_chooses_the_level(open_tab, full):
     tab = open_tab(full, "viewer")
     main = tab.go("/work")
+    main.locator(".served summary").click()
     for level in ("linearizable", "consistent_prefix", "session"):
         main.get_by_label("Read level").select_option(level)
         shows(main, f"Served at {level}")
-        assert ("lag unknown" in main.inner_text()) == (level == "consistent_prefix")
-    assert "Served at session" in tab.go("/pages").inner_text()
+        assert ("Age unknown" in main.inner_text()) == (level == "consistent_prefix")
+    tab.go("/pages").locator(".served summary").click()
+    assert "Served at session" in main.inner_text()
     main.get_by_label("Read level").select_option("linearizable")
-    assert "Served at stale, not linearizable" in tab.go("/pages?text=deploy").inner_text()
+    tab.go("/pages?text=deploy").locator(".served summary").click()
+    assert "Served at stale, not linearizable" in main.inner_text()
 
 
 def test_a_viewer_has_no_way_to_write(open_tab, full):
@@ -178,7 +198,11 @@ def test_a_viewer_has_no_way_to_write(open_tab, full):
     for route in ("/work", "/work/ENG-1"):
         main = tab.go(route)
         shows(main, "Sign-up is blank")
-        assert main.locator("button, textarea").count() == 0
+        assert main.locator("button, textarea, [draggable=true]").count() == 0
+        tab.page.keyboard.press("c")
+    for route in (routes(full)["page"] + "?tab=edit", "/pages?tab=new"):
+        assert tab.go(route).locator("textarea, .button").count() == 0
+    assert tab.page.get_by_role("dialog").count() == 0
 
 
 def test_a_company_without_the_domains_is_told_how_to_turn_them_on(open_tab, quiet, full):
@@ -194,8 +218,8 @@ def test_a_company_without_the_domains_is_told_how_to_turn_them_on(open_tab, qui
     assert "Nothing has this id" in tab.go("/find?id=ENG-1").inner_text()
     with_domains = open_tab(full)
     for name in ("Board", "Pages", "Replication"):
-        link(with_domains.page.locator(".menu"), name).wait_for()
-        assert link(tab.page.locator(".menu"), name).count() == 0
+        with_domains.page.locator(".menu a", has_text=name).wait_for(state="attached")
+        assert tab.page.locator(".menu a", has_text=name).count() == 0
 
 
 def test_refusals_and_gaps_are_shown(open_tab, full):
@@ -205,14 +229,14 @@ def test_refusals_and_gaps_are_shown(open_tab, full):
     body = {**refusal, "error": refusal["refused"]}
     tab.page.route(reads, lambda route: route.fulfill(status=503, json=body))
     shows(main.get_by_role("alert"), "What follows was read at")
-    assert "no lag" not in main.inner_text()
+    assert "Not up to date" in main.inner_text()
     tab.shot("refused")
     for route in list(routes(full).values())[:-1]:
         alert = tab.go(route).get_by_role("alert").inner_text()
         assert all(text in alert for text in ("no_quorum", refusal["hint"], refusal["detail"]))
-        assert "Served at" not in main.inner_text()
+        assert "Up to date" not in main.inner_text()
     tab.page.unroute(reads)
-    shows(main, "Served at stale")
+    main.get_by_text("Up to date", exact=True).wait_for()
 
     def with_gaps(answer):
         if "position" in answer:
@@ -225,7 +249,7 @@ def test_refusals_and_gaps_are_shown(open_tab, full):
 
     tab.rewrite(with_gaps)
     text = tab.go("/work?label=none").inner_text()
-    for part in ("2 records about ENG", "7 records behind", "No items in what could be read"):
+    for part in ("2 records about ENG", "7 changes behind", "No items in what could be read"):
         assert part in text
     text = tab.go("/replication").inner_text()
     for part in (LAG_UNKNOWN, "crewlet retention evict far", "what that node has not applied"):
@@ -276,26 +300,19 @@ def test_an_operator_files_changes_and_answers(open_tab, scratch):
     dialog = tab.page.get_by_role("dialog")
     button(tab.go("/work"), "New item").click()
     dialog.get_by_label("Title").fill("Pay the invoice")
-    dialog.get_by_label("Assignee").fill("nobody")
+    pick(dialog, "Labels", "no,commas" * 20)
     button(dialog, "File it").click()
-    shows(dialog.get_by_role("alert"), "dev")
-    dialog.get_by_label("Assignee").fill("dev")
+    shows(dialog.get_by_role("alert"), "label")
+    pick(dialog, "Labels", "no,commas")
+    pick(dialog, "Assignee", "Developer")
     with tab.page.expect_request(re.compile(r"/work/ENG-\d+\?.*min_position=CREWLET_TRACKER")):
         button(dialog, "File it").click()
     main = titled(tab, "Pay the invoice")
     key = tab.page.url.rpartition("/")[2]
 
-    button(main, "Change state or assignee").click()
-    dialog.get_by_label("State").select_option("review")
     write(scratch, "work.set", key=key, assignee="qa")
-    button(dialog, "Save").click()
-    shows(dialog.get_by_role("alert"), "Not saved")
-    shows(dialog, "its assignee qa")
-    assert dialog.get_by_label("Assignee").input_value() == "qa"
-    assert read(scratch, "work.show", key=key)["state"] == "todo"
-    tab.shot("dialog-conflict")
-    button(dialog, "Save").click()
-    shows(main, "changed state from To do to Review")
+    pick(main, "State", "Review")
+    shows(main, "moved it to Review")
     assert read(scratch, "work.show", key=key)["assignee"] == "qa"
 
     write(scratch, "work.comment", key=key, text="Today?", ask="boss", options=["yes", "no"])
@@ -325,7 +342,7 @@ def test_a_comment_whose_response_was_lost_is_added_once(open_tab, scratch):
     assert read(scratch, "work.show", key=key)["comment_count"] == 1
     main.get_by_label("New comment").fill("Once")
     button(main, "Comment").click()
-    shows(main, "#2")
+    main.locator(".bubble").nth(1).wait_for()
 
 
 def test_a_refresh_keeps_the_focus_and_typed_text(open_tab, scratch):

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import sys
 import zlib
 from pathlib import Path
-from unittest import mock
 
 from tests.dashboard import site
 from tests.dashboard.work_company import RUNBOOK, write
@@ -74,6 +72,7 @@ ITEMS = [
     ("Upgrade the payment library", "backend", "done", "low", []),
     ("Fix the empty state of the invoice list", "frontend", "done", "normal", ["web", "bug"]),
 ]
+GOOD_KEY = "a-key-that-works"
 REPORT = "Kim was charged **twice** in March. Check the invoice and refund what is too much."
 FINDING = """I found the cause and have a change ready.
 
@@ -86,7 +85,7 @@ async def analyse(turn):
 
 
 def _model(asked):
-    if asked.model == "scanner":
+    if asked.model == "scanner" and GOOD_KEY not in asked.headers.get("authorization", ""):
         return Failure(401, "Incorrect API key provided")
     said = str(asked.messages)
     usage = (4000 + zlib.crc32(said.encode()) % 9000, 350)
@@ -128,8 +127,10 @@ def _fill(running):
 def running():
     vendor = Vendor(_model)
     server = Path(__file__).with_name("billing_server.py")
-    with vendor.serving(), mock.patch.dict(os.environ, SCANNER_KEY="an-expired-key"):
+    with vendor.serving():
         text = COMPANY.format(url=vendor.url, python=sys.executable, server=server)
-        with site.running(text, "node: {id: node-1}") as started:
+        with site.running(
+            text, "node: {id: node-1}", env="SCANNER_KEY=an-expired-key\n"
+        ) as started:
             _fill(started)
             yield started

@@ -125,11 +125,12 @@ class Login:
 
     async def grant_of(self, connection: HTTPConnection) -> Grant:
         """Raises Refused without a valid grant, or if the grant is over its rate."""
-        if (header := connection.headers.get("authorization", "")).lower().startswith("bearer "):
-            grant = await self.authenticator.check(header[len("bearer ") :].strip(), "token")
+        scheme, _, token = connection.headers.get("authorization", "").partition(" ")
+        if scheme.lower() == "bearer" and token.strip().startswith("crewlet_"):
+            grant = await self.authenticator.check(token.strip(), "token")
         elif self._proxy is not None and self._proxy.speaks_in(connection):
             grant = await self._proxy.grant_of(connection)
-        else:  # another scheme may be a proxy's own login
+        else:  # any other header may be a proxy's own login
             secret = connection.cookies.get(self.cookie, "")
             reads = connection.scope.get("method") in ("GET", "HEAD")
             if secret and not reads and "origin" not in connection.headers:

@@ -14,7 +14,8 @@ import { StateMark, itemPath } from "./work.js";
 const TYPING_MS = 150;
 const EACH = 6;
 const QUERY_CHARS = 200;
-const ID = /^(?=\S*[\d:])\S{6,}$/;
+const ID = /^(?=\S*(\d|:|[a-f]{6}))\S{6,}$/;
+const SURELY_ID = /^\S*[0-9a-f]{8}\S*$/;
 
 function option(link, icon, text, note) {
   const mark = typeof icon === "string" ? html`<${Icon} name=${icon} />` : icon;
@@ -46,8 +47,11 @@ async function ask(text) {
     ID.test(text) && from("ids", "/find", { id: text }),
   ]);
   const page = (hit) => option(href("pages", hit.id), "file-text", titleOf(hit.page), "Page");
+  const exact = [...(item ? [itemOption(item)] : []), ...(ids ? idOptions(ids) : [])];
+  // The page Find also knows runs and asks, and says which nodes it could not ask.
+  const further = option(href("find", { id: text }), "search", text, "Look up this id");
   return {
-    exact: [...(item ? [itemOption(item)] : []), ...(ids ? idOptions(ids) : [])],
+    exact: !exact.length && SURELY_ID.test(text) ? [further] : exact,
     items: items?.items.map(itemOption) ?? [],
     pages: hits?.hits.map(page) ?? [],
     failed: [...new Set(failed)],
