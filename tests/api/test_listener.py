@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import socket
 
@@ -13,7 +14,8 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
 from crewlet.company import DashboardSettings, check_node_settings, load_node_settings
-from crewlet.errors import NodeRefused
+from crewlet.company.node_file import NodeSettings, checked_settings
+from crewlet.errors import ConfigError, NodeRefused
 from crewlet.node.dashboard_lines import dashboard_lines
 from crewlet.node.foreground import _settings
 from crewlet.web import WebServer
@@ -148,3 +150,13 @@ def test_the_greeting_has_a_login_link_only_on_a_persons_terminal(monkeypatch):
             assert ("#code=" in last) == link == bool(await node.ask("token.ls"))
 
     on_a_port(test)
+
+
+@pytest.mark.parametrize(
+    ("path", "valid"),
+    [("/crewlet", True), ("/a/b.c/", True), ("/../x", False), ("//x", False), ("/x?y", False)],
+)
+def test_the_dashboards_address_may_have_a_plain_path(path, valid):
+    settings = NodeSettings(dashboard=DashboardSettings(url=f"https://example.com{path}"))
+    with contextlib.nullcontext() if valid else pytest.raises(ConfigError, match="perhaps a path"):
+        checked_settings(settings)

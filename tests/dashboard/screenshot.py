@@ -1,10 +1,10 @@
-"""`make screenshot`: runs the demo company and saves its overview as docs/dashboard.png."""
+"""`make screenshot`: runs a company with a week of work and saves an item as docs/dashboard.png."""
 
 from __future__ import annotations
 
 import sys
 
-from tests.dashboard import site
+from tests.dashboard import site, week_company
 from tests.dashboard.browser import Tab, chromium, chromium_path
 
 PICTURE = site.ROOT / "docs" / "dashboard.png"
@@ -13,14 +13,13 @@ PICTURE = site.ROOT / "docs" / "dashboard.png"
 def main() -> None:
     if chromium_path() is None:
         sys.exit("the screenshot needs chromium on PATH")
-    with site.running(node="node: {id: node-1}") as demo, chromium() as browser:
-        site.wait_for_the_demo(demo)
-        demo.call("seat.pause", handle="writer")
-        demo.call("send", handle="writer", text="Describe the sign-up page on phones.")
-        tab = Tab(browser, demo.link(), viewport={"width": 1440, "height": 960})
-        tab.go("/overview")
-        for text in ("Waiting for a person", "1 seat, 1 message"):
-            tab.settled().get_by_text(text).wait_for()
+    with week_company.running() as week, chromium() as browser:
+        size = {"viewport": {"width": 1280, "height": 800}, "device_scale_factor": 1.5}
+        tab = Tab(browser, week.link(), **size)
+        tab.context.set_default_timeout(90_000)
+        main = tab.go("/work/LUM-1")
+        for text in ("kim@example.org", "Approve"):
+            main.get_by_text(text).wait_for()
         tab.scheme("light")
         tab.check()
         tab.page.screenshot(path=PICTURE)

@@ -149,6 +149,7 @@ def test_one_box_finds_items_pages_agents_and_the_start_of_an_id(open_tab, node,
     shows(search(tab, '"(* AND'), "Nothing matches")
 
 
+@pytest.mark.certifies(445)
 def test_a_page_is_written_edited_and_merged(open_tab, node, axe):
     tab = open_tab(node)
     main = tab.go("/pages?space=ops")

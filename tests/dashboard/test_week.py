@@ -61,6 +61,7 @@ def week(browser):
         yield running
 
 
+@pytest.mark.certifies(444)
 def test_a_founders_page_shows_no_wire_name_and_asks_no_other_host(open_tab, week, axe):
     assert WIRE.findall("failed: nak, task_assigned in tracker:ENG-7") == [
         "nak",
