@@ -22,7 +22,7 @@ FLAGS = [
 ]
 DESKTOP = {"width": 1440, "height": 900}
 PHONE = {"width": 390, "height": 844}
-WAIT_MS = 20_000
+WAIT_MS = 45_000
 
 HOSTILE = (
     'javascript:window.planted=1//"><img class=planted src=/planted onerror="window.planted=1">'

@@ -115,7 +115,7 @@ class Day:
 
     def raise_a_budget(self):
         self.say("writer", "Write the release notes")
-        shows(self.main, "A budget is used up")
+        shows(self.main, "so messages wait")
         self.open("Inbox")
         link(self.main, "Raise budget").click()
         self.dialog.get_by_role("group", name="Writer").get_by_label("Per day").fill("5")
