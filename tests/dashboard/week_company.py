@@ -15,6 +15,7 @@ from tests.end_to_end.harness import until
 COMPANY = """
 name: Lumen
 mission: Billing that never surprises.
+artifacts: true
 models:
   main:
     openai: main

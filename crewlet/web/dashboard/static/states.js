@@ -1,8 +1,8 @@
 // The states of a seat (the codes of `crewlet why`): their names, tones and order.
 
-import { Badge } from "./components.js";
+import { Badge, Prose, Remedies } from "./components.js";
 import { html } from "./lib.js";
-import { WORDS, word } from "./words.js";
+import { WORDS, capital, word } from "./words.js";
 
 const ORDER = Object.keys(WORDS.state);
 const TONES = {
@@ -21,4 +21,13 @@ export function toneOf(state) {
 
 export function State({ state }) {
   return html`<${Badge} tone=${toneOf(state)}>${labelOf(state)}<//>`;
+}
+
+/** What holds a live seat, and the buttons that help. */
+export function Hold({ seat: { why, advice, remedies = [] } }) {
+  const key = remedies.find(({ verb }) => verb === "secret.set")?.args.name;
+  const next = key ? `Check the key \`${key}\`.` : advice && capital(advice);
+  return html`${why && html`<p class="reason-text"><${Prose} text=${why} /></p>`}
+    ${next && html`<p><${Prose} text=${next} /></p>`}
+    <${Remedies} of=${remedies} />`;
 }

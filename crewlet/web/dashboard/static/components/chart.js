@@ -34,6 +34,7 @@ function options({ series, bars, height, width }) {
     width,
     height,
     padding: [8, 24, 0, 0],
+    legend: { markers: { show: series.length > 1 } },
     cursor: { y: false, drag: { x: false, y: false } },
     scales: { y: { range: (_plot, _min, max) => [0, (max > 0 && max < 1 ? max : Math.max(4, max ?? 0)) * 1.1] } },
     series: [{ label: "Time", value: when }, ...series.map(line)],
@@ -74,5 +75,6 @@ export function Chart({ label, data, series, bars = false, height = 150, onPick 
   }, [shown, bars, height, series.map((one) => one.label).join()]);
   useEffect(() => plot.current.setData(data), [data]);
   const clicked = () => plot.current.cursor.idx != null && onPick?.(plot.current.cursor.idx);
-  return html`<div class="chart" role="img" aria-label=${label} ref=${box} onClick=${clicked} />`;
+  return html`<div class="chart ${series.length > 1 ? "" : "single"}" role="img" aria-label=${label}
+    ref=${box} onClick=${clicked} />`;
 }

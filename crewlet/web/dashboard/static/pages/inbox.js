@@ -2,14 +2,13 @@
 
 import { get, session, useOperator } from "../api.js";
 import { Avatar, Confirm, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../components.js";
-import { Remedies, Rows, Section, Time, notify } from "../components.js";
+import { Rows, Section, Time, notify } from "../components.js";
 import { useWrite } from "../domains.js";
 import { inbox, isMine } from "../inbox.js";
 import { html, useState } from "../lib.js";
 import { canNotify, notifying, toggleNotifications } from "../notifications.js";
 import { href } from "../router.js";
-import { causeOf } from "../states.js";
-import { capital } from "../words.js";
+import { Hold, causeOf } from "../states.js";
 import { Answer } from "./parts/answer.js";
 import { Request, Words } from "./parts/requests.js";
 import { useSeats } from "./parts/status.js";
@@ -35,7 +34,8 @@ function RequestRow({ row }) {
   </li>`;
 }
 
-function HeldRow({ row: { handle, state, why, advice, remedies } }) {
+function HeldRow({ row: seat }) {
+  const { handle, state } = seat;
   return html`<li class="row tall">
     <${Avatar} name=${handle} />
     <div class="request">
@@ -45,9 +45,7 @@ function HeldRow({ row: { handle, state, why, advice, remedies } }) {
           ${" "}<span class="muted">· ${causeOf(state)}</span>
         </span>
       </p>
-      ${why && html`<p class="reason-text"><${Prose} text=${why} /></p>`}
-      ${advice && html`<p><${Prose} text=${capital(advice)} /></p>`}
-      <${Remedies} of=${remedies} />
+      <${Hold} seat=${seat} />
     </div>
   </li>`;
 }

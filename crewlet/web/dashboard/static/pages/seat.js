@@ -1,19 +1,22 @@
 // One seat: its role, its state and the reasons for it, the acts on it, and an agent's tabs.
 
 import { useGet } from "../api.js";
-import { ActButton, Badge, Card, Empty, Facts, Loaded, Page, Prose } from "../components.js";
+import { ActButton, Badge, Empty, Facts, Loaded, Page, Prose } from "../components.js";
 import { Avatar, Coverage, Loading, Person, SeatLink, Table, Tabs, Time } from "../components.js";
 import { duration, number } from "../format.js";
 import { html, useState } from "../lib.js";
 import { coverage, live } from "../live.js";
 import { href, setQuery } from "../router.js";
-import { State } from "../states.js";
+import { Hold, State, causeOf, labelOf } from "../states.js";
+import { word } from "../words.js";
 import { Conversation, newName } from "./chat.js";
 import { costOf } from "./parts/bits.js";
 import { BudgetForm, SeatForm } from "./parts/company-forms.js";
 import { FormButton, modelOf, useCompany } from "./parts/company.js";
+import { Fold } from "./parts/requests.js";
 import { Budgets, Instructions, Items, Memory, Tools, pathOf } from "./parts/seat-tabs.js";
-import { TurnsTable } from "./parts/turns-table.js";
+import { useSeats } from "./parts/status.js";
+import { TurnLines } from "./parts/turn-lines.js";
 import { commas } from "./parts/work.js";
 
 const REFRESH = { every: 5 };
@@ -21,8 +24,11 @@ const TURNS_SHOWN = 15;
 const REPORTS_SHOWN = 20;
 const MAIL_SHOWN = 50;
 
-/** Holds that end when their cause does. `seat.release` refuses them. */
-const NOT_RELEASED = ["paused", "unconfirmed", "run", "no handler"];
+/** Holds that have a banner with their remedies. */
+const OUTAGES = ["provider", "setup", "budget"];
+
+/** The others here end when their cause does, and `seat.release` refuses them. */
+const NOT_RELEASED = [...OUTAGES, "paused", "unconfirmed", "run", "no handler"];
 
 function Message({ label }) {
   return html`<label class="field">
@@ -35,11 +41,14 @@ function Move({ seat }) {
   const others = nodes.filter((node) => node.state === "serving" && node.id !== seat.owner);
   if (!others.length) return null;
   const args = ({ node }) => ({ handle: seat.handle, node });
-  return html`<${ActButton} verb="seat.move" args=${args} label="Move" confirm="Move ${seat.handle}">
+  return html`<${ActButton} verb="seat.move" args=${args} label="Move"
+    confirm="Move ${seat.handle}">
     <p>The seat moves when its running turn has ended. Its mail moves with it.</p>
     <label class="field">
       <span>To node</span>
-      <select name="node">${others.map(({ id }) => html`<option value=${id}>${id}</option>`)}</select>
+      <select name="node">
+        ${others.map(({ id }) => html`<option value=${id}>${id}</option>`)}
+      </select>
     </label>
   <//>`;
 }
@@ -87,12 +96,22 @@ function Acts({ seat, working }) {
 
 function Why({ handle }) {
   const reason = ({ code, text }) =>
-    html`<li class="reason"><span><${Badge}>${code}<//></span><${Prose} text=${text} /></li>`;
-  return html`<${Card} title="Why" class="why">
-    <${Loaded} of=${useGet(pathOf(handle, "/why"), null, REFRESH)}>
-      ${({ rows }) => html`<ul class="plain">${rows.map(reason)}</ul>`}
-    <//>
+    html`<li class="reason"><span><${Badge}>${labelOf(code)}<//></span><${Prose} text=${text} /></li>`;
+  const reasons = html`<${Loaded} of=${useGet(pathOf(handle, "/why"), null, REFRESH)}>
+    ${({ rows }) => html`<ul class="plain">${rows.map(reason)}</ul>`}
   <//>`;
+  const hasBanner = OUTAGES.includes(useSeats().get(handle)?.state);
+  return html`<div class="links why">
+    ${hasBanner ? html`<${Fold} class="details" head="All reasons">${reasons}<//>` : reasons}
+  </div>`;
+}
+
+function Outage({ handle }) {
+  const seat = useSeats().get(handle);
+  if (!OUTAGES.includes(seat?.state)) return null;
+  return html`<div class="banner warn request" role="status">
+    <b>${causeOf(seat.state)}, so messages wait</b><${Hold} seat=${seat} />
+  </div>`;
 }
 
 const partial = (answer) => !answer.coverage.complete && html`<${Coverage} ...${answer} />`;
@@ -100,9 +119,10 @@ const partial = (answer) => !answer.coverage.complete && html`<${Coverage} ...${
 function Turns({ handle }) {
   return html`<${Loaded} of=${useGet("/turns", { seat: handle, limit: TURNS_SHOWN }, REFRESH)}>
     ${(page) => html`${partial(page)}
-      <${TurnsTable} rows=${page.rows} empty="No turn of this seat is recorded." />
+      <${TurnLines} turns=${page.rows} unnamed />
+      ${!page.rows.length && html`<${Empty}>No turn of this seat is recorded.<//>`}
       <div class="actions">
-        <a class="button" href=${href("turns", { seat: handle })}>All turns</a>
+        <a class="button" href=${href("activity", { seat: handle })}>All turns</a>
         <a class="button" href=${href("events", { seat: handle })}>All events</a>
       </div>`}
   <//>`;
@@ -111,7 +131,7 @@ function Turns({ handle }) {
 const MAIL_COLUMNS = [
   { title: "Waits", cell: (mail) => duration(mail.waits_s), class: "nowrap" },
   { title: "From", cell: (mail) => mail.sender || mail.source },
-  { title: "Type", cell: (mail) => mail.type, minor: true },
+  { title: "Type", cell: (mail) => word("event", mail.type), minor: true },
   { title: "Text", cell: (mail) => mail.text || mail.summary },
   { title: "Delivered", cell: (mail) => (mail.handed_out ? "yes" : "not yet") },
 ];
@@ -168,7 +188,7 @@ function Spend({ handle }) {
 function Summary({ handle, seat }) {
   const now = live.use()?.seats.get(handle);
   const dead = html`<a href=${href("dead-letters", { seat: handle })}>${number(now?.dead)}</a>`;
-  return html`<${Card} class="summary">
+  return html`<div class="links summary">
     <${Facts} items=${[
       ["State", now ? html`<${State} state=${now.state} />` : seat.state],
       ["Since", now?.since && html`<${Time} at=${now.since} ago />`],
@@ -179,7 +199,7 @@ function Summary({ handle, seat }) {
       ["Last turn", seat.last_turn && html`<${Time} at=${seat.last_turn} ago />`],
       ["Paused by", seat.paused_by],
     ]} />
-  <//>`;
+  </div>`;
 }
 
 function Chat({ handle, member, query }) {
@@ -205,7 +225,7 @@ const LABELS = Object.fromEntries(Object.entries(TABS).map(([tab, [label]]) => [
 function Role({ member, chart }) {
   const people = (handles) =>
     handles.length > 0 && commas(handles.map((one) => html`<${Person} handle=${one} />`));
-  return html`<${Card}>
+  return html`<div>
     <${Facts} items=${[
       ["Handle", member.handle],
       [member.kind === "agent" ? "Model" : "Kind", modelOf(member, chart)],
@@ -213,7 +233,7 @@ function Role({ member, chart }) {
       ["Reports to", people(member.reports_to) || null],
       ["Manages", people(member.manages.slice(0, REPORTS_SHOWN)) || null],
     ]} />
-  <//>`;
+  </div>`;
 }
 
 const editButton = (chart, member) =>
@@ -221,8 +241,8 @@ const editButton = (chart, member) =>
     icon="pencil" />`;
 
 function Human({ handle, member, chart }) {
-  return html`<${Page} title=${member.name} about=${member.goal} actions=${editButton(chart, member)}
-    lead=${html`<${Avatar} name=${handle} size="lg" />`}>
+  return html`<${Page} title=${member.name} about=${member.goal}
+    actions=${editButton(chart, member)} lead=${html`<${Avatar} name=${handle} size="lg" />`}>
     <${Role} member=${member} chart=${chart} /><${Items} handle=${handle} />
   <//>`;
 }
@@ -234,18 +254,22 @@ function Agent(props) {
   const [, ...views] = Object.hasOwn(TABS, query.tab) ? TABS[query.tab] : TABS.turns;
   const actions = seat && html`<${Acts} seat=${seat} working=${Boolean(seat.running)} />
     ${editButton(chart, member)}`;
+  const answered = coverage.use();
+  const isWhole = answered?.complete && answered.nodes.every((node) => !node.error);
   const editsBudget = chart?.editable && member && query.edit === "budget";
   return html`<${Page} title=${seat?.name ?? member?.name ?? handle} about=${seat?.goal}
     lead=${html`<${Avatar} name=${handle} size="lg" />`} actions=${actions}
-    coverage=${coverage.use()}>
+    coverage=${isWhole ? null : answered}>
+    <${Outage} handle=${handle} />
     <${Loaded} of=${shown}>
       ${() => html`<div class="seat-page">
         <div class="stack">
           <${Tabs} tabs=${LABELS} />${views.map((View) => html`<${View} ...${props} />`)}
         </div>
-        <div class="stack">
+        <div class="stack aside">
           ${member && html`<${Role} member=${member} chart=${chart} />`}
           <${Summary} handle=${handle} seat=${seat} /><${Why} handle=${handle} />
+          ${isWhole && html`<${Coverage} coverage=${answered} />`}
         </div>
       </div>`}
     <//>

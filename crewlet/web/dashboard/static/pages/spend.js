@@ -71,7 +71,7 @@ function Days({ usage }) {
     <${Chart}
       label="${MEASURES[measure]} a day. The table by day has the same figures."
       data=${data}
-      series=${[{ label: MEASURES[measure], colour: "run" }]}
+      series=${[{ label: MEASURES[measure], colour: "accent" }]}
       height=${130}
       bars
     />
@@ -106,7 +106,7 @@ function Group({ by, usage }) {
   }
   const bar = (row) =>
     html`<div class="share">
-      <${Share} share=${share(row)} tone="chat" />
+      <${Share} share=${share(row)} />
       <span class="number muted">${Math.round(100 * share(row))} %</span>
     </div>`;
   return html`<${Table}

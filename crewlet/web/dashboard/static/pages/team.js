@@ -5,6 +5,7 @@ import { Avatar, Badge, Dialog, Diff, Empty, Loaded, Meter, Name, Page } from ".
 import { Rows, Tabs, Time } from "../components.js";
 import { domains } from "../domains.js";
 import { counted, money } from "../format.js";
+import { inbox } from "../inbox.js";
 import { groupBy, html, useState } from "../lib.js";
 import { href } from "../router.js";
 import { State } from "../states.js";
@@ -35,6 +36,7 @@ function midnightIn(timeZone) {
 /** Returns a function of a handle, for what its card says beside the chart. */
 function useActivity(chart) {
   const seats = useSeats();
+  const requests = inbox.use().data?.rows ?? [];
   const since = midnightIn(chart.timezone);
   const spend = useGet(since && "/spend", { since }, { every: 15 }).data?.by_seat;
   const budgets = groupBy(useGet("/budgets", null, REFRESH).data?.rows ?? [], (row) => row.scope);
@@ -42,7 +44,9 @@ function useActivity(chart) {
   const open = useGet(domains.use().tracker && "/work", { read_level: "stale" }, REFRESH);
   const items = open.data?.items ?? [];
   return (handle) => {
-    const state = seats.get(handle)?.state;
+    const isAsking = requests.some((row) => row.handle === handle && row.kind !== "failed");
+    const own = seats.get(handle)?.state;
+    const state = own === "idle" && isAsking ? "run" : own;
     const turn = turns.find((one) => one.seat === handle && one.outcome === "running");
     const item =
       items.find(({ key }) => turn?.conversation === `tracker:${key}`) ??

@@ -8,7 +8,7 @@ import { html, useEffect, useMemo, useState } from "../lib.js";
 import { nameOf } from "../roster.js";
 import { href } from "../router.js";
 import { word } from "../words.js";
-import { ConversationLink, NotHere, Said, costOf, subjectFact } from "./parts/bits.js";
+import { NotHere, Said, costOf, subjectFact } from "./parts/bits.js";
 import { EventsTable } from "./parts/events-table.js";
 import { TurnLessons } from "./parts/lessons.js";
 import { coverageOf } from "./parts/paging.js";
@@ -40,7 +40,8 @@ function Summary({ turn, traceback }) {
     turn.tokens > 0 && ["Tokens", number(turn.tokens)],
     ["Cost", costOf(turn.spend)],
     ["Woken by", wokenBy(turn)],
-    turn.conversation && ["Conversation", html`<${ConversationLink} id=${turn.conversation} />`],
+    turn.conversation &&
+      ["Conversation", html`<a href=${href("conversations", turn.conversation)}>All its turns</a>`],
     subjectFact(turn.work_item, turn.conversation),
     ["Node", turn.nodes.join(", ")],
   ];

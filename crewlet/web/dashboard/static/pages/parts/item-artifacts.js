@@ -1,7 +1,7 @@
 // The artifacts of an item, in its thread and beside it.
 
 import { useGet } from "../../api.js";
-import { Card, Name } from "../../components.js";
+import { Name, Section } from "../../components.js";
 import { domains } from "../../domains.js";
 import { html } from "../../lib.js";
 import { href } from "../../router.js";
@@ -32,7 +32,7 @@ export function useEntries(item) {
 export function Aside({ item }) {
   const artifacts = useArtifacts(item);
   if (!artifacts.length) return null;
-  return html`<${Card} title="Artifacts">
+  return html`<${Section} title="Artifacts">
     <ul class="plain related">${artifacts.map((one) => html`<li key=${one.id}>${link(one)}</li>`)}</ul>
   <//>`;
 }

@@ -35,7 +35,7 @@ function phase({ row, event }) {
       order: index,
       kind: "chat",
       name: textOf(round.model),
-      note: textOf(round.error_kind || round.stop_reason),
+      note: word("event", textOf(round.error_kind || round.stop_reason)),
       tokens: tokensOf(round),
       failed: Boolean(round.error_kind),
     }),

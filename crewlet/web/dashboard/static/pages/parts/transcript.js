@@ -86,6 +86,12 @@ function preview(text) {
   }
 }
 
+/** An input begins with lines that place it for the model. */
+function gist(text) {
+  const own = text.slice(0, 4000).replace(/^(Conversation \S+|## .*)$/gm, "");
+  return own.replace("Subject: ", "").trim().slice(0, PREVIEW_CHARS);
+}
+
 function noteText(text) {
   const read = (_all, by) => `Read a note from ${nameOf(by)}: `;
   return text.replace(/^(\S+), an operator of this company, tells you: /, read);
@@ -116,7 +122,7 @@ export function Transcript({ turn, whole = false }) {
           waits=${turn.outcome === "suspend"} />`;
       case "input": {
         const head = html`<b>Received</b>
-          <span class="preview" dir="auto">${step.text.slice(0, PREVIEW_CHARS)}</span>`;
+          <span class="preview" dir="auto">${gist(step.text)}</span>`;
         if (!whole && index === 0) return null;
         return html`<${Fold} head=${head}><${Json} value=${step.text} /><//>`;
       }

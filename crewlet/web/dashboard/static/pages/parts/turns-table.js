@@ -4,6 +4,7 @@ import { Badge, SeatLink, Table, Time } from "../../components.js";
 import { duration, number } from "../../format.js";
 import { html } from "../../lib.js";
 import { nameOf } from "../../roster.js";
+import { href } from "../../router.js";
 import { word } from "../../words.js";
 import { IdLink, costOf } from "./bits.js";
 import { Subject } from "./subject.js";
@@ -49,6 +50,7 @@ const COLUMNS = [
   {
     title: "Turn",
     width: "6rem",
+    minor: true,
     cell: (turn) => html`<${IdLink} to="turns" id=${turn.id} short />`,
   },
   {
@@ -62,11 +64,17 @@ const COLUMNS = [
     title: "Outcome",
     width: "9rem",
     cell: (turn) =>
-      html`<${Outcome} outcome=${turn.outcome} failed=${turn.failed} />${turn.attempts > 1 &&
+      html`<a href=${href("turns", turn.id)}><${Outcome} ...${turn} /></a>${turn.attempts > 1 &&
       html` <span class="muted" title="${turn.attempts} attempts">×${turn.attempts}</span>`}`,
   },
-  { title: "About", minor: true, cell: about },
-  { title: "Took", width: "5rem", number: true, cell: (turn) => duration(turn.duration_s) },
+  { title: "About", cell: about },
+  {
+    title: "Took",
+    width: "5rem",
+    number: true,
+    minor: true,
+    cell: (turn) => duration(turn.duration_s),
+  },
   {
     title: "Tokens",
     width: "6rem",
