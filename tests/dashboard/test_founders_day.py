@@ -96,10 +96,11 @@ class Day:
         assert "never surprises" in str(self.vendor.seen[-1].messages)
 
     def drag(self):
+        self.answers.put("Noted.")  # the change wakes the assignee
         self.open("Board")
         done = self.main.get_by_role("region", name="Done")
         with self.page.expect_response(lambda answer: answer.request.method == "PATCH"):
-            self.main.locator(".item-card").drag_to(done)
+            self.main.locator(".item-card", has_text="Refund Kim").drag_to(done)
         self.page.reload()
         shows(done, "Refund Kim")
 
@@ -151,10 +152,10 @@ def test_a_founders_day(open_tab):
         day.hire()
         day.watch_steer_and_approve()
         day.chat()
-        day.drag()
-        day.edit_a_page()
         day.raise_a_budget()
         day.find_why_and_retry()
+        day.edit_a_page()
+        day.drag()
         tab.check()
         lines = git("diff", "-U0", "company.yaml").splitlines()[4:]
         assert [line for line in lines if line[0] in "+-"] == [

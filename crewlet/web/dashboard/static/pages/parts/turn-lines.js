@@ -21,7 +21,8 @@ function dayOf({ started_at: at }) {
 
 function wokenText({ woken_by: by, woken_as: as }) {
   if (by === "scheduler") return "A scheduled task";
-  return `${capital(word("event", as) || "message")}${by ? ` from ${nameOf(by)}` : ""}`;
+  const sender = by ? nameOf(by) : as === "task_assigned" && "an operator";
+  return `${capital(word("event", as) || "message")}${sender ? ` from ${sender}` : ""}`;
 }
 
 function Line({ turn, unnamed }) {
