@@ -127,7 +127,7 @@ def test_drafts_survive_escape_and_a_reload_but_not_the_logout(open_tab, node):
     assert title.input_value() == ""
     page.keyboard.press("Escape")
     button(page, "Log out").click()
-    page.wait_for_function("!JSON.stringify(localStorage).includes('a letter here')")
+    until(lambda: "a letter here" not in page.evaluate("JSON.stringify(localStorage)"), 30)
 
 
 def test_one_box_finds_items_pages_agents_and_the_start_of_an_id(open_tab, node, axe):

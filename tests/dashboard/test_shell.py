@@ -135,7 +135,7 @@ def test_the_demo_shows_its_approval_asks_and_spend(open_tab, demo):
         "seat-asks": "/seats/triage?tab=asks",
         "seat-spend": "/seats/qa?tab=spend",
     }
-    expected = ("Waiting for a person", "Outcome", "writer", "Day (UTC)")
+    expected = ("Waiting for a person", "wants to call", "writer", "Day (UTC)")
     tour(open_tab(demo), "demo", dict(zip(pages, expected, strict=True)), pages)
 
 

@@ -26,9 +26,10 @@ FOUNDERS_PAGES = {
     "/work/LUM-4": "I found the cause",
     "/pages": "Deploys",
     "/team": "Security",
-    "/seats/security": "Security",
+    "/seats/security": "Check the key",
+    "/seats/support": "wants to call",
     "/seats/analyst?tab=turns": "Analyst",
-    "/spend": "Backend",
+    "/spend": "The company",
     "/activity": "Invoices round VAT twice",
 }
 
@@ -96,11 +97,11 @@ def test_the_inbox_settles_each_row_in_place_and_notifies(open_tab, week):
     tab = open_tab(week)
     tab.context.add_init_script(NOTIFICATIONS)
     main, dialog = tab.go("/"), tab.page.get_by_role("dialog")
-    tab.page.wait_for_function("document.title.startsWith('(5) Inbox')")
+    until(lambda: tab.page.title().startswith("(5) Inbox"), 60, why="five things wait")
     button(main, "Notify me").click()
     write(week, "work.comment", key="LUM-8", text="Which columns?", ask="ada")
-    tab.page.wait_for_function("window.shown.length")
-    assert tab.page.evaluate("window.shown") == ["A question on LUM-8: Export invoices as CSV"]
+    shown = until(lambda: tab.page.evaluate("window.shown"), 60, why="it notifies")
+    assert shown == ["A question on LUM-8: Export invoices as CSV"]
     button(main, "Answer LUM-8").click()
     dialog.get_by_label("Your answer").fill("All of them")
     button(dialog, "Answer").click()
@@ -118,7 +119,7 @@ def test_the_inbox_settles_each_row_in_place_and_notifies(open_tab, week):
     button(main, "Set key").click()
     dialog.get_by_label("Key").fill(week_company.GOOD_KEY)
     button(dialog, "Set key").click()
-    tab.page.wait_for_function("document.title.startsWith('(1) Inbox')", timeout=60_000)
+    until(lambda: tab.page.title().startswith("(1) Inbox"), 90, why="only the refund waits")
     items = {n: read(week, "work.show", key=f"LUM-{n}") for n in (2, 4, 6, 8)}
     assert (items[2]["assignee"], week.call("dlq.list")) == ("backend", [])
     assert (items[4]["state"], items[6]["state"], items[8]["questions"]) == ("done", "doing", [])

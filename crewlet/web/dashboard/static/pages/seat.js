@@ -1,9 +1,10 @@
 // One seat: its role, its state and the reasons for it, the acts on it, and an agent's tabs.
 
 import { useGet } from "../api.js";
-import { ActButton, Badge, Empty, Facts, Loaded, Page, Prose } from "../components.js";
+import { ActButton, Badge, Empty, Facts, Loaded, Page, Prose, Rows } from "../components.js";
 import { Avatar, Coverage, Loading, Person, SeatLink, Table, Tabs, Time } from "../components.js";
 import { duration, number } from "../format.js";
+import { inbox } from "../inbox.js";
 import { html, useState } from "../lib.js";
 import { coverage, live } from "../live.js";
 import { href, setQuery } from "../router.js";
@@ -13,7 +14,7 @@ import { Conversation, newName } from "./chat.js";
 import { costOf } from "./parts/bits.js";
 import { BudgetForm, SeatForm } from "./parts/company-forms.js";
 import { FormButton, modelOf, useCompany } from "./parts/company.js";
-import { Fold } from "./parts/requests.js";
+import { Fold, Request } from "./parts/requests.js";
 import { Budgets, Instructions, Items, Memory, Tools, pathOf } from "./parts/seat-tabs.js";
 import { useSeats } from "./parts/status.js";
 import { TurnLines } from "./parts/turn-lines.js";
@@ -94,13 +95,26 @@ function Acts({ seat, working }) {
     <//>`;
 }
 
+function useRequests(handle) {
+  const rows = inbox.use().data?.rows ?? [];
+  return rows.filter((row) => row.handle === handle && row.kind !== "failed");
+}
+
+function Requests({ handle }) {
+  const rows = useRequests(handle);
+  const line = (row) =>
+    html`<li key=${row.id} class="row tall"><${Request} row=${row} withSubject /></li>`;
+  return rows.length > 0 && html`<${Rows} label="Waiting for a person">${rows.map(line)}<//>`;
+}
+
 function Why({ handle }) {
   const reason = ({ code, text }) =>
     html`<li class="reason"><span><${Badge}>${labelOf(code)}<//></span><${Prose} text=${text} /></li>`;
   const reasons = html`<${Loaded} of=${useGet(pathOf(handle, "/why"), null, REFRESH)}>
     ${({ rows }) => html`<ul class="plain">${rows.map(reason)}</ul>`}
   <//>`;
-  const hasBanner = OUTAGES.includes(useSeats().get(handle)?.state);
+  const hasRequests = useRequests(handle).length > 0;
+  const hasBanner = OUTAGES.includes(useSeats().get(handle)?.state) || hasRequests;
   return html`<div class="links why">
     ${hasBanner ? html`<${Fold} class="details" head="All reasons">${reasons}<//>` : reasons}
   </div>`;
@@ -211,7 +225,7 @@ function Chat({ handle, member, query }) {
 }
 
 const TABS = {
-  turns: ["Work", Items, Turns],
+  turns: ["Work", Requests, Items, Turns],
   chat: ["Chat", Chat],
   instructions: ["Instructions", Instructions],
   tools: ["Tools", Tools],
