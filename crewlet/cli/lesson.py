@@ -21,6 +21,16 @@ def _shown(row: Row) -> Row:
     }
 
 
+def _with_history(row: Row) -> Row:
+    """Leave out the empty fields, and give each version a line."""
+    stated = {name: one for name, one in row.items() if one and name not in ("handle", "key")}
+    for one in stated.pop("versions"):
+        state = f"undone by {one['undone_by']}" if one["undone_by"] else one["state"]
+        state = "earlier" if state == "active" and one["text"] != row["text"] else state
+        stated[f"version {one['version']}"] = f"{one['text']} ({state}; {one['by'] or 'a note'})"
+    return stated
+
+
 def _parted(args: Args) -> Args:
     seat, _, key = args["id"].partition("/")
     if not key:
@@ -63,6 +73,7 @@ LESSONS: Final = (
         about="Show a lesson with its evidence, its turn and its versions.",
         params=(_id(),),
         prepared=_parted,
+        shown=_with_history,
         examples="lesson show dev/crash-label",
     ),
     RemoteCommand(

@@ -188,9 +188,9 @@ ACTS: Final = (
     ),
     _MemoryCommand(
         words="seat memory",
-        about="List a seat's notes, or forget one.",
-        more="An agent writes its notes with the tool `remember`, and reads them in every turn.",
-        params=(handle(), click.Option(["--forget"], metavar="KEY", help="Delete this note.")),
+        about="List a seat's active lessons, or remove one.",
+        more="`crewlet lesson` has their sources, versions and proposals.",
+        params=(handle(), click.Option(["--forget"], metavar="KEY", help="Remove this lesson.")),
         columns=columns_of("key at text", free="text"),
         examples="seat memory dev\nseat memory dev --forget release-day",
     ),

@@ -10,6 +10,8 @@ from msgspec import Raw, json
 from actors.admin import Caller, Refused
 from crewlet import topics
 from crewlet.company import check_text, parse_company
+from crewlet.company.load import read_company
+from crewlet.company.problems import Report
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import TaskAssigned
 from tests.node.operated import Operated
@@ -300,3 +302,37 @@ def test_the_keys_are_inherited_one_by_one_and_checked():
     assert "set `auxiliary_model`" in str(problem)
     (problem,) = check_text(COMPANY + "auxiliary_model: smal")
     assert "small" in str(problem)
+
+
+def test_a_company_with_integrations_is_warned_of_lessons_without_review():
+    report = Report("company.yaml")
+    text = COMPANY + "integrations: {github: {secret: '${S}'}}\nlearning: {review: false}"
+    read_company(text, report, {"S": "s" * 32})
+    assert any("can become a lesson unseen" in str(one) for one in report.warnings)
+
+
+@pytest.mark.parametrize(
+    "caller",
+    [
+        Caller(-1, "ci", role="admin", transport="http", token="ci"),
+        Caller(-1, "ada", role="admin", transport="mcp", person="ada", seat="ada", is_person=True),
+    ],
+    ids=["machine", "assistant"],
+)
+def test_a_machine_and_an_assistant_are_no_persons(caller):
+    async def test(school):
+        async def run(name, **args):
+            verb = Operated(school.node).dispatcher.verbs()[name]
+            return [row async for row in verb.start(Raw(json.encode(args)), caller)]
+
+        school.main.script = [OBEYS, "Done."]
+        await run("send", handle="dev", text=f"remember: {RULE}")
+        item = {"title": "Crash", "project": "ENG", "assignee": "dev", "body": f"remember: {RULE}"}
+        await run("state.write", verb="work.new", args=item)
+        await run("state.write", verb="work.comment", args={"key": "ENG-1", "text": item["body"]})
+        await asyncio.sleep(20)
+        assert len(school.main.seen) >= 3 and await school.lessons() == [("proposed", MARK)]
+        with pytest.raises(Refused, match="only ada may"):
+            await run("lesson.accept", id="dev/keys")
+
+    attend(test, REVIEWED + "iam: true\n")
