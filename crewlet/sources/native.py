@@ -27,7 +27,7 @@ FROM_OUTSIDER: Final = "from_outsider"
 """In an event's metadata: its own recipient is that seat."""
 
 BY_MACHINE: Final = "by_machine"
-"""In an event's metadata: an assistant or a guest wrote it, so it teaches a seat nothing."""
+"""In an event's metadata: a machine, an assistant or a guest wrote it, so it teaches nothing."""
 
 FOLLOWED: Final = "followed"
 UNBLOCKED: Final = "unblocked"

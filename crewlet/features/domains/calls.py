@@ -11,7 +11,7 @@ from msgspec import Struct, inspect
 
 from actors.admin import Caller
 from crewlet.company import Company
-from crewlet.features.people import is_admin
+from crewlet.features.people import is_admin, is_local
 from crewlet.sources.generic_rule import ANYBODY
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import OPERATOR, Author
@@ -83,6 +83,7 @@ def author_of(company: Company, caller: Caller) -> Author:
     if company.iam:
         guest = not (caller.seat or is_admin(caller))
         by = Author(name=caller.person or caller.user, role=OPERATOR, seat=caller.seat, guest=guest)
+        by = msgspec.structs.replace(by, machine=not (is_local(caller) or caller.person))
     return msgspec.structs.replace(by, assistant=caller.transport == "mcp")
 
 

@@ -48,7 +48,8 @@ def concerns_a_seat(source: str, delivery: Delivery, company: Company) -> bool:
 
 def _metadata(wake: Wake, by: Author) -> Mapping[str, str | tuple[str, ...]]:
     """Only a comment with `said` can answer a request for a person."""
-    metadata = {**wake.metadata, BY_MACHINE: "yes"} if by.guest or by.assistant else wake.metadata
+    is_no_person = by.guest or by.assistant or by.machine
+    metadata = {**wake.metadata, BY_MACHINE: "yes"} if is_no_person else wake.metadata
     if by.guest or (by.assistant and by.seat):
         return {name: value for name, value in metadata.items() if name != "said"}
     return {**metadata, OUTSIDERS_SEAT: by.seat} if by.outsider else metadata

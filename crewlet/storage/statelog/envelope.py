@@ -23,7 +23,8 @@ class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
     seat. `turn` is the id of an agent's turn, and `outsider` says that an outsider woke it.
 
     `assistant`: an operator's assistant wrote it over MCP, so these are not a person's words.
-    `guest`: with `iam: true`, an operator who has no seat and is no admin."""
+    `guest`: with `iam: true`, an operator who has no seat and is no admin.
+    `machine`: with `iam: true`, the token of no person."""
 
     name: str
     role: str
@@ -32,6 +33,7 @@ class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
     outsider: bool = False
     assistant: bool = False
     guest: bool = False
+    machine: bool = False
 
 
 class Envelope(Struct, frozen=True, kw_only=True):
