@@ -131,6 +131,7 @@ class LogState:
                 self.notes[row.key] = row.text
                 self.trusted = self.trusted and row.key != EXPOSED
             case Output():
+                self.trusted = self.trusted and (row.kind != "call" or row.tool in TRUSTED_TOOLS)
                 self.outputs += 1
                 self.output_place = row.place or self.output_place
             case End():

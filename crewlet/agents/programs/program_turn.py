@@ -30,7 +30,16 @@ from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.redaction import redacted
 from crewlet.turns.contract.outcomes import Interrupted, answered, nak, outcome_of, reason_of
 from crewlet.turns.contract.phases import Phase
-from crewlet.turns.contract.turn import Ack, Misconfigured, Nak, Outcome, Suspend, Turn, Unavailable
+from crewlet.turns.contract.turn import (
+    Ack,
+    Misconfigured,
+    Nak,
+    Outcome,
+    Suspend,
+    Turn,
+    Unavailable,
+    state_of,
+)
 from crewlet.turns.runs.programs import AGAIN_S
 
 LOST: Final = "lost: its folder is gone, or this version cannot attend its runner"
@@ -222,6 +231,8 @@ class ProgramTurn:
 
     def _outcome(self, result: Result) -> Outcome:
         """Raises BudgetExhausted if a budget has ended the run. Its session is saved by then."""
+        at_limit = isinstance(result, Reported) and result.report.at_limit
+        state_of(self._turn).guard = "max_iter" if at_limit else None
         if (overriding := self._tools.outcome()) is not None:
             return overriding
         match result:

@@ -7,11 +7,10 @@ from contextlib import aclosing
 from typing import Final
 
 from crewlet.agents.exposure import words_in
-from crewlet.agents.history import mark_of
 from crewlet.agents.insiders import RUN_EVENTS
 from crewlet.agents.log_store import Numbered
 from crewlet.agents.origins import origin_of
-from crewlet.agents.rows import Events, Said, Start
+from crewlet.agents.rows import Events, Start
 from crewlet.agents.transcripts.listing import turns_back
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.turn_steps import steps_of
@@ -30,11 +29,12 @@ async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
     rows = await _rows_of(host, turn)
     steps = steps_of(rows, turn.turn_id, [event.id for event in turn.events])
     inputs = [step.text for step in steps if step.kind == "input"]
+    notes = [step.text for step in steps if step.kind == "note"]
     events = [row for _, row in rows if isinstance(row, Events)]
     return Record(
         input="\n".join(inputs) or turn.text,
         calls=calls_in(steps, completed.tools),
-        corrections=[*_corrections(host, turn, rows), *await _reasons(host, turn)],
+        corrections=[*_replies(host, turn, rows), *notes, *await _reasons(host, turn)],
         guard=completed.guard,
         insiders=bool(events) and all(row.insiders for row in events),
     )
@@ -53,14 +53,12 @@ async def _rows_of(host: Host, turn: Turn) -> Numbered:
     return []
 
 
-def _corrections(host: Host, turn: Turn, rows: Numbered) -> Iterator[str]:
+def _replies(host: Host, turn: Turn, rows: Numbered) -> Iterator[str]:
+    """What people wrote in a conversation that has an earlier turn."""
     if any(isinstance(row, Start) and row.earlier for _, row in rows):
         for event in turn.events:
             if (words := words_in(event, host.company())) is not None:
                 yield without_teachings(words.text)
-    for _, row in rows:
-        if isinstance(row, Said) and mark_of(row.message).kind == "note":
-            yield row.message["content"]
 
 
 async def _reasons(host: Host, turn: Turn) -> list[str]:

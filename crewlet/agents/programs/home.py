@@ -1,0 +1,62 @@
+"""Clears a program's home of the files that would instruct its later runs.
+
+A stranger's turn can write to the home. What a seat should keep belongs in its lessons.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+_ADDED: Final = "*.md agents commands extensions hooks* memor* output-styles prompts rules skills"
+
+STANDING: Final = (
+    *(f"{folder}/{name}" for folder in (".claude", ".codex", ".gemini") for name in _ADDED.split()),
+    *(".claude/settings*.json", ".claude/plugins", ".claude/projects/*/memory"),
+    *(".gemini/tmp/*/memory", ".agents", "*.md", "work/*"),
+    *(".bashrc", ".bash_profile", ".bash_login", ".profile", ".zshenv", ".zprofile", ".zshrc"),
+)
+"""Instructions, skills, hooks and what a shell runs at its start. `work` is the folder of a run
+without a checkout."""
+
+_BUILT_IN: Final = ".system"
+"""Codex unpacks its own skills there at each start, so their removal is not worth a message."""
+
+log = structlog.get_logger(__name__)
+
+
+def clear_home(home: Path) -> None:
+    """Raises OSError. The first time, files are moved aside: a person may have put them there."""
+    aside = home.with_name(f"{home.name}.aside")
+    done = aside / ".done"
+    for pattern in STANDING:
+        for path in list(_matches(home, pattern.split("/"))):
+            name, is_folder = path.relative_to(home), path.is_dir() and not path.is_symlink()
+            if not is_folder or any(one.name != _BUILT_IN for one in path.iterdir()):
+                kept_in = "" if done.exists() else str(aside)
+                log.warning("program_file_removed", path=str(path), kept_in=kept_in)
+                if kept_in and not (aside / name).exists():
+                    (aside / name).parent.mkdir(parents=True, exist_ok=True)
+                    path.rename(aside / name)
+                    continue
+            if is_folder:
+                shutil.rmtree(path)
+            else:
+                path.unlink()
+    aside.mkdir(exist_ok=True)
+    done.touch()
+
+
+def _matches(folder: Path, parts: list[str]) -> Iterator[Path]:
+    """A link on the way is itself a match: following it would delete files outside the home."""
+    for path in folder.iterdir():
+        if fnmatchcase(path.name.lower(), parts[0]):
+            if len(parts) == 1 or path.is_symlink():
+                yield path
+            elif path.is_dir():
+                yield from _matches(path, parts[1:])
