@@ -15,7 +15,7 @@ import click
 
 from crewlet.cli import stdout as sink
 from crewlet.cli.artifact import confirm_deletion
-from crewlet.cli.exits import FAILED, USAGE, Failed
+from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
 from crewlet.cli.groups import OrderedGroup
 from crewlet.cli.options import examples
 from crewlet.cli.output import Output, encode, note
@@ -188,10 +188,10 @@ def drop(call: StateCall, out: Output, store: str, yes: bool) -> None:
 def import_file(
     call: StateCall, out: Output, store: str, file: BinaryIO, dry_run: bool, **options: Any
 ) -> None:
-    """Add or update rows from a CSV or JSON lines file; `-` is standard input.
+    """Add or update rows from a CSV or JSON lines file.
 
     The encoding, the delimiter and the types of new columns are recognised. The whole file is
-    checked before the first row is written."""
+    checked before the first row is written. `-` is standard input."""
     stores = {one["store"]: one for one in call.read("data.ls")["stores"]}
     present = stores.get(store.lower(), {"columns": {}, "row_count": 0})
     sheet = _sheet(file, present["columns"], given(options))
@@ -200,6 +200,10 @@ def import_file(
     if dry_run:
         Output("jsonl").rows((encode({"id": r.id or None, **r.values}) for r in sheet.rows), ())
         return
+    added = sum(not row.id for row in sheet.rows)
+    if present["row_count"] + added > ALL_ROWS and "op_id" not in call.options:
+        held = f"{store} has {counted(present['row_count'], 'row')} and the file adds {added}"
+        raise Failed(f"{held}, but a store has at most {ALL_ROWS}\nnothing was imported", REFUSED)
     reply = _write_rows(call, store, sheet)
     reply = {name: reply.get(name) for name in ("store", "row_count", "outcome", "position")}
     columns = columns_of("store imported row_count:rows outcome")
@@ -236,8 +240,8 @@ def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
         except Failed as error:
             if not done:
                 raise
-            progress = f"the rows before line {sheet.rows[done].line} are imported"
-            raise Failed(f"{error}\n{progress}", error.code) from None
+            progress = f"{done} of {len(sheet.rows)} rows are imported; --op-id {op_id} resumes"
+            raise Failed(f"{str(error).splitlines()[0]}\n{progress}", error.code) from None
         done += len(ops)
         if done < len(sheet.rows) and sys.stderr.isatty():
             note(f"{done} of {counted(len(sheet.rows), 'row')}")
