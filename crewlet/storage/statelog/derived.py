@@ -32,6 +32,7 @@ from crewlet.storage.statelog.answers import Level
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused
 from crewlet.storage.statelog.register import DomainSpec
 from crewlet.storage.statelog.service import READ_CODES
+from crewlet.wording import argument
 
 MAX_BYTES: Final = 512 * 2**20
 MAX_RECORD_BYTES: Final = 900_000
@@ -95,9 +96,8 @@ class DerivedLog:
         try:
             return (await self.logs.append(self.stream, subject, body, expect=expect)).seq
         except LogFull as full:
-            raise LogFull(
-                f"{full}; run `crewlet retention set-capacity {self.name} SIZE`"
-            ) from None
+            fix = f"run `crewlet retention set-capacity {argument(self.name)} SIZE`"
+            raise LogFull(f"{full}; {fix}") from None
 
     async def purge_older(self, age: timedelta) -> None:
         since = micros(self.clock.now() - age)
