@@ -180,7 +180,13 @@ def test_a_page_is_written_edited_and_merged(open_tab, node, axe):
     tab.shot("page-merge")
     assert tab.violations(axe) == []
     button(main, "Save").click()
-    button(titled(tab, "Rota"), "Move to the trash").click()
+    link(titled(tab, "Rota"), "Edit").click()
+    main.get_by_label("Title").fill("Shifts")
+    write(node, "page.set", page="ops/Rota", title="Duty")
+    button(main, "Save").click()
+    main.get_by_label("Keep that of").check()
+    button(main, "Save").click()
+    button(titled(tab, "Duty"), "Move to the trash").click()
     button(main, "Restore").click()
     link(main, "Edit").wait_for()
-    assert stored()["body"].split() == ["Today", "Mine", "Saturday"]
+    assert read(node, "page.show", page="ops/Duty")["body"].split() == ["Today", "Mine", "Saturday"]

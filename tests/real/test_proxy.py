@@ -16,8 +16,6 @@ from tests.dashboard.test_work_pages import button, link, shows, titled
 from tests.dashboard.work_company import COMPANY, read
 from tests.end_to_end.harness import until
 
-pytestmark = pytest.mark.real
-
 GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "proxy.md"
 
 NGINX = """

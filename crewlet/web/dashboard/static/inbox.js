@@ -61,6 +61,7 @@ async function read(person, hasTracker) {
     asked,
     review,
     unread,
+    hasItems: hasTracker && !unread,
   };
 }
 
@@ -90,7 +91,7 @@ export function useInboxOfNode() {
     if (!data) return;
     const lines = linesOf(data);
     waiting.set(lines.length);
-    announce(lines);
+    announce(lines, `${data.hasItems} ${seatsNow().size > 0}`);
   }, [data, error]);
   // A browser slows the timers of a hidden tab down to one a minute, but not its socket.
   useEffect(() => {

@@ -35,12 +35,13 @@ function show([tag, text]) {
   }
 }
 
-let seen = null;
+let last = { sources: null, seen: new Set() };
 
-/** `lines` are [id, text] for all that waits. Those that are new since the last call are shown. */
-export function announce(lines) {
-  const news = seen ? lines.filter(([id]) => !seen.has(id)) : [];
-  seen = new Set(lines.map(([id]) => id));
+/** `lines` are [id, text] for all that waits. Those that are new since the last call are shown,
+ *  unless other `sources` have answered this time. */
+export function announce(lines, sources) {
+  const news = sources === last.sources ? lines.filter(([id]) => !last.seen.has(id)) : [];
+  last = { sources, seen: new Set(lines.map(([id]) => id)) };
   if (!notifying.get() || document.hasFocus()) return;
   if (news.length > SINGLY) show(["inbox", `${news.length} more things wait for you`]);
   else news.forEach(show);

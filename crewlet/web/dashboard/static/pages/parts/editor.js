@@ -7,23 +7,32 @@ import { nameOf } from "../../roster.js";
 import { diff3Merge } from "../../vendor/diff3.js";
 
 const TRIES = 3;
+const MERGED_LINES = 5000; // the time of a merge can grow with the square of its lines
 
-/** The parts of a three-way merge by lines: `{ok}`, or `{conflict: {a: mine, b: theirs}}`. */
+/** The parts of a three-way merge by lines: `{ok}`, or `{conflict: {a: mine, b: theirs}}`.
+ *  @returns {Json[]} */
 function partsOf(mine, base, theirs) {
-  const lines = (text) => text.split("\n");
-  return diff3Merge(lines(mine), lines(base), lines(theirs));
+  if (theirs === base || theirs === mine) return [{ ok: [mine] }];
+  const all = [mine, base, theirs].map((text) => text.split("\n"));
+  const shortest = Math.min(...all.map((lines) => lines.length));
+  const agree = (index) => all.every((lines) => lines.at(index) === all[0].at(index));
+  let [head, tail] = [0, 0];
+  while (head < shortest && agree(head)) head++;
+  while (head + tail < shortest && agree(-1 - tail)) tail++;
+  const [a, o, b] = all.map((lines) => lines.slice(head, lines.length - tail));
+  const isLong = Math.max(a.length, o.length, b.length) > MERGED_LINES;
+  const middle = isLong ? [{ conflict: { a, b } }] : diff3Merge(a, o, b);
+  return [{ ok: all[0].slice(0, head) }, ...middle, { ok: all[0].slice(all[0].length - tail) }];
 }
 
-function Clash({ conflict: { a, b }, number, by }) {
-  const side = (value, label, lines) => html`<label class="side-choice">
-    <span class="check">
-      <input type="radio" name="part-${number}" value=${value} required />${label}
-    </span>
+function Clash({ conflict: { a, b }, name, label, by }) {
+  const side = (value, text, lines) => html`<label class="side-choice">
+    <span class="check"><input type="radio" name=${name} value=${value} required />${text}</span>
     ${lines && html`<span class="json">${lines.join("\n") || "(removed)"}</span>`}
   </label>`;
-  return html`<div class="clash" role="radiogroup" aria-label="Conflict ${number + 1}">
+  return html`<div class="clash" role="radiogroup" aria-label=${label}>
     ${side("a", "Keep mine", a)} ${side("b", `Keep that of ${nameOf(by)}`, b)}
-    ${side("both", "Keep both")}
+    ${name !== "title" && side("both", "Keep both")}
   </div>`;
 }
 
@@ -51,7 +60,10 @@ function useSaving({ save, reread, onSaved }) {
     const theirs = await reread();
     const title = mine.title === base.title ? theirs.title : mine.title;
     const parts = partsOf(mine.body, base.body, theirs.body);
-    if (parts.some((part) => part.conflict)) return setState({ merge: { parts, theirs, title } });
+    const titles = title !== theirs.title && theirs.title !== base.title;
+    if (titles || parts.some((part) => part.conflict)) {
+      return setState({ merge: { parts, theirs, title, titles } });
+    }
     return attempt({ title, body: joined(parts, null) }, theirs, tries - 1);
   }
   function submit(mine, base) {
@@ -62,13 +74,19 @@ function useSaving({ save, reread, onSaved }) {
   return { state, submit, reset: () => setState({}) };
 }
 
-function Merge({ merge: { parts, theirs } }) {
+function Merge({ merge: { parts, theirs, title, titles } }) {
   const clashes = parts.filter((part) => part.conflict);
+  const clash = (one, number) =>
+    html`<${Clash} ...${one} name="part-${number}" label="Conflict ${number + 1}"
+      by=${theirs.by} />`;
   return html`<p class="banner warn" role="alert">
       Not saved yet: <b>${nameOf(theirs.by)}</b> has changed the same lines. Choose what to keep.
       All other changes of you both are kept.
     </p>
-    ${clashes.map((one, number) => html`<${Clash} ...${one} number=${number} by=${theirs.by} />`)}`;
+    ${titles &&
+    html`<${Clash} conflict=${{ a: [title], b: [theirs.title] }} name="title" label="The title"
+      by=${theirs.by} />`}
+    ${clashes.map(clash)}`;
 }
 
 /** `name` names the draft, and `text` is the stored text. With `titled`, the title is edited too.
@@ -98,7 +116,9 @@ export function Editor({ name, label, text, titled, preview, save, reread, onDon
     event.preventDefault();
     if (!state.merge) return submit(mine, base);
     const { parts, theirs, title } = state.merge;
-    const chosen = { title, body: joined(parts, new FormData(event.target)) };
+    const choices = new FormData(event.target);
+    const kept = choices.get("title") === "b" ? theirs.title : title;
+    const chosen = { title: kept, body: joined(parts, choices) };
     change({ mine: chosen, base: theirs });
     return submit(chosen, theirs);
   }
