@@ -1,4 +1,4 @@
-"""What a turn's gateway adds to a request, and its memory while a large push passes."""
+"""What the gateway adds to a request, its memory during a large push, and what runs cost."""
 
 from __future__ import annotations
 
@@ -14,17 +14,27 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import psutil
 
 from benchmarks.report import Report
+
+if TYPE_CHECKING:
+    from crewlet import Node
 
 REQUEST_BYTES: Final = 45_000
 """As much as a first request of Claude Code."""
 
 MB: Final = 1_000_000
 _COMMAND: Final = f"{'0' * 40} {'a' * 40} refs/heads/crewlet/dev/a\0report-status".encode()
+_PROGRAM: Final = """#!/bin/sh
+until [ -e GO ]; do
+    echo '{"type": "assistant", "message": {"content": [{"type": "text", "text": "Working."}]}}'
+    sleep 0.5
+done
+echo '{"type": "result", "result": "done"}'
+"""
 
 
 class _Host(BaseHTTPRequestHandler):
@@ -117,10 +127,67 @@ async def _measure(report: Report, site: str, folder: Path, *, quick: bool) -> N
         await ended
 
 
+async def _many_runs(report: Report, folder: Path, *, quick: bool) -> None:
+    """Each program prints a step twice a second, until a file tells it to answer."""
+    from crewlet import Node
+    from crewlet.company import NodeIdentity, NodeSettings, parse_company
+
+    count, seconds = (5, 2) if quick else (50, 45)
+    program, go = folder / "claude", folder / "go"
+    program.write_text(_PROGRAM.replace("GO", str(go)))
+    program.chmod(0o755)
+    company = {
+        "name": "A",
+        "handler": {"program": "claude", "executable": str(program)},
+        "workspace": {"sandbox": "off"},
+        "roles": [{"name": f"Dev{n}"} for n in range(count)],
+    }
+    settings = NodeSettings(node=NodeIdentity(id="n1", max_concurrent=count))
+    answers: asyncio.Queue[str] = asyncio.Queue()
+    node = Node(parse_company(json.dumps(company)), settings=settings, data=folder / "d", web=False)
+    node.on_answer(lambda seat, answer: answers.put_nowait(answer))
+    async with node, asyncio.timeout(600):
+        for seat in node.company.agents():
+            await node.send(seat.handle, "work")
+        before = set(await _leases(node))
+        while len(pids := await _runners(node)) < count:  # noqa: ASYNC110 - rows have no event
+            await asyncio.sleep(0.2)
+        cpu_s, stall_s = time.process_time(), await _longest_stall(seconds)
+        share = (time.process_time() - cpu_s) / seconds
+        memory = [psutil.Process(pid).memory_info().rss for pid in pids]
+        go.touch()
+        for _ in range(count):
+            await answers.get()
+        lost = len(before - set(await _leases(node)))
+    runs = f"{count} runs on one node"
+    report.add("runner", "resident memory, the largest", "MiB", max(memory) / 2**20)
+    report.add(runs, "leases and sessions lost", "count", lost)
+    report.add(runs, "longest stall of the node's loop", "ms", stall_s * 1000)
+    report.add(runs, "the node's CPU, at two steps a second each", "%", share * 100)
+
+
+async def _runners(node: Node) -> list[int]:
+    return [run.process.pid for run in await node.runs.all() if run.process and run.process.pid]
+
+
+async def _leases(node: Node) -> list[tuple[str, int]]:
+    return [(row.resource, row.epoch) for row in await node.fleet.leases() if row.state == "held"]
+
+
+async def _longest_stall(seconds: float) -> float:
+    until, longest = time.monotonic() + seconds, 0.0
+    while (began := time.monotonic()) < until:
+        await asyncio.sleep(0.01)
+        longest = max(longest, time.monotonic() - began - 0.01)
+    return longest
+
+
 def run(*, quick: bool) -> Report:
     from crewlet.agents.workspaces.sandbox import is_confined
 
     report = Report("runs")
+    with TemporaryDirectory() as folder:
+        asyncio.run(_many_runs(report, Path(folder), quick=quick))
     if not is_confined("auto"):
         report.missing("relay and gateway", "bwrap does not work here")
         return report
