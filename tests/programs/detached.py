@@ -33,7 +33,7 @@ from tests.workspaces.git_server import BASIC, TOKEN
 WITHIN_S = 60
 COMMENTS = Answer(calls=[COMMENT])
 PUSH = "echo mended > fix.txt; git add fix.txt; git commit -qm Mended; git push -q origin HEAD"
-WAIT = "touch .git/waiting; while [ ! -e .git/go ]; do sleep 0.05; done; echo waited"
+WAIT = "touch waiting; while [ ! -e go ]; do sleep 0.05; done; rm waiting go; echo waited"
 
 
 @dataclass
@@ -50,7 +50,7 @@ class Model(Vendor):
 
     def __init__(self):
         super().__init__(thoughts=0)
-        self.steps, self.requests = [], []
+        self.steps, self.requests, self.usage = [], [], (1000, 20)
 
     def next_step(self, asked):
         step = "a side request"
@@ -59,7 +59,7 @@ class Model(Vendor):
             done = sum(one["role"] == "tool" for one in asked.messages)
             step = self.steps[min(done, len(self.steps) - 1)]
         step = step(asked) if callable(step) else step
-        return replace(Answer(step) if isinstance(step, str) else step, usage=(1000, 20))
+        return replace(Answer(step) if isinstance(step, str) else step, usage=self.usage)
 
 
 @pytest.fixture
@@ -142,7 +142,7 @@ class Acme(Company):
 
 
 def waiting(data):
-    return [path.parent for path in data.glob("workspaces/seats/dev/*/.git/waiting")]
+    return [path.parent for path in data.glob("workspaces/seats/dev/*/waiting")]
 
 
 def go_on(data):
@@ -220,11 +220,14 @@ def survives(program, model, workspace, origin, folder, fault, moment):
         hook.chmod(0o755)
     handler, board = program.handler(model.url), folder / "board"
     with process_company(folder, handler, workspace, 3 * (moment == "call")) as company:
-        command = [sys.executable, "-m", "crewlet", "send", "dev", "fix it", "--wait", "--data"]
+        command = [sys.executable, "-m", "crewlet", "send", "dev", "fix it", "--wait"]
+        where, follower = ["--data", str(company.data)], None
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-        with subprocess.Popen([*command, str(company.data)], **pipes) as sender:
+        with subprocess.Popen([*command, *where], **pipes) as sender:
             try:
-                assert "crewlet run logs dev run-" in sender.stderr.readline()
+                advice = sender.stderr.readline().split("`")[1].split()
+                if moment == "command":  # what `send` advises, through the same fault
+                    follower = subprocess.Popen([*command[:2], *advice, *where], **pipes)
                 is_there = {
                     "command": lambda: waiting(company.data),
                     "request": reached.is_set,
@@ -238,8 +241,12 @@ def survives(program, model, workspace, origin, folder, fault, moment):
                     lambda: (go_on(company.data), released.set(), (origin / "go").touch()),
                 )
                 answer, said = sender.communicate(timeout=WITHIN_S)
+                if follower is not None:
+                    shown = follower.communicate(timeout=WITHIN_S)[0]
+                    assert shown.count("echo waited") == 1 and shown.endswith("answer\n    done\n")
             finally:
-                sender.kill()
+                for process in filter(None, (sender, follower)):
+                    process.kill()
         assert (answer, sender.returncode) == ("done\n", 0), said
         node = company.nodes[-1]
         (run,) = node.call("run.ls")
@@ -363,7 +370,7 @@ async def test_a_run_on_a_node_that_is_cut_off_does_nothing_and_the_new_owner_fi
     start, program, model, origin, monkeypatch
 ):
     monkeypatch.setattr(Acme, "lease", scaled(4))
-    stale = "git commit -q --allow-empty -m Stale; touch .git/pushes; git push -q origin HEAD"
+    stale = "git commit -q --allow-empty -m Stale; touch pushes; git push -q origin HEAD"
     model.steps = [program.shell(f"{WAIT}; {stale}"), "of the old run"]
     async with start() as acme:
         await acme.node.send("dev", "fix it")
@@ -372,7 +379,7 @@ async def test_a_run_on_a_node_that_is_cut_off_does_nothing_and_the_new_owner_fi
         with monkeypatch.context() as link:
             cut_off(old.broker, link)
             acme.go()
-            await until(lambda: asyncio.sleep(0, (waiting(data)[0] / "pushes").exists()))
+            await until(lambda: asyncio.sleep(0, any(data.glob("workspaces/*/*/*/pushes"))))
             model.steps = [program.shell(PUSH), COMMENTS, "done"]
             acme.node = acme._make_node("n2")
             await acme.node.start()
@@ -404,13 +411,13 @@ async def test_a_run_finds_no_secret_no_other_files_and_no_other_listener(
             *(f"(echo > /dev/tcp/127.0.0.1/{port}) && echo reached $((1+1))" for port in ports),
             *(f"no_proxy= NO_PROXY= git ls-remote http://127.0.0.1:{port}/x" for port in ports),
         ]
-        model.steps = [program.shell(f"({'; '.join(script)}) > .git/seen 2>&1"), "done"]
+        model.steps = [program.shell(f"({'; '.join(script)}) > seen 2>&1"), "done"]
         listed = workspace | {"network": [f"127.0.0.1:{ports[0]}"]}
         async with start(workspace=listed) as acme:
             await acme.node.send("dev", "look around")
             await acme.outcome("ack")
             (refused,) = await acme.recorded("sandbox_access_refused")
-    (seen,) = (one.read_text(errors="replace") for one in tmp_path.glob("n1/*/*/*/*/.git/seen"))
+    (seen,) = (one.read_text(errors="replace") for one in tmp_path.glob("n1/*/*/*/*/seen"))
     assert "CREWLET_SEAT=dev" in seen and seen.count("No such file") >= 3
     for hidden in (
         ENV["DEV_KEY"],

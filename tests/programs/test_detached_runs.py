@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from crewlet.agents.programs.run_folder import RunFolder
-from crewlet.agents.programs.start import Start
+from crewlet.agents.programs.start import PROTOCOLS, Start
 from tests.doubles import Answer
 from tests.programs.company import until
 from tests.programs.detached import (
@@ -251,3 +251,71 @@ async def test_an_acp_agent_that_cannot_work_holds_its_seat(start, program, args
     async with start(retry={"attempts": 1}) as acme:
         await acme.node.send("dev", "fix it")
         assert remedy in await acme.held() and await acme.waiting() == 1
+
+
+@pytest.mark.certifies(592)
+@pytest.mark.parametrize("gone", ["runner", "messages"])
+@in_loop
+async def test_a_run_that_no_turn_will_adopt_is_ended(start, model, gone, monkeypatch):
+    monkeypatch.setattr("crewlet.features.runs.feature.SWEEP_S", 0.05)
+    model.steps = [shell(WAIT)]
+    async with start() as acme:
+        await acme.node.send("dev", "fix it")
+        run = await acme.waits()
+        await acme.ask("seat.pause", handle="dev")
+        await acme.moved("n1")
+        if gone == "runner":
+            os.kill(run.process.pid, signal.SIGKILL)
+        else:
+            await acme.ask("seat.delete", handle="dev", yes="dev")
+            await acme.ask("seat.attach", handle="dev")
+        await until(lambda: asyncio.sleep(0, not leftovers(acme.folder / "n1")))
+        (why,), completed = await acme.ends()
+    assert why.startswith(f"lost: its {gone}") and not completed
+
+
+@pytest.mark.parametrize(
+    ("more", "keys", "remedy"),
+    [
+        ({"executable": "no-such-program"}, {}, "not on"),
+        ({}, {"wrapper": ["false", "--volume={path}:{path}:{mode}"]}, "check `workspace.wrapper`"),
+    ],
+)
+@in_loop
+async def test_a_wrong_set_up_holds_the_seat_without_a_run(start, workspace, more, keys, remedy):
+    seat = {"workspace": workspace | keys}
+    async with start(more, retry={"attempts": 1}, **seat) as acme:
+        await acme.node.send("dev", "fix it")
+        assert remedy in await acme.held() and await acme.waiting() == 1
+        assert await acme.ask("run.ls") == [] and not leftovers(acme.folder / "n1")
+
+
+@in_loop
+async def test_a_budget_below_one_request_names_no_key_that_a_program_lacks(start, model):
+    async with start(budget={"day": "1000 tokens"}) as acme:
+        await acme.node.send("dev", "fix it")
+        why = await acme.held()
+    assert "raise the budget" in why and "max_completion_tokens" not in why and not model.seen
+
+
+def test_the_record_of_protocol_1_stays_readable():
+    stored = """{"protocol": 1, "id": "a", "port": 1, "secret": "s", "offline": true,
+        "limited": false, "booted_at": 1.0, "run_id": "r", "parked": "", "asked": ["qa"],
+        "stage": {"name": "work", "session": {"id": "i"}, "resume": true, "answer": ""}}"""
+    start = msgspec.json.decode(stored, type=Start)
+    assert start.protocol in PROTOCOLS and start.stage.session.id == "i"
+
+
+@pytest.mark.long
+@in_loop
+async def test_an_acp_agent_that_passes_no_gateway_is_charged_its_allowance(
+    start, program, model, origin, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("ANTHROPIC_BASE_URL", model.url)
+    keys = {"pass_env": ["ANTHROPIC_BASE_URL"], "max_cost_usd": 2}
+    program.handler = lambda url: {"program": {"acp": [str(tmp_path / "agent"), "--acp"]}} | keys
+    model.steps = ["done"]
+    async with start(workspace={"repo": str(origin)}, budget={"day": "9 USD"}) as acme:
+        await acme.node.send("dev", "fix it")
+        await acme.outcome("ack")
+        assert (await acme.ask("budget.ls"))[0]["spent"] == 2

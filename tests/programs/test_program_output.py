@@ -5,10 +5,14 @@ The error texts are those that the real programs printed against a scripted endp
 
 import asyncio
 import json
+from functools import partial
 
 import pytest
 
+from crewlet.agents.log import ConversationLog
 from crewlet.agents.models.reply import Usage
+from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.programs import output
 from crewlet.agents.programs.environment import credentials
 from crewlet.agents.programs.failures import outcome_for_error
 from crewlet.agents.programs.handler import PRESETS
@@ -165,3 +169,63 @@ def test_a_wrong_key_is_reported(handler, problem):
 def test_the_key_is_a_secret_of_the_company():
     text = '{name: O, roles: [name: A], handler: {program: codex, key: "${K}"}}'
     assert parse_company(text, env={"K": "the-key-of-codex"}).secrets() == ["the-key-of-codex"]
+
+
+@pytest.mark.parametrize(
+    ("handler", "problem"),
+    [
+        ("{program: claude, timeout_s: 86401}", "0.01 to 86400"),
+        ("{program: claude, detach: false, timeout_s: 1801}", "only a detached `program`"),
+        ("{command: work, timeout_s: 1801}", "only a detached `program`"),
+        ("{program: {acp: []}}", "the command is empty"),
+        ("{program: {api: openai}}", "'acp' is missing"),
+        ("{program: {acp: a}, base_url: 'http://h'}", "needs `api`"),
+        ("{program: {acp: a}, executable: b}", "the first word of `acp`"),
+    ],
+)
+def test_a_wrong_key_of_a_run_is_refused(handler, problem):
+    (found,) = check_text(f"name: A\nroles: [name: B]\nhandler: {handler}", env={})
+    assert problem in str(found)
+
+
+def test_only_a_detached_program_has_hours_by_default():
+    def limit(handler):
+        return parse_company(f"name: A\nroles: [name: B]\nhandler: {handler}").handler.timeout_s
+
+    assert limit("{program: claude}") == limit("{program: {acp: [a]}}") == 4 * 3600
+    assert limit("{program: claude, detach: false}") == limit("{command: a}") == 1800
+
+
+@pytest.mark.parametrize("name", PRESETS)
+def test_a_line_of_another_shape_is_no_step(name):
+    odd = [None, 1, "text", [], [1, {"type": []}], {"type": {}, "content": [[]]}]
+    for kind in ("assistant", "user", "item.completed", "tool_use", "tool_result", []):
+        for value in odd:
+            line = dict.fromkeys(("message", "item", "error", "role", "content"), value)
+            rows = PRESETS[name].rows(line | {"type": kind})
+            assert not any(row.kind == "text" and row.text for row in rows)
+
+
+def test_an_adopted_run_repeats_no_row_and_the_transcript_is_bounded(tmp_path, monkeypatch):
+    monkeypatch.setattr(output, "MAX_ROWS", 4)
+    pieces = [{"role": "assistant", "content": text} for text in ("Let me ", "look.")]
+    call = {"type": "tool_use", "tool_name": "ls", "tool_id": "1", "parameters": {}}
+    result = {"type": "tool_result", "tool_id": "1", "output": "x" * 9000 + "the end"}
+    text = "".join(f"{json.dumps(line)}\n" for line in [*pieces, call, result] * 3)
+
+    async def main():
+        log = ConversationLog()
+        monkeypatch.setattr(log, "_apply", partial(keep, log._apply))
+        for size in (text.index("tool_result"), len(text)):
+            (tmp_path / "stdout").write_text(text[:size])
+            await output.Follower(tmp_path, "a", PRESETS["gemini"], log, Lines(id), int).catch_up()
+
+    def keep(apply, position, row):
+        rows.append(row)
+        apply(position, row)
+
+    rows = []
+    asyncio.run(main())
+    assert [row.kind for row in rows] == ["text", "call", "result", "text", "text"]
+    assert rows[0].text == "Let me look." and rows[-1].text == output.FULL
+    assert rows[2].text.endswith("the end") and len(rows[2].text) < 4100

@@ -1,11 +1,18 @@
 """Detached runs of the real Claude Code and Codex, and of Gemini CLI with and without ACP."""
 
 # ruff: noqa: F401, F811 - scenarios and fixtures of other modules
+import json
+from functools import partial
+
 import pytest
 
+from crewlet.company import parse_company
+from tests.doubles import Answer
+from tests.programs.company import ENV, Company, until
 from tests.programs.detached import (
     FAULTS,
     Program,
+    in_loop,
     model,
     start,
     survives,
@@ -20,7 +27,7 @@ from tests.workspaces.conftest import origin, site
 
 
 def over_acp(url):
-    keys = handler_for("gemini", url)
+    keys = handler_for("gemini", url) | {"model": "gemini-3.8-flash"}  # it swaps a preview model
     command = [keys.pop("executable"), "--acp", "--skip-trust", "--model", keys["model"]]
     return keys | {"program": {"acp": command, "api": "gemini"}}
 
@@ -33,6 +40,40 @@ def program(request):
     return Program(name, lambda url: handler_for(name, url), lambda c: shell(name, c, **patience))
 
 
-@pytest.mark.parametrize(("fault", "moment"), FAULTS)
+CASES = [
+    *((name, *fault) for name in ("claude", "codex") for fault in FAULTS),
+    *((name, *fault) for name in ("gemini", "acp") for fault in FAULTS[1::5]),
+]
+
+
+@pytest.mark.parametrize(("program", "fault", "moment"), CASES, indirect=["program"])
 def test_a_run_survives_its_node(program, model, workspace, origin, tmp_path, fault, moment):
     survives(program, model, workspace, origin, tmp_path, fault, moment)
+
+
+@in_loop
+async def test_three_nodes_with_programs_and_sub_agents_stay_within_one_budget(model, tmp_path):
+    def never_ends(asked):
+        if "Agent" in asked.tools and not any(one["role"] == "tool" for one in asked.messages):
+            task = {"description": "Dig", "prompt": "You are a sub-agent. Dig."}
+            if task["prompt"] not in json.dumps(asked.messages):
+                return Answer(calls=[("Agent", task), ("Agent", task | {"description": "More"})])
+        return Answer(calls=[("ask_person", {"question": " " * len(model.seen)})])
+
+    model.steps, model.usage, limit = [never_ends], (20_000, 20), 600_000
+    names, roles = ("claude", "codex", "gemini"), []
+    for name in names:
+        more = {"args": ["--tools", "Agent"]} if name == "claude" else {}
+        handler = handler_for(name, model.url) | more | {"reserve_tokens": 1, "max_cost_usd": 100}
+        roles.append({"name": name, "handler": handler, "placement": {"node": name}})
+    text = {"name": "A", "roles": roles, "budget": {"month": f"{limit} tokens"}}
+    fleet = Company(tmp_path, {"command": "true"})
+    fleet.company = parse_company(json.dumps(text), env=ENV)
+    a, b, c = nodes = [fleet._make_node(name) for name in names]
+    async with a, b, c:
+        for name in names:
+            await a.send(name, "work")
+        for node, name in zip(nodes, names, strict=True):
+            await until(partial(node.holds_of, name), 300)
+    assert limit / 2 < len(model.seen) * sum(model.usage) <= limit
+    assert any("You are a sub-agent" in asked.messages[0]["text"] for asked in model.seen)

@@ -137,8 +137,7 @@ class Attendance:
         run, tasks = self._run, Tasks()
         run.progressed()
         following = tasks.start(self._follow(attached))
-        tasks.start(run.note(pid=attached.pid, awaited_until=None))
-        tasks.start(run.node_stops())
+        tasks.start(self._stay(attached))
         for cause in (self._turn.stopping, self._overstays):
             tasks.start(_stop_after(cause, attached))
         ends: list[asyncio.Future[Any]] = [following, run.leaving]
@@ -151,6 +150,10 @@ class Attendance:
             raise Left(run.leaving.result())
         finally:
             await tasks.stop()
+
+    async def _stay(self, attached: Attached) -> None:
+        await self._run.note(pid=attached.pid, awaited_until=None)
+        await self._run.leave_at_stop()
 
     async def _follow(self, attached: Attached) -> None:
         await self._show()

@@ -12,7 +12,7 @@ from crewlet.agents.models.errors import FIX_CREDIT, error_inside, trouble
 from crewlet.agents.models.reply import ModelError
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.preset import Preset, Report
-from crewlet.company.sections.program import ProgramSpec
+from crewlet.agents.programs.run_folder import KILLED, LOSSES
 from crewlet.turns.contract.outcomes import Interrupted, timed_out
 from crewlet.turns.contract.turn import Abandon, Misconfigured, Nak, Outcome, Unavailable
 from crewlet.wording import argument
@@ -64,8 +64,8 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
     return Nak(reason, retry=error.kind != "too_long")
 
 
-def outcome_for_end(cause: str, spec: ProgramSpec, timeout_s: float, *, attended: bool) -> Outcome:
-    """The outcome if the runner has ended the program, or was `killed`, or lost in a `restart`.
+def outcome_for_end(cause: str, name: str, timeout_s: float, *, attended: bool) -> Outcome:
+    """The outcome for a `RunFolder.cause`.
 
     What happened while no node attended the run costs no attempt, except its deadline.
     """
@@ -75,14 +75,9 @@ def outcome_for_end(cause: str, spec: ProgramSpec, timeout_s: float, *, attended
         case runner.DISK:
             return Unavailable("the disk of the node's data folder is full", RETRY_AFTER_S)
         case runner.OUTPUT:
-            return Nak(f"{spec.name} printed more than {runner.MAX_STDOUT_BYTES // 2**20} MiB")
-        case runner.ORPHAN:
-            why = f"no node attended it for {spec.orphan_timeout_s:g} s (`orphan_timeout_s`)"
-        case "restart":
-            why = "its machine has restarted"
-        case _:
-            why = "its runner was killed"
-    return Nak(f"{spec.name}: {why}") if attended else Interrupted(f"lost: {why}", 0.0, False)
+            return Nak(f"{name} printed more than {runner.MAX_STDOUT_BYTES // 2**20} MiB")
+    why = LOSSES.get(cause, LOSSES[KILLED])
+    return Nak(f"{name}: {why}") if attended else Interrupted(f"lost: {why}", 0.0, False)
 
 
 def _classified(report: Report) -> ModelError:

@@ -76,7 +76,7 @@ class Follower:
         self._line = bytearray()
         self._text = ""
         self._open: dict[str, None] = {}
-        self._number = 0
+        self.steps = 0
         last_start, last = ("", 0) if log is None else log.state.output_place
         self._written = last if last_start == start_id else 0
         self._reading = asyncio.Lock()
@@ -134,8 +134,8 @@ class Follower:
         return not was_open
 
     def _numbered(self, row: Output) -> Output:
-        self._number += 1
-        return structs.replace(row, place=(self._start_id, self._number))
+        self.steps += 1
+        return structs.replace(row, place=(self._start_id, self.steps))
 
     async def _write(self, rows: list[Output]) -> None:
         if (log := self._log) is None:

@@ -28,7 +28,7 @@ from crewlet.agents.situation import TIME
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.redaction import redacted
-from crewlet.turns.contract.outcomes import Interrupted, answered, nak, outcome_of, reason_of
+from crewlet.turns.contract.outcomes import Interrupted, answered, nak, outcome_of
 from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import (
     Ack,
@@ -40,7 +40,6 @@ from crewlet.turns.contract.turn import (
     Unavailable,
     state_of,
 )
-from crewlet.turns.runs.programs import AGAIN_S
 
 LOST: Final = "lost: its folder is gone, or this version cannot attend its runner"
 
@@ -76,9 +75,7 @@ class ProgramTurn:
                 await self._run.begin()
                 outcome = await self._conclude(session, phase, adopted)
             except Left as left:
-                await self._run.left(str(left))
-                goes_on = f"; its run {self._run.row.run_id} goes on" if self._run.row else ""
-                return Interrupted(reason_of(f"{left}{goes_on}"), AGAIN_S)
+                return self._run.interrupted(left)
             except (BudgetExhausted, TurnStopped):
                 await record_changes(self._turn, self._run, session.log)
                 raise

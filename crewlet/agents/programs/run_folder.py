@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
+import psutil
 from msgspec import Struct
 
 from actors.syscalls import short_address
@@ -32,6 +33,20 @@ RECORD: Final = "start.json"
 START_S: Final = 60.0
 STOP_S: Final = 10.0
 """The runner itself needs at most five seconds to end a program."""
+
+KILLED: Final = "killed"
+RESTART: Final = "restart"
+LOSSES: Final = {
+    KILLED: "its runner was killed",
+    RESTART: "its machine has restarted",
+    runner.STOPPED: "its runner was stopped",
+    runner.ORPHAN: "no node attended it for `orphan_timeout_s`",
+}
+"""The causes of an end that say nothing about the turn."""
+
+
+class _Boot(Struct):
+    booted_at: float
 
 
 class End(Struct, frozen=True):
@@ -102,6 +117,13 @@ class RunFolder:
     def end(self) -> End | None:
         """None while the program runs, and if its runner was killed."""
         return self._read(runner.END, End)
+
+    def cause(self) -> str:
+        """Why the program of a runner that is gone has ended; '' if it has ended by itself."""
+        if (end := self.end()) is not None:
+            return end.cause
+        boot = self.saved(_Boot)
+        return RESTART if boot and abs(psutil.boot_time() - boot.booted_at) > 10 else KILLED
 
     def _read(self, name: str, kind: type[T]) -> T | None:
         try:

@@ -16,8 +16,9 @@ from crewlet.agents.services import agents_of
 from crewlet.company.sections.program import ProgramSpec
 from crewlet.turns.context import adopted_by, fence_of, node_context, now_of
 from crewlet.turns.contract.handler import allowed_s
+from crewlet.turns.contract.outcomes import Interrupted, reason_of
 from crewlet.turns.contract.turn import Turn
-from crewlet.turns.runs.programs import UNKNOWN, ProgramRuns
+from crewlet.turns.runs.programs import AGAIN_S, UNKNOWN, ProgramRuns
 from crewlet.turns.runs.state_machine import Process, Run
 from crewlet.turns.suspend import run_origin
 
@@ -76,14 +77,17 @@ class TurnRun:
         if self.row is not None or (self._spec.detach and self.shows_steps and can_detach):
             self._rows = agents.runs
 
+    async def may_start(self) -> None:
+        """Raises Left. The folder still has the last start then, from which the turn goes on."""
+        if self._rows is not None and self._agents is not None and self._agents.stopping.is_set():
+            await self.leave_at_stop()
+        if self.leaving.done():
+            raise Left(self.leaving.result())
+
     async def open(self) -> None:
-        """Call it before each start of the program. Raises Left."""
+        """Store the row, unless there is one. Raises Left."""
         turn, agents = self._turn, self._agents
-        if self._rows is None or agents is None:
-            return
-        if self.leaving.done() or agents.stopping.is_set():
-            raise Left(self.leaving.result() if self.leaving.done() else STOPPING)
-        if self.row is not None:
+        if self._rows is None or agents is None or self.row is not None:
             return
         seat = agents.company().seat(turn.seat.handle)
         triggers = tuple(event.id for event in turn.events)
@@ -103,12 +107,12 @@ class TurnRun:
                 async with asyncio.timeout(NOTE_S):
                     await self._rows.update(self.row, **fields)
 
-    async def node_stops(self) -> None:
-        """Wait until a detached run has to be left because its node stops."""
-        if self._rows is None or self._agents is None:
-            await asyncio.Event().wait()
-        else:
+    async def leave_at_stop(self) -> None:
+        """Once the node stops, tell the fleet that it is expected back, and leave the run."""
+        if self._rows is not None and self._agents is not None:
             await self._agents.stopping.wait()
+            wait = timedelta(seconds=min(RESTART_S, self._spec.orphan_timeout_s))
+            await self.note(awaited_until=now_of(self._turn) + wait)
             self.leave(STOPPING)
 
     def leave(self, reason: str) -> None:
@@ -121,14 +125,13 @@ class TurnRun:
         await asyncio.Event().wait()
         raise AssertionError("the gateway cancels its requests")
 
-    async def left(self, reason: str) -> None:
-        """Tell the fleet that this node is expected back."""
-        if self.row is not None and reason == STOPPING:
-            wait = timedelta(seconds=min(RESTART_S, self._spec.orphan_timeout_s))
-            await self.note(awaited_until=now_of(self._turn) + wait)
-        if self.row is not None:
-            ends = f"in {self._spec.orphan_timeout_s:g} s, unless this node adopts it"
-            log.info("run_left", seat=self.row.handle, run=self.row.run_id, why=reason, ends=ends)
+    def interrupted(self, left: Left) -> Interrupted:
+        """The outcome of the attempt that has left the run."""
+        if (row := self.row) is None:
+            return Interrupted(reason_of(str(left)), AGAIN_S)
+        ends = f"in {self._spec.orphan_timeout_s:g} s, unless this node adopts it"
+        log.warning("run_left", seat=row.handle, run=row.run_id, reason=str(left), ends=ends)
+        return Interrupted(reason_of(f"{left}; its run {row.run_id} goes on"), AGAIN_S)
 
     async def fence(self) -> None:
         """The gateway's check. A detached run's request waits, where another would be refused."""

@@ -8,10 +8,12 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from pathlib import Path
 from typing import Final
 
+import psutil
 import structlog
 
 from actors.tasks import cancel_and_wait
-from crewlet.agents.programs.run_folder import RUNS, RunFolder
+from crewlet import topics
+from crewlet.agents.programs.run_folder import LOSSES, RUNS, RunFolder
 from crewlet.errors import NodeRefused, SeatBlocked
 from crewlet.features.feature import Host, Parts
 from crewlet.turns.context import adopted_by
@@ -21,9 +23,6 @@ from crewlet.turns.runs.programs import UNKNOWN
 from crewlet.turns.runs.state_machine import Run
 
 SWEEP_S: Final = 5.0
-
-UNCLAIMED_S: Final = 24 * 3600.0
-"""How long after its deadline a run's result waits for its turn, as when the seat is paused."""
 
 log = structlog.get_logger(__name__)
 
@@ -91,7 +90,7 @@ class Runners:
     async def _sweep_periodically(self) -> None:
         while True:
             for handle in sorted(self._known):
-                with suppress(*UNKNOWN):
+                with suppress(OSError, *UNKNOWN):
                     await self._sweep(RunFolder(self._data, handle), handle)
             await asyncio.sleep(SWEEP_S)
 
@@ -106,16 +105,23 @@ class Runners:
         async with self._clearing:
             if host.turns.running(handle) is not None or host.turns.tally(handle).turns != turns:
                 return
-            if run is not None and (why := await self._why_over(run, folder)):
-                await host.runs.programs.end(run, why, failed=True)
+            if run is not None and await host.runs.programs.end_if_over(run):
+                run = None
+            if run is not None and (why := await self._why_lost(run, folder)):
+                await host.runs.programs.end(run, f"lost: {why}", failed=True)
                 run = None
             if run is None:
                 await self.clear(handle)
 
-    async def _why_over(self, run: Run, folder: RunFolder) -> str:
+    async def _why_lost(self, run: Run, folder: RunFolder) -> str:
+        """A program that has ended by itself keeps its result until its turn comes."""
         assert run.process is not None
+        inboxes = await self._host.broker.list(topics.inbox(run.handle))
+        if inboxes and not any(inbox.waiting + inbox.in_flight for inbox in inboxes):
+            return "its messages have left the inbox"
         if run.process.stopped_by:
             await folder.stop()  # its turn ends as stopped when the seat goes on
-        if (self._host.clock.now() - run.process.deadline).total_seconds() > UNCLAIMED_S:
-            return "lost: no turn has come for its result"
-        return ""
+            return ""
+        pid = run.process.pid
+        is_gone = not folder.has_runner() or (pid and not psutil.pid_exists(pid))
+        return LOSSES.get(folder.cause(), "") if is_gone else ""

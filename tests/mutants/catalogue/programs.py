@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from crewlet.agents import handover
 from crewlet.agents.gateway.requests import Parts
-from crewlet.agents.programs import handler, launcher
+from crewlet.agents.programs import handler, launcher, turn_run
 from crewlet.agents.programs.program_turn import ProgramTurn
 from crewlet.agents.programs.sessions import ProgramSession
+from crewlet.turns.runs.programs import ProgramRuns
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("programs")
 TURNS = "tests/programs/test_program_turns.py"
 GATEWAY = "tests/programs/test_model_gateway.py"
+DETACHED = "tests/programs/test_detached_runs.py"
 SESSIONS = "tests/programs/test_sessions.py"
 
 
@@ -63,3 +65,21 @@ def an_unknown_error_is_blamed_on_the_message(patch: Patches) -> None:
 def a_pull_request_starts_without_history(patch: Patches) -> None:
     """A review is answered by a session that knows nothing of the issue."""
     patch.set(handover, "is_branch_of", lambda handle, branch: False)
+
+
+@TIER.fault(
+    f"{DETACHED}::test_other_mail_waits_for_an_adopted_run_and_uses_no_attempt", lines=(590,)
+)
+def a_restarted_node_starts_the_program_again(patch: Patches) -> None:
+    """The redelivered turn does not adopt its run, and pays for the work a second time."""
+
+    async def unaware(runs: ProgramRuns, work: object) -> None:
+        return None
+
+    patch.set(ProgramRuns, "before_turn", unaware)
+
+
+@TIER.fault(f"{DETACHED}::test_a_run_shows_its_steps_while_it_works_and_reads_a_note", lines=(591,))
+def a_silent_program_raises_no_alarm(patch: Patches) -> None:
+    """A program that hangs keeps its seat for hours, unnoticed."""
+    patch.set(turn_run.TurnRun, "progressed", lambda run, is_over=False: None)
