@@ -27,7 +27,7 @@ from crewlet.node import Node
 from tests.doubles import Answer, Vendor
 from tests.end_to_end import harness
 from tests.programs.company import COMMENT, ENV, TESTS, Company, running, until
-from tests.workspaces.conftest import sh
+from tests.workspaces.conftest import person, sh
 from tests.workspaces.git_server import BASIC, TOKEN
 
 WITHIN_S = 60
@@ -396,7 +396,7 @@ async def test_a_run_on_a_node_that_is_cut_off_does_nothing_and_the_new_owner_fi
 @pytest.mark.certifies(594)
 @in_loop
 async def test_a_run_finds_no_secret_no_other_files_and_no_other_listener(
-    start, program, model, workspace, tmp_path, monkeypatch
+    start, program, model, workspace, origin, tmp_path, monkeypatch
 ):
     (home := tmp_path / "home").mkdir()
     monkeypatch.setenv("HOME", str(home))
@@ -411,12 +411,14 @@ async def test_a_run_finds_no_secret_no_other_files_and_no_other_listener(
             *(f"(echo > /dev/tcp/127.0.0.1/{port}) && echo reached $((1+1))" for port in ports),
             *(f"no_proxy= NO_PROXY= git ls-remote http://127.0.0.1:{port}/x" for port in ports),
         ]
-        model.steps = [program.shell(f"({'; '.join(script)}) > seen 2>&1"), "done"]
+        (tmp_path / "look.sh").write_text("\n".join(["exec > seen 2>&1", *script]))
+        person(origin, "cp ../look.sh .; git add .; git commit -qm Look; git push -q")
+        model.steps = [program.shell("bash look.sh"), "done"]
         listed = workspace | {"network": [f"127.0.0.1:{ports[0]}"]}
         async with start(workspace=listed) as acme:
             await acme.node.send("dev", "look around")
             await acme.outcome("ack")
-            (refused,) = await acme.recorded("sandbox_access_refused")
+            refused = await acme.recorded("sandbox_access_refused")
     (seen,) = (one.read_text(errors="replace") for one in tmp_path.glob("n1/*/*/*/*/seen"))
     assert "CREWLET_SEAT=dev" in seen and seen.count("No such file") >= 3
     for hidden in (
@@ -428,7 +430,8 @@ async def test_a_run_finds_no_secret_no_other_files_and_no_other_listener(
         "reached 2",
     ):
         assert hidden not in seen
-    assert allowed.connections and refused.value("target", str, "").endswith(ports[1])
+    assert allowed.connections
+    assert f"127.0.0.1:{ports[1]}" in [one.value("target", str, "") for one in refused]
 
 
 def stand_in(folder: Path) -> Path:
