@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -22,6 +23,8 @@ COMPANY = """
 name: Drill
 project: ENG
 space: eng
+iam: true
+artifacts: true
 budget: {month: 100 USD}
 models:
   main: {openai: tiny, base_url: "URL/v1", price: {input: 1, output: 10}}
@@ -39,7 +42,6 @@ roles:
 """
 MEMBER = """
 node: {id: node-%d}
-lease: {ttl_s: 8}
 retention: {backup_dir: %s}
 stream: {replicas: %d, cluster: {port: %d, peers: [%s]}}
 """
@@ -85,6 +87,8 @@ def all_ok(node):
 
 def stored(member):
     def plain(row):
+        if isinstance(row, list):
+            return row
         return {key: row[key] for key in row.keys() - {"position", "lag", "node"}}
 
     return {
@@ -92,6 +96,10 @@ def stored(member):
         "page": plain(run(member, "page", "show", "eng/Runbook")),
         "runs": [row["run_id"] for row in run(member, "run", "ls")],
         "log": run(member, "seat", "log", "merger", "tracker:ENG-1"),
+        "people": run(member, "iam", "ls"),
+        "lessons": run(member, "lesson", "ls"),
+        "table": plain(run(member, "data", "get", "leads")),
+        "usage": run(member, "usage", "--seat", "merger")["total"],
         "tokens": [row["name"] for row in run(member, "token", "ls")],
     }
 
@@ -124,14 +132,22 @@ def keep_busy(node, stop):
 
 def test_a_fleet_comes_back_from_one_backup(members, tmp_path):
     first, second, _ = members
+    (report := tmp_path / "report").mkdir()
+    (report / "leads.csv").write_text("name,score\nKim,3\n")
+    (report / "build.bin").write_bytes(build := os.urandom(3 * 2**20))
     with fleet(members) as nodes:
-        token = run(first, "token", "create", "ci", "--role", "operator")["token"]
+        run(first, "iam", "add", "kim", "--role", "admin")
+        token = run(first, "token", "create", "ci", "--person", "kim", "--role", "admin")["token"]
+        run(first, "artifact", "publish", report, "--key", "report")
+        run(first, "data", "import", "leads", report / "leads.csv")
+        run(first, "lesson", "add", "merger", "Label crashes kind/bug")
         run(first, "page", "new", "eng/Runbook", "--body", "Roll back first.")
         run(first, "seat", "pause", "paused")
         run(first, "work", "new", "Merge it", "-a", "merger")
         run(first, "work", "new", "Write the notes", "-a", "paused")
         until(lambda: run(first, "run", "ls"), 120)
         until(lambda: run(first, "work", "show", "ENG-1")["turns"], 60)
+        until(lambda: run(first, "usage", "--seat", "merger")["rows"], 150)
         stop = threading.Event()
         busy = threading.Thread(target=keep_busy, args=(nodes[2], stop))
         busy.start()
@@ -161,6 +177,8 @@ def test_a_fleet_comes_back_from_one_backup(members, tmp_path):
         assert all(
             least[scope] <= now <= most[scope] + 0.01 for scope, now in spent(nodes[1]).items()
         )
+        run(members[2], "artifact", "get", "report", "--to", tmp_path / "copy")
+        assert (tmp_path / "copy/build.bin").read_bytes() == build
         run(second, "approve", before["runs"][0])
         until(lambda: first.record.exists() and first.record.read_text() == "merge 13\n", 120)
         assert run(first, "work", "show", "ENG-2")["comments"] == []
