@@ -1,4 +1,4 @@
-"""Real sockets on a loaded node. `pytest -s` prints the figures of ADR 24."""
+"""Real sockets on a loaded node. `pytest -s` prints its figures."""
 
 import asyncio
 import socket
