@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 import click
 
@@ -23,7 +23,8 @@ def _shown(row: Row) -> Row:
 
 def _with_history(row: Row) -> Row:
     """Leave out the empty fields, and give each version a line."""
-    stated = {name: one for name, one in row.items() if one and name not in ("handle", "key")}
+    hidden = ("handle", "key")
+    stated: dict[str, Any] = {name: one for name, one in row.items() if one and name not in hidden}
     for one in stated.pop("versions"):
         state = f"undone by {one['undone_by']}" if one["undone_by"] else one["state"]
         state = "earlier" if state == "active" and one["text"] != row["text"] else state
