@@ -135,7 +135,7 @@ def members(name, kind):
 def python_page():
     lines = [
         "# Python reference\n",
-        f"{GENERATED} [Handlers](../guide/handlers.md#the-turn) has the",
+        f"{GENERATED} [The turn](turn.md) has the",
         "fields of a turn, and [Python names](names.md) the aliases. Await each call of",
         "`turn.work` and `turn.pages`; in a thread, use their `_blocking` forms.\n",
     ]

@@ -21,7 +21,7 @@ COMPANY = "name: Acme\nroles:\n  - {name: Developer, handle: dev}\n"
 
 
 def test_the_guide_has_every_argument_of_a_node() -> None:
-    table = GUIDE.split("| argument |")[1].split("\n\n")[0]
+    table = GUIDE.split("| Argument |")[1].split("\n\n")[0]
     named = re.findall(r"`(\w+)`", "".join(re.findall(r"^\| (`.*?) \|", table, re.MULTILINE)))
     assert sorted(named) == sorted(inspect.signature(Node).parameters)
 

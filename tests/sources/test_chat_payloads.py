@@ -180,6 +180,6 @@ def test_subject_and_body_are_readable(vendor: str, name: str, subject: str, bod
 
 
 def test_the_guide_lists_every_metadata_key() -> None:
-    guide = (chats.ROOT / "docs/guide/chat.md").read_text()
+    guide = (chats.ROOT / "docs/reference/sources.md").read_text()
     stated = {key for vendor, name in OWN for key in chats.read_own(vendor, name).metadata}
     assert {key for key in stated if f"`{key}`" not in guide} == set()

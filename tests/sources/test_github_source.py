@@ -231,7 +231,7 @@ def test_a_long_push_lists_twenty_commits_and_counts_the_rest() -> None:
 
 
 def test_the_guide_lists_the_actions_that_wake_followers() -> None:
-    guide = (own.ROOT / "docs/guide/sources.md").read_text()
+    guide = (own.ROOT / "docs/reference/sources.md").read_text()
     table = guide.split("<!-- followed -->")[1].split("\n\n")[0].splitlines()[3:]
     cells = [[cell.strip() for cell in row.strip("|").split("|")] for row in table]
     expected = {event.strip("`"): frozenset(actions.split(", ")) for event, actions, _ in cells}
@@ -239,6 +239,6 @@ def test_the_guide_lists_the_actions_that_wake_followers() -> None:
 
 
 def test_the_guide_lists_every_metadata_key() -> None:
-    guide = (own.ROOT / "docs/guide/sources.md").read_text()
+    guide = (own.ROOT / "docs/reference/sources.md").read_text()
     stated = {key for name in own.own_names() for key in own.notify(name).metadata}
     assert {key for key in stated if f"`{key}`" not in guide} == set()

@@ -236,14 +236,14 @@ def test_metadata_has_the_expected_values(path: str, facts: dict[str, object]) -
 
 @pytest.mark.parametrize("vendor", vendors.VENDORS)
 def test_the_guide_lists_every_metadata_key(vendor: str) -> None:
-    guide = (ROOT / "docs/guide/sources.md").read_text()
+    guide = (ROOT / "docs/reference/sources.md").read_text()
     chapter = guide.split(f"\n## {TITLES[vendor]}\n")[1].split("\n## ")[0]
     stated = {key for each in vendors.own(vendor) for key in _metadata(each)}
     assert {key for key in stated if f"`{key}`" not in chapter} == set()
 
 
 def test_the_guide_lists_the_gitlab_actions_that_wake_followers() -> None:
-    guide = (ROOT / "docs/guide/sources.md").read_text()
+    guide = (ROOT / "docs/reference/sources.md").read_text()
     table = guide.split("<!-- followed: gitlab -->")[1].split("\n\n")[0].splitlines()[3:]
     listed: dict[str, frozenset[str]] = {}
     for row in table:

@@ -30,7 +30,7 @@ from crewlet.storage.statelog.refusals import (
 from crewlet.storage.statelog.register import NoBarrier, checked_register
 from crewlet.storage.statelog.surfaces import resolve
 
-GUIDE = Path(__file__).parents[2] / "docs/guide/consistency.md"
+GUIDE = Path(__file__).parents[2] / "docs/reference/errors.md"
 
 
 def with_tables(guide):

@@ -26,7 +26,7 @@ from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
 
 ROOT = Path(__file__).parents[2]
-GUIDE = ROOT / "docs/guide/monitoring.md"
+GUIDE = ROOT / "docs/reference/telemetry.md"
 WITH_PAGES = f"{COMPANY}space: eng\n"
 
 GOOD = Round(model="m", ms=1500, input_tokens=1000, output_tokens=16, cost_usd=0.25)

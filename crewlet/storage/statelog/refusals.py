@@ -1,6 +1,6 @@
 """Why a node refuses a read or a write of a state log, and what the caller can do about it.
 
-REST, OpenAPI, the tools, the command line and the tables in docs/guide/consistency.md are all made
+REST, OpenAPI, the tools, the command line and the tables in docs/reference/errors.md are all made
 from `READ_REFUSALS` and `WRITE_REFUSALS`.
 """
 
