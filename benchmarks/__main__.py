@@ -48,7 +48,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--json", action="store_true", help="print one object")
     parser.add_argument("--quick", action="store_true", help="fewer rounds, smaller sizes")
     parser.add_argument("--list", action="store_true", help="list the benchmarks")
-    parser.add_argument("--model", default="", help="for `learning`: the model, such as gpt-5-mini")
+    parser.add_argument("--model", default="", help="for `learning`: the name of a model")
     parser.add_argument("--base-url", default="", help="for `learning`: an OpenAI-compatible URL")
     args = parser.parse_args(argv)
     if args.list:

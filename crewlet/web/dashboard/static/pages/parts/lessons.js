@@ -3,6 +3,7 @@
 import { useGet, useOperator } from "../../api.js";
 import { ActButton, Badge, Card, Dialog, Empty, Loaded, Name, Person } from "../../components.js";
 import { Rows, Section, SelectField, TextField, Time } from "../../components.js";
+import { counted } from "../../format.js";
 import { html, useState } from "../../lib.js";
 import { href } from "../../router.js";
 
@@ -167,7 +168,7 @@ export function TurnLessons({ turn }) {
   return html`<${Card} title="Lessons" actions=${undo}>
     ${wrote.length > 0 && html`<${Rows} label="Written">${wrote.map(written)}<//>`}
     ${read.length > 0 &&
-    html`<details><summary>It read ${read.length}; their text today</summary>
+    html`<details><summary>It read ${counted(read.length, "lesson")} (current text)</summary>
       <ul>${read.map(shown)}</ul>
     </details>`}
   <//>`;
