@@ -18,6 +18,9 @@ from crewlet.turns.contract.turn import Turn, state_of
 PROGRAM_SESSION: Final = "program_session"
 """The only note that is handed over. The others are about their own conversation."""
 
+PROGRAM_HAS_READ: Final = "program_has_read"
+"""What a `CallCheck` has shown to that session. It is cleared when the session may lack it."""
+
 
 async def first_row(logs: Transcripts, turn: Turn, conversation: str, now: datetime) -> Start:
     """Return the row that starts a conversation's new log. Raises StoreUnavailable."""

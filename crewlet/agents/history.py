@@ -26,7 +26,7 @@ HAS_RESULTS: Final = "I have these results."
 class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """`kind` says who wrote a user message: an operator (`note`), the loop (`hint`), or a model
     (`summary`). `answer` is set on the tool result with which the turn ends, `failed` on that
-    of a call that failed.
+    of a call that failed, and `withheld` if a `CallCheck` has answered instead.
 
     A hint with a `topic` tells the situation as of `at`. Released nodes ignore new fields, but fail
     on a new `kind`.
@@ -38,6 +38,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     topic: str = ""
     at: datetime | None = None
     failed: bool = False
+    withheld: bool = False
 
 
 def marked(message: Json, mark: Mark) -> Json:

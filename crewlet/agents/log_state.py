@@ -275,10 +275,15 @@ def calls_of(message: Message) -> list[Call]:
 
 
 def tool_message(
-    call: Call, text: str, images: Sequence[Image] = (), *, failed: bool = False
+    call: Call,
+    text: str,
+    images: Sequence[Image] = (),
+    *,
+    failed: bool = False,
+    withheld: bool = False,
 ) -> Message:
     message = {"role": "tool", "tool_call_id": call.id, "content": text}
-    marks = {"images": to_builtins(list(images)), "failed": failed}
+    marks = {"images": to_builtins(list(images)), "failed": failed, "withheld": withheld}
     stated = {name: value for name, value in marks.items() if value}
     return {**message, MARK: stated} if stated else message
 

@@ -33,6 +33,7 @@ from crewlet.cli.runner import run_in, say
 from crewlet.cli.schedule import schedule
 from crewlet.cli.seat import seat, seats
 from crewlet.cli.send import chat, send
+from crewlet.cli.skill import skill
 from crewlet.cli.spend import spend
 from crewlet.cli.todo import approve, refuse, todo
 from crewlet.cli.token import token
@@ -56,6 +57,7 @@ OPERATING: Final = (
     work,
     page,
     lesson,
+    skill,
     artifact,
     data,
     *plain,

@@ -49,7 +49,7 @@ def _print_rows(out: Output, rows: Any, columns: tuple[Column, ...]) -> None:
     out.rows(map(encode, rows), columns)
 
 
-def _print_text(text: str) -> None:
+def print_text(text: str) -> None:
     """A pipe gets the exact text; a terminal gets it without control characters."""
     if not sys.stdout.isatty():
         sink.write(text.encode())
@@ -64,6 +64,9 @@ def _print_text(text: str) -> None:
 @click.option("--owner", metavar="HANDLE", help="Only the pages that this seat owns.")
 @click.option("--due", metavar="DATE", help="Only the pages to review by DATE (YYYY-MM-DD).")
 @click.option("--trashed", is_flag=True, help="List the trash instead.")
+@click.option(
+    "--unreviewed", flag_value=True, default=None, help="Only those with changes of seats to read."
+)
 @click.option("--recent", is_flag=True, help="Most recently changed first.")
 @web_option
 @read_options
@@ -96,7 +99,7 @@ def show(call: StateCall, out: Output, web: bool, **args: Any) -> None:
     if args["authors"]:
         _print_rows(out, page["paragraphs"], AUTHORS)
     else:
-        _print_text(page["body"])
+        print_text(page["body"])
 
 
 def _heading(page: Json) -> Iterator[str]:
@@ -107,6 +110,8 @@ def _heading(page: Json) -> Iterator[str]:
         f"by {page['by']}{turn} at {page['edited'][:19]}Z"
     )
     yield from (f"{key}: {page[key]}" for key in ("owner", "review_by") if page[key])
+    if page.get("unreviewed"):
+        yield "unreviewed: a seat has changed it; `crewlet page set --reviewed` accepts that"
     if page["followers"]:
         yield f"followers: {', '.join(page['followers'])}"
     for key in ("above", "children", "links", "backlinks"):
@@ -152,7 +157,7 @@ def diff(call: StateCall, out: Output, **args: Any) -> None:
     """Show how a page's text changed between two versions."""
     reply = call("page.diff", given(args))
     if out.format == "table":
-        _print_text(reply["diff"])
+        print_text(reply["diff"])
     else:
         out.one(encode(reply))
 

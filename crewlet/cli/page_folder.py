@@ -30,7 +30,7 @@ space_option = click.option(
 dry_run_option = click.option("-n", "--dry-run", is_flag=True, help="Only show what would be done.")
 
 
-class _Terminal:
+class Terminal:
     """The node and the progress line of one import or export."""
 
     def __init__(self, data: Path) -> None:
@@ -61,7 +61,7 @@ class _Terminal:
 
 
 @contextmanager
-def _refusals(terminal: _Terminal, what: str) -> Iterator[None]:
+def _refusals(terminal: Terminal, what: str) -> Iterator[None]:
     from crewlet.features.pages.folder.state import FolderRefused
 
     try:
@@ -76,7 +76,7 @@ def _refusals(terminal: _Terminal, what: str) -> Iterator[None]:
 
 
 def _finish(
-    terminal: _Terminal, out: Output, rows: list[Json], run: Callable[[], None] | None
+    terminal: Terminal, out: Output, rows: list[Json], run: Callable[[], None] | None
 ) -> int:
     """Run the plan unless this is a dry run, and print each row that is `done`."""
     code = OK
@@ -111,18 +111,21 @@ def _encoding(context: click.Context, option: click.Parameter, name: str) -> str
         raise click.BadParameter(f"{name!r} is not an encoding; try cp1252") from None
 
 
-@click.command("import", epilog=examples("import . --space eng --dry-run", "import ."))
-@click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
-@space_option
-@dry_run_option
-@click.option("--force", is_flag=True, help="Overwrite pages that changed since the last export.")
-@click.option(
+encoding_option = click.option(
     "--encoding",
     default="utf-8",
     metavar="NAME",
     callback=_encoding,
     help="The encoding of the files that are not UTF-8, such as cp1252.",
 )
+
+
+@click.command("import", epilog=examples("import . --space eng --dry-run", "import ."))
+@click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@space_option
+@dry_run_option
+@click.option("--force", is_flag=True, help="Overwrite pages that changed since the last export.")
+@encoding_option
 @click.option(
     "--ignore-key",
     "ignore_keys",
@@ -138,7 +141,7 @@ def import_folder(data: Path, out: Output, folder: Path, dry_run: bool, **option
     An import never removes a page."""
     from crewlet.features.pages.folder.import_export import Import
 
-    terminal = _Terminal(data)
+    terminal = Terminal(data)
     with _refusals(terminal, "imported"):
         job = Import(terminal, folder, **options)
     return _finish(terminal, out, job.rows, None if dry_run else job.run)
@@ -156,7 +159,7 @@ def export_folder(data: Path, out: Output, folder: Path, dry_run: bool, **option
     A file that you have changed is kept. An unchanged file whose page is gone is removed."""
     from crewlet.features.pages.folder.import_export import Export
 
-    terminal = _Terminal(data)
+    terminal = Terminal(data)
     with _refusals(terminal, "exported"):
         job = Export(terminal, folder, **options)
     return _finish(terminal, out, job.rows, None if dry_run else job.run)

@@ -17,7 +17,9 @@ from crewlet.cli.terminal import visible
 @click.command(
     "set",
     epilog=examples(
-        "set eng/Runbook --owner dev --review-by 2027-03-01", "set eng/Runbook --follow qa"
+        "set eng/Runbook --owner dev --review-by 2027-03-01",
+        "set eng/Runbook --follow qa",
+        "set eng/Runbook --reviewed --version 4",
     ),
 )
 @page_argument
@@ -25,14 +27,18 @@ from crewlet.cli.terminal import visible
 @click.option("--review-by", metavar="DATE", help="Wake the owner on DATE; '' clears it.")
 @click.option("--follow", metavar="HANDLE", multiple=True, help="Let changes wake this seat.")
 @click.option("--unfollow", metavar="HANDLE", multiple=True, help="Stop that.")
+@click.option("--reviewed", flag_value=True, default=None, help="Accept what seats have changed.")
+@click.option("--version", "if_match", type=int, metavar="N", help="Only if it is at version N.")
 @note_option
 @write_options
 def set_fields(
     call: StateCall, out: Output, follow: tuple[str, ...], unfollow: tuple[str, ...], **args: Any
 ) -> None:
-    """Set a page's owner, review date or followers."""
-    if args["owner"] is None and args["review_by"] is None and not follow and not unfollow:
-        raise Failed("give --owner, --review-by, --follow or --unfollow", USAGE)
+    """Set a page's owner, review date or followers, or mark it as reviewed."""
+    if (args["owner"], args["review_by"]) == (None, None) and not (
+        follow or unfollow or args["reviewed"]
+    ):
+        raise Failed("give --owner, --review-by, --follow, --unfollow or --reviewed", USAGE)
     change = given(args) | {name: None for name in ("owner", "review_by") if args[name] == ""}
     followers = {"add": follow, "remove": unfollow}
     print_written(out, call("page.set", {**change, "followers": followers}))

@@ -125,6 +125,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     source_text: str = ""
     learning: Mapping[str, Learning] = field(default_factory=dict)
     auxiliary_models: Mapping[str, str] = field(default_factory=dict)
+    skill_space: str = ""
 
     def __repr__(self) -> str:
         return f"Company(name={self.name!r}, seats={[seat.handle for seat in self.seats]})"
@@ -209,7 +210,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
 
     def space_of(self, handle: str) -> str:
         """Return the key of the innermost space around a seat, or ''."""
-        return _innermost(self.spaces, self.seat(handle))
+        spaces = {key: one for key, one in self.spaces.items() if key != self.skill_space}
+        return _innermost(spaces, self.seat(handle))
 
     def posts_answers(self, handle: str) -> bool:
         """Whether the seat has `answers: post`."""

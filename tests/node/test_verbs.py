@@ -49,6 +49,10 @@ GOOD: dict[str, dict[str, object]] = {
     "lesson.show": {"handle": "dev", "key": "k"},
     "lesson.add": {"handle": "dev", "text": "a secret thing"},
     **{f"lesson.{name}": {"id": "dev/secret"} for name in ("accept", "reject", "undo", "rm")},
+    "skill.ls": {},
+    **{f"skill.{name}": {"name": "dev"} for name in ("show", "promote")},
+    "skill.put": {"name": "dev", "text": "a secret thing"},
+    "skill.draft": {"name": "dev", "turns": ["a secret thing"]},
     "seat.log": {"handle": "dev"},
     "seat.forget": {"handle": "dev", "key": "a secret thing"},
     "seat.tell": {"handle": "dev", "text": "a secret thing"},
@@ -170,7 +174,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 )
                 wanted = "" if verb == "state.write" else wanted
                 if verb.startswith(
-                    ("seat.", "run.", "tools.", "trace.", "turn.", "webhook.", "lesson.")
+                    ("seat.", "run.", "tools.", "trace.", "turn.", "webhook.", "lesson.", "skill.")
                 ) or verb in ("tell", "invite"):
                     wanted = "dev"
                 assert event.value("target", str, "?") == (wanted if wanted is not None else "n1")

@@ -20,9 +20,9 @@ COMMENT = ["board__comment", {"text": "Fixed in 1.2"}]
 
 
 class Company(Talk):
-    """`seat` holds further keys of dev, and `board` further keys of its tool server."""
+    """`seat` holds further keys of dev, `board` of its tool server, and `top` of the company."""
 
-    def __init__(self, folder, handler, *, board=None, **seat):
+    def __init__(self, folder, handler, *, board=None, top=(), **seat):
         self.folder = folder
         server = [sys.executable, "-S", str(TESTS / "tools/tiny_server.py"), str(folder / "board")]
         tools = {"command": server, "env": {"TOKEN": "${BOARD_TOKEN}"}}
@@ -32,7 +32,7 @@ class Company(Talk):
         boss = {"name": "Boss", "kind": "human", "contact": {"github_login": "boss"}}
         priced = {"openai": "m", "price": {"input": 10, "output": 10}, "context_tokens": 100_000}
         roles = [boss, dev, {"name": "QA"}]
-        text = json.dumps({"name": "Acme", "roles": roles, "models": {"priced": priced}})
+        text = json.dumps(dict(top, name="Acme", roles=roles, models={"priced": priced}))
         super().__init__(MemoryBroker(), parse_company(text, env=ENV))
 
     def _make_node(self, id):

@@ -105,6 +105,7 @@ PARTS = {
     "claude": Part(claude_code, "@anthropic-ai/claude-code@2.1.358"),
     "codex": Part(npm, "@openai/codex@0.177.3"),
     "gemini": Part(npm, "@google/gemini-cli@0.72.0"),
+    "skills-ref": Part(pip, "skills-ref==0.1.1"),
     "oidc-provider": Part(pip, "oidc-provider-mock==0.3.4 authlib<1.7"),
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),

@@ -18,7 +18,7 @@ from crewlet.agents.services import agents_of, budgets_for
 from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.events.phases import Round
 from crewlet.turns.contract.phases import Phase
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 MAX_MODELS: Final = 32
 
@@ -68,6 +68,7 @@ class Meter:
 
     async def begin(self, model: str, parts: Parts, output_tokens: int) -> Payment:
         """Reserve the most that a request may cost. Raises RunStopped."""
+        state_of(self._turn).program_requests += parts.has_tools
         if self._spent_usd >= self._max_usd:
             self._stop(f"the run was stopped at {self._max_usd:g} USD")
         if not self.stopped.done():

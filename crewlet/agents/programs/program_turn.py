@@ -11,6 +11,7 @@ import structlog
 from msgspec import structs
 
 from crewlet.agents.briefing import Briefing, briefing_for
+from crewlet.agents.handover import PROGRAM_HAS_READ
 from crewlet.agents.mcp_server.turn_socket import answered_approvals
 from crewlet.agents.mcp_server.turn_tools import DecidedCall, TurnTools
 from crewlet.agents.programs import prompt
@@ -167,6 +168,8 @@ class ProgramTurn:
         current = known or ProgramSession.new().taken_over_by(session.log)
         note = session.log.note(NOTE)
         self._turn.checkpoint()
+        if not current.told:
+            await session.log.set_note(PROGRAM_HAS_READ, "")
         await current.save(session.log)  # first, so that the rerun after a crash resumes it
         current = structs.replace(current, told=prompt.digests(standing))
         return text, Stage(name="work", session=current, resume=known is not None, note=note)

@@ -25,6 +25,7 @@ class AgentSpec(Struct, frozen=True, kw_only=True):
     rounds: int = 0
     max_tokens: int = 0
     max_cost_usd: float = 0.0
+    subagents: int = 0
 
 
 AGENT: Final = {
@@ -62,6 +63,14 @@ AGENT: Final = {
         maximum=100_000,
         example="2",
         about="Cost of all rounds in US dollars, after which a turn ends.",
+    ),
+    "subagents": Key(
+        shape="integer",
+        default="0",
+        minimum=0,
+        maximum=8,
+        example="4",
+        about="Offers `delegate`, which runs up to this many reading tasks side by side.",
     ),
 }
 

@@ -1,4 +1,4 @@
-"""`project` and `space`, and the keys that say which seats get their tools."""
+"""`project`, `space` and `skill_space`, and the keys that say which seats get their tools."""
 
 from __future__ import annotations
 
@@ -18,6 +18,11 @@ AREA_KEYS: Final = {
     "project": Key(example="ENG", about="Key of a project in the tracker; turns the tracker on."),
     "space": Key(example="eng", about="Key of a space of pages; turns pages on."),
 }
+
+SKILL_SPACE: Final = "skill_space"
+_SKILL_SPACE_KEY: Final = Key(
+    example="skills", about="Key of the space whose pages are skills; turns skills and pages on."
+)
 
 
 def _tools_key(prefix: str) -> Key:
@@ -102,9 +107,32 @@ def read_area_tools(record: SectionValues, directory: Directory, key: str) -> Ma
     return {handle: setting for handle, setting in settings.items() if setting != "all"}
 
 
+def read_spaces(record: SectionValues, directory: Directory) -> Mapping[str, Area]:
+    """The spaces of all levels, and that of skills."""
+    spaces = dict(read_areas(record, directory, "space"))
+    if not (key := read_skill_space(record, directory)):
+        return spaces
+    (pattern, rule), (mark, where) = _FORMS["space"], record.at(SKILL_SPACE)
+    if pattern.fullmatch(key) is None:
+        problem = f"{record.written(SKILL_SPACE)} is not a space key: use {rule}"
+        directory.report.add(mark, where, problem)
+    elif key in spaces:
+        problem = f"the space {key} is already defined on line {spaces[key].line}"
+        directory.report.add(mark, where, f"{problem}; skills need a space of their own")
+    return {**spaces, key: Area(key=key, line=mark.line)}
+
+
+def read_skill_space(record: SectionValues, directory: Directory) -> str:
+    return record.line(SKILL_SPACE).lower()
+
+
 SECTION: Final = CompanySection(
-    tables={"company": AREA_KEYS, "unit": AREA_KEYS},
-    fields={f"{key}s": Field(partial(read_areas, key=key), labelled(key)) for key in AREA_KEYS},
+    tables={"company": {**AREA_KEYS, SKILL_SPACE: _SKILL_SPACE_KEY}, "unit": AREA_KEYS},
+    fields={
+        "projects": Field(partial(read_areas, key="project"), labelled("project")),
+        "spaces": Field(read_spaces, labelled("space")),
+        SKILL_SPACE: Field(read_skill_space, restricts=bool, after_upgrade=True),
+    },
 )
 
 TOOLS_SECTION: Final = CompanySection(

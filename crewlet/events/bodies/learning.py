@@ -10,6 +10,7 @@ from crewlet.events.event_type import Body, event_type
 from crewlet.events.phases import Spend
 
 Signal: TypeAlias = Literal["correction", "recovery", "failure"]
+Via: TypeAlias = Literal["get_page", "search", "prefetch", "skill_loaded", "skill_injected"]
 Skipped: TypeAlias = Literal["", "off", "cap", "budget", "model", "duplicate"]
 
 
@@ -88,7 +89,7 @@ class PageRead(Struct, frozen=True, kw_only=True):
 class KnowledgeRead(_OfSeat, frozen=True, kw_only=True):
     """One act of a seat that reached at least one page. `query` has at most 200 bytes."""
 
-    via: Literal["get_page", "search", "prefetch", "skill_loaded", "skill_injected"]
+    via: Via
     pages: tuple[PageRead, ...]
     backend: str = "pages"
     phase: str = ""

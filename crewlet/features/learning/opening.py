@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec import Struct
 
 from crewlet.events.bodies import PrefetchSummary
 from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
-from crewlet.turns.contract.turn import Turn
+from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS
+from crewlet.turns.contract.turn import Turn, TurnEvent
 
 
 class Part(Struct, frozen=True, kw_only=True):
@@ -20,6 +21,12 @@ class Part(Struct, frozen=True, kw_only=True):
     skills: tuple[str, ...] = ()
     pages: tuple[str, ...] = ()
     unreviewed: tuple[str, ...] = ()
+
+
+def query_for(events: Sequence[TurnEvent]) -> str:
+    """The text by which a part looks for what matches a turn: the latest event comes first."""
+    texts = (text[:MAX_QUERY_CHARS] for one in events[::-1] for text in (one.subject, one.body))
+    return "\n".join(filter(None, dict.fromkeys(texts)))[:MAX_QUERY_CHARS].replace('"', " ")
 
 
 class Opening:

@@ -195,7 +195,7 @@ def _may_teach(company: Company, handle: str, caller: Caller) -> bool:
     return is_free or (caller.is_person and caller.user in company.approvers_of(handle))
 
 
-def _teacher(host: Host, handle: str, caller: Caller) -> str:
+def teacher(host: Host, handle: str, caller: Caller) -> str:
     """Return the caller's name. A person decides only for the seats whose approver they are."""
     company = host.company()
     agent_of(company, handle)
@@ -218,7 +218,7 @@ def _its_seat(args: Reject | Undo) -> str:
 @VERBS.add("lesson.add", AddLesson, target=the_handle, about="Teach a seat a lesson", **_ACT)
 async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
     host, handle = subject.host, args.handle
-    by, text = _teacher(host, handle, caller), checked("text", args.text, MAX_TEXT)
+    by, text = teacher(host, handle, caller), checked("text", args.text, MAX_TEXT)
     if handle not in host.company().remembering:
         raise Refused("not_so", f"{handle} reads no lessons; give its role `memory: true`")
     new = Version(state="active", text=text, source="person", at=host.clock.now(), by=by)
@@ -230,7 +230,7 @@ async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
 @VERBS.add("lesson.accept", Accept, target=_its_seat, about="Accept a proposed lesson", **_ACT)
 async def accept(subject: Subject, args: Accept, caller: Caller) -> Rows:
     (host, lessons), row = subject, await _find(subject, args.id)
-    by, proposal = _teacher(host, row.handle, caller), row.open_proposal(args.version)
+    by, proposal = teacher(host, row.handle, caller), row.open_proposal(args.version)
     if not proposal.draft:
         text = checked("text", args.text, MAX_TEXT, required=False)
     elif lessons.accept_draft is None or len(text := args.text or proposal.text) > MAX_DRAFT:
@@ -251,7 +251,7 @@ async def accept(subject: Subject, args: Accept, caller: Caller) -> Rows:
 @VERBS.add("lesson.reject", Reject, target=_its_seat, about="Reject a proposed lesson", **_ACT)
 async def reject(subject: Subject, args: Reject, caller: Caller) -> Rows:
     row, now = await _find(subject, args.id), subject.host.clock.now()
-    by = _teacher(subject.host, row.handle, caller)
+    by = teacher(subject.host, row.handle, caller)
     yield await _changed(
         subject, row.handle, row.key, lambda row: row.rejected(by, now, args.version), by
     )
@@ -260,7 +260,7 @@ async def reject(subject: Subject, args: Reject, caller: Caller) -> Rows:
 @VERBS.add("lesson.rm", Reject, target=_its_seat, about="Remove a lesson", **_ACT)
 async def remove(subject: Subject, args: Reject, caller: Caller) -> Rows:
     row = await _find(subject, args.id)
-    yield await _remove(subject, row.handle, row.key, _teacher(subject.host, row.handle, caller))
+    yield await _remove(subject, row.handle, row.key, teacher(subject.host, row.handle, caller))
 
 
 async def _remove(subject: Subject, handle: str, key: str, by: str) -> Done:
@@ -294,7 +294,7 @@ async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
         remedy = "see `crewlet lesson ls --state all`; `lesson reject` ends a proposal"
         raise Refused("not_so", f"there is nothing to undo; {remedy}")
     for row in rows:
-        _teacher(host, row.handle, caller)
+        teacher(host, row.handle, caller)
     for row in rows:
         yield await _changed(subject, row.handle, row.key, undone, by)
 
@@ -346,7 +346,7 @@ async def notes(subject: Subject, args: OfSeat, caller: Caller) -> Rows:
 @VERBS.add("seat.forget", ForgetNote, target=the_handle, people_only=True)
 async def forget(subject: Subject, args: ForgetNote, caller: Caller) -> Rows:
     host, handle, key = subject.host, args.handle, args.key[:SHOWN]
-    by = _teacher(host, handle, caller)
+    by = teacher(host, handle, caller)
     if not (await _remove(subject, handle, one_line(args.key), by)).changed:
         remedy = f"`crewlet seat memory {handle}` lists its notes"
         raise Refused("unknown_note", f"{handle} has no note {key!r}; {remedy}")

@@ -58,6 +58,8 @@ def _page(tables: Tables, record: PageRecord, stored: Stored) -> Applied:
             *(record.note, by.name, by.role, by.turn, stored.at_us, str(stored.position)),
         ),
     )
+    if changes == [rows.REVIEWED]:
+        return Applied(receipt(new))
     to = wakes.recipients(record, rows.followers(tables, new.id), by.seat)
     wake = wakes.changed(old, new, changes[0], record.note, passage, to)
     return Applied(receipt(new), (wake,))
@@ -74,6 +76,7 @@ def _changes(old: Page, new: Page, record: PageRecord) -> list[str]:
         "renamed": new.title != old.title,
         "moved": (new.space, new.parent) != (old.space, old.parent),
         "review_changed": (new.owner, new.review_by) != (old.owner, old.review_by),
+        rows.REVIEWED: record.reviewed,
     }
     return [name for name, is_so in happened.items() if is_so]
 

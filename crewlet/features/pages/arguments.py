@@ -57,7 +57,7 @@ class ChangePage(Arguments, frozen=True, kw_only=True):
     """An absent field stays as it is, and null clears it.
 
     With `if_match` the page must be at that version; `body` requires it. `revert_to` brings back
-    the text of an earlier version."""
+    the text of an earlier version. With `reviewed`, a person accepts what seats have changed."""
 
     page: Reference
     if_match: Version | None = None
@@ -72,11 +72,16 @@ class ChangePage(Arguments, frozen=True, kw_only=True):
     review_by: date | UnsetType | None = UNSET
     trashed: bool | None = None
     followers: Followers | UnsetType | None = UNSET
+    reviewed: bool = False
     note: Note = ""
 
 
 class OfPage(Arguments, frozen=True, kw_only=True):
     page: Reference
+
+
+class OfSpace(Arguments, frozen=True, kw_only=True):
+    space: Name
 
 
 class MarkDue(Arguments, frozen=True, kw_only=True):
@@ -109,6 +114,7 @@ class ListPages(Arguments, frozen=True, kw_only=True):
     owner: Name = ""
     due: date | None = None
     trashed: bool = False
+    unreviewed: bool = False
     recent: bool = False
     after: str = ""
     limit: Limit = 100

@@ -17,7 +17,7 @@ from crewlet.features.pages.arguments import (
     SetSpace,
 )
 from crewlet.features.pages.records import PageRecord, PurgeRecord, SpaceRecord, Text, Title
-from crewlet.features.pages.results import receipt
+from crewlet.features.pages.results import PagePreview, receipt
 from crewlet.features.pages.rows import Page
 from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
 
@@ -84,6 +84,7 @@ def _change(tables: Tables, args: ChangePage, deciding: Deciding) -> Draft | Unc
         owner=None if owner == page.owner else owner,
         review_by=None if review_by == page.review_by else review_by,
         trashed=None if args.trashed == bool(page.trashed) else args.trashed,
+        reviewed=args.reviewed and rows.is_unreviewed(tables, page.id),
     )
     if args.followers is not UNSET:
         record = _with_followers(tables, record, args.followers or Followers(set=()))
@@ -117,7 +118,28 @@ def _title(text: str) -> Title:
     return Title(title, names.canonical(title))
 
 
+def preview(tables: Tables, args: ChangePage) -> PagePreview:
+    page = rows.require_current(tables, args.page)
+    space = page.space if args.space is None else names.space_key(args.space)
+    _, after = _texts(tables, page, args) or ("", rows.body(tables, page.id, page.text_version))
+    return PagePreview(
+        id=page.id,
+        old_space=page.space,
+        space=space,
+        title=page.title if args.title is None else _title(args.title).text,
+        is_top=not _new_parent(tables, page, space, args),
+        trashed=bool(page.trashed) if args.trashed is None else args.trashed,
+        body=after,
+    )
+
+
 def _new_text(tables: Tables, page: Page, args: ChangePage) -> Text | None:
+    before, after = _texts(tables, page, args) or ("", "")
+    return None if after == before else _text(tables, before, after)
+
+
+def _texts(tables: Tables, page: Page, args: ChangePage) -> tuple[str, str] | None:
+    """The text before and after the change; None if the change names no text."""
     ways = [args.body is not UNSET, args.revert_to is not None, bool(args.edits or args.append)]
     if not any(ways):
         return None
@@ -130,7 +152,7 @@ def _new_text(tables: Tables, page: Page, args: ChangePage) -> Text | None:
         after = rows.body(tables, page.id, rows.text_version(tables, page, args.revert_to))
     else:
         after = edits.appended(edits.replaced(before, args.edits, page.version), args.append)
-    return None if after == before else _text(tables, before, after)
+    return before, after
 
 
 def _text(tables: Tables, before: str, after: str) -> Text:

@@ -51,6 +51,7 @@ def detail(tables: Tables, args: GetPage) -> PageDetail:
         shortened=[name for name, count in counts.items() if count > MAX_NEIGHBOURS],
         offset=args.offset,
         next_offset=end if end < len(body) else None,
+        unreviewed=rows.is_unreviewed(tables, page.id),
         body=body[args.offset : end],
     )
 

@@ -32,6 +32,8 @@ PAGES: Final = Domain(
         questions.DUE,
         questions.SPACES,
         questions.SPACE_KEYS,
+        questions.STATE,
+        questions.PREVIEW,
         questions.REVISIONS,
         questions.DIFF,
         questions.SEARCH,

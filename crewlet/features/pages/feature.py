@@ -8,6 +8,7 @@ from typing import Final
 from crewlet.features.domains.parts import DomainParts
 from crewlet.features.domains.register import StateLog, log_spec
 from crewlet.features.feature import Host, Parts, with_log
+from crewlet.features.pages.hooks import PageHooks
 from crewlet.features.pages.reviews import watch_reviews
 from crewlet.features.wakes.singleton import WakeSingleton
 
@@ -32,4 +33,4 @@ LOG: Final = StateLog(
 @with_log(LOG)
 async def setup(host: Host) -> Parts:
     host.use(WakeSingleton).tasks.append(partial(watch_reviews, host.state_logs, host.company))
-    return Parts()
+    return Parts(provides=(PageHooks(host),))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from msgspec.structs import replace
@@ -18,7 +19,8 @@ from crewlet.features.pages.arguments import (
     SearchPages,
     SetSpace,
 )
-from crewlet.features.pages.results import KnownNames, PageHits, PageList
+from crewlet.features.pages.hooks import Guard, PageHooks, is_person
+from crewlet.features.pages.results import KnownNames, PageHits, PageList, PagePreview
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
@@ -35,6 +37,9 @@ async def declare(access: Access) -> None:
 async def create(access: Access, args: CreatePage) -> Written:
     args = _with_handles(access, args)
     space = await _writable_space(access, args.space or _default_space(access))
+    new = PagePreview(space=space, title=args.title.strip(), is_top=not args.parent, body=args.body)
+    for guard in _guards(access):
+        await guard.check(access, new)
     return await access.write(commands.CREATE, replace(args, space=space))
 
 
@@ -42,7 +47,32 @@ async def change(access: Access, args: ChangePage) -> Written:
     args = _with_handles(access, args)
     if args.space is not None:
         await _writable_space(access, args.space)
+    if args.reviewed:
+        await _check_reviewer(access)
+    for guard in _guards(access):
+        if (changed := await _preview(access, args)) is not None:
+            await guard.check(access, changed)
     return await access.write(commands.CHANGE, args)
+
+
+def _guards(access: Access) -> list[Guard]:
+    """An `Access` that a program has made itself provides no hooks."""
+    hooks = (one for one in access.provided if isinstance(one, PageHooks))
+    return [guard for one in hooks for guard in one.guards if guard.applies(access.company)]
+
+
+async def _preview(access: Access, args: ChangePage) -> PagePreview | None:
+    """None if the change is rejected. The write says why, or is the repeat of an earlier one."""
+    with suppress(Rejected):
+        return (await access.service.read(questions.PREVIEW, args, surface="operator")).value
+    return None
+
+
+async def _check_reviewer(access: Access) -> None:
+    if not is_person(access.by):
+        raise Rejected("forbidden", "only a person with a seat, or an admin, can review a page")
+    if not await access.use(PageHooks).is_upgraded():
+        raise Rejected("not_now", "pages can be reviewed once every node runs this version")
 
 
 async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:
@@ -107,9 +137,10 @@ def _unknown_space(access: Access, text: str) -> Rejected:
 
 def _default_space(access: Access) -> str:
     """Return the caller's innermost space, else the company's own or its only one, else ''."""
-    spaces = access.company.spaces
+    company = access.company
+    spaces = {key: area for key, area in company.spaces.items() if key != company.skill_space}
     outermost = [key for key, area in spaces.items() if not area.unit_path or len(spaces) == 1]
-    return access.company.space_of(access.by.seat) or next(iter(outermost), "")
+    return company.space_of(access.by.seat) or next(iter(outermost), "")
 
 
 def _with_handles(access: Access, args: Write) -> Write:

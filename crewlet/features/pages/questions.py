@@ -9,14 +9,16 @@ from typing import Final
 
 from msgspec import json
 
-from crewlet.features.pages import detail, names, rows
+from crewlet.features.pages import commands, detail, names, rows
 from crewlet.features.pages.arguments import (
     Arguments,
+    ChangePage,
     DiffPage,
     DuePages,
     GetPage,
     ListPages,
     ListRevisions,
+    OfSpace,
     SearchPages,
 )
 from crewlet.features.pages.diff import unified
@@ -26,6 +28,7 @@ from crewlet.features.pages.results import (
     PageHit,
     PageHits,
     PageList,
+    PagePreview,
     PageRevision,
     PageRevisions,
     PageSpace,
@@ -41,11 +44,13 @@ from crewlet.storage.statelog.search.snippet import snippet, snippet_at
 _RECENT_CURSOR: Final = re.compile(r"[0-9]{1,18}")
 
 
-def _of_page(tables: Tables, args: GetPage | ListRevisions | DiffPage) -> tuple[str, ...]:
+def _of_page(
+    tables: Tables, args: GetPage | ListRevisions | DiffPage | ChangePage
+) -> tuple[str, ...]:
     return rows.scope_of(tables, args.page)
 
 
-def _of_space(tables: Tables, args: ListPages | SearchPages) -> tuple[str, ...]:
+def _of_space(tables: Tables, args: ListPages | SearchPages | OfSpace) -> tuple[str, ...]:
     return (space,) if (space := names.space_key(args.space)) else ()
 
 
@@ -81,6 +86,8 @@ def _list(tables: Tables, args: ListPages) -> PageList:
         where["owner = ?"] = (args.owner,)
     if args.due is not None:
         where["review_by != '' AND review_by <= ?"] = (args.due.isoformat(),)
+    if args.unreviewed:
+        where[rows.UNREVIEWED] = ()
     if args.after:
         where.update(_after(args))
     order = "stamp DESC" if args.recent else "space, canonical, id"
@@ -135,6 +142,11 @@ def _spaces(tables: Tables, args: Arguments) -> PageSpaces:
 
 def _space_keys(tables: Tables, args: Arguments) -> list[str]:
     return rows.spaces(tables)
+
+
+def _state(tables: Tables, args: OfSpace) -> str:
+    query = "SELECT count(*), max(stamp) FROM page INDEXED BY page_by_title WHERE space = ?"
+    return str(tables.one(query, (args.space,)))
 
 
 def _revisions(tables: Tables, args: ListRevisions) -> PageRevisions:
@@ -193,6 +205,7 @@ def _search(tables: Tables, args: SearchPages, search: Search) -> PageHits:
                 matched=match.matched,
                 similarity=match.similarity,
                 close=match.close,
+                unreviewed=rows.is_unreviewed(tables, page.id),
             )
         )
     return PageHits(hits, found.matched, found.indexing, found.ranking, found.unembedded)
@@ -211,6 +224,11 @@ DUE: Final = Question(_DOMAIN, "due", DuePages, PageList, _of_all, _due)
 SPACES: Final = Question(_DOMAIN, "spaces", Arguments, PageSpaces, _of_all, _spaces)
 SPACE_KEYS: Final = Question(
     _DOMAIN, "space_keys", Arguments, list[str], _of_spaces, _space_keys, light=True
+)
+STATE: Final = Question(_DOMAIN, "state", OfSpace, str, _of_space, _state)
+"""A text that changes whenever a page of the space does."""
+PREVIEW: Final = Question(
+    _DOMAIN, "preview", ChangePage, PagePreview, _of_page, commands.preview, point=True
 )
 REVISIONS: Final = Question(
     _DOMAIN, "revisions", ListRevisions, PageRevisions, _of_page, _revisions, point=True

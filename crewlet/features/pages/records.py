@@ -50,7 +50,8 @@ class PageRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Changes the page from `version`, or creates it if that is 0.
 
     None leaves a field as it is, and an empty string clears it. `review_due` records that the
-    owner is woken for the current `review_by`."""
+    owner is woken for the current `review_by`. `reviewed` records that a person has read this
+    version; nodes of release 0.2 would ignore it, so it is written only once they are gone."""
 
     id: str
     version: int
@@ -64,6 +65,7 @@ class PageRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     follow: tuple[str, ...] = ()
     unfollow: tuple[str, ...] = ()
     review_due: bool = False
+    reviewed: bool = False
     note: str = ""
 
 

@@ -79,7 +79,8 @@ class Paragraph(Struct, frozen=True, kw_only=True):
 class PageDetail(PageSummary, frozen=True, kw_only=True):
     """A page at `version`. `body` starts at `offset`, and goes on at `next_offset` if that is set.
 
-    `shortened` names the lists that have more entries than they show."""
+    `shortened` names the lists that have more entries than they show. `unreviewed`: a seat has
+    changed the page since a person last reviewed it."""
 
     latest_version: int
     followers: list[str]
@@ -91,6 +92,19 @@ class PageDetail(PageSummary, frozen=True, kw_only=True):
     shortened: list[str]
     offset: int
     next_offset: int | None
+    unreviewed: bool = False
+    body: str
+
+
+class PagePreview(Struct, frozen=True, kw_only=True):
+    """A page as a write would leave it. A new page has no `id` and no `old_space`."""
+
+    id: str = ""
+    old_space: str = ""
+    space: str
+    title: str
+    is_top: bool
+    trashed: bool = False
     body: str
 
 
@@ -137,6 +151,7 @@ class PageHit(Struct, frozen=True, kw_only=True):
     matched: Matched = "all"
     similarity: float | None = None
     close: bool = False
+    unreviewed: bool = False
 
 
 class PageHits(Struct, frozen=True):

@@ -10,9 +10,17 @@ from msgspec import Struct
 
 from crewlet.features.pages import names, versions
 from crewlet.storage.statelog.domain import Rejected, Tables
+from crewlet.storage.statelog.envelope import SEAT
 
 SHOWN: Final = 260
 """Maximum length of user input that an error repeats, in characters."""
+
+REVIEWED: Final = "reviewed"
+
+UNREVIEWED: Final = f"""coalesce((SELECT role = '{SEAT}' FROM revision WHERE revision.page = page.id
+  AND (role = '{SEAT}' AND changes != 'review_changed' OR changes LIKE '%{REVIEWED}')
+  ORDER BY revision.version DESC LIMIT 1), 0)"""
+"""SQL: whether a seat has changed the row `page` since a person last marked it as reviewed."""
 
 
 class Page(Struct, frozen=True):
@@ -91,6 +99,10 @@ def text_version(tables: Tables, page: Page, version: int) -> int:
             "not_found", f"{page.address} has no version {version}; its latest is {page.version}"
         )
     return int(row[0])
+
+
+def is_unreviewed(tables: Tables, id: str) -> bool:
+    return tables.one(f"SELECT 1 FROM page WHERE id = ? AND {UNREVIEWED}", (id,)) is not None
 
 
 def followers(tables: Tables, id: str) -> list[str]:

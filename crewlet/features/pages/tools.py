@@ -28,6 +28,7 @@ from crewlet.features.pages.arguments import (
     Version,
 )
 from crewlet.features.pages.edits import Edit
+from crewlet.features.pages.hooks import PageHooks
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 
@@ -99,11 +100,17 @@ async def _get(access: Access, args: PageGet) -> Answer[Any]:
     piece = GetPage(
         page=page, version=version, offset=args.offset, max_bytes=PIECE_BYTES, authors=args.authors
     )
-    return await access.read(questions.GET, piece)
+    answer = await access.read(questions.GET, piece)
+    found = answer.value
+    access.use(PageHooks).read(access.turn, "get_page", {found.id: f"{found.space}/{found.title}"})
+    return answer
 
 
 async def _search(access: Access, args: PageQuery) -> Answer[Any]:
-    return await operations.search(access, SearchPages(**asdict(args)))
+    answer = await operations.search(access, SearchPages(**asdict(args)))
+    hits = {hit.id: hit.page for hit in answer.value.hits}
+    access.use(PageHooks).read(access.turn, "search", hits, args.query)
+    return answer
 
 
 async def _list(access: Access, args: PageList) -> Answer[Any]:

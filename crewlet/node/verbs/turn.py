@@ -2,30 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from datetime import datetime, timedelta
 from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
-from crewlet.agents.log_store import Numbered
+from crewlet.agents.logged_turn import Position, steps_at
 from crewlet.agents.session import AgentSession
-from crewlet.agents.transcripts.listing import logs_page, turns_back
-from crewlet.agents.turn_steps import Step, page_of, steps_of
+from crewlet.agents.turn_steps import Step, page_of
 from crewlet.features.operation import ACT, SEAT_ACT, SHOWN, Done, Rows, Verbs
 from crewlet.features.peers import ask_peer
 from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import agent_seat
 from crewlet.storage.history.arguments import ById, Text
 from crewlet.turns.context import NodeTurnContext
-
-SKEW: Final = timedelta(seconds=5)
-"""The attempts of a turn may have run on nodes whose clocks differ."""
-
-OTHER_LOGS: Final = 20
-"""A colleague's answer continues the asking turn's log, so the latest logs are searched."""
 
 
 class OfTurn(Struct, frozen=True, forbid_unknown_fields=True):
@@ -49,18 +40,6 @@ class Transcript(Struct, frozen=True, kw_only=True):
     steps: list[Step]
     after: int
     more: bool
-
-
-class Position(Struct, frozen=True, kw_only=True):
-    """Where a turn's rows are. `last` is the last row of a running turn, and 0 before its first."""
-
-    seat: str
-    conversation: str
-    started_at: datetime
-    ended_at: datetime | None = None
-    running: bool = True
-    last: int = 0
-    events: tuple[str, ...] = ()
 
 
 VERBS: Final = Verbs[NodeParts]()
@@ -98,10 +77,7 @@ async def transcript(node: NodeParts, args: ReadTranscript, caller: Caller) -> R
     turn = await _running(node, args.seat, args.id, caller) or await _recorded(node, args, caller)
     steps: list[Step] = []
     if not turn.running or turn.last > args.after:
-        async for conversation in _logs(node, turn):
-            rows = await _rows_since(node, turn, conversation)
-            if steps := steps_of(rows, args.id, turn.events):
-                break
+        steps = await steps_at(node.agents.logs, turn, args.id)
     page, more = page_of(steps, args.after)
     after = page[-1].position if page else args.after
     yield Transcript(seat=turn.seat, running=turn.running, steps=page, after=after, more=more)
@@ -143,24 +119,3 @@ async def _recorded(node: NodeParts, args: ReadTranscript, caller: Caller) -> Po
         running=False,
         events=tuple(one.row.id for one in answer.input),
     )
-
-
-async def _logs(node: NodeParts, turn: Position) -> AsyncIterator[str]:
-    """The logs that may have the turn, the likeliest first."""
-    yield turn.conversation
-    recent, _ = await logs_page(node.agents.logs, turn.seat, OTHER_LOGS)
-    for log in recent:
-        if log.last_turn >= turn.started_at - SKEW and log.conversation != turn.conversation:
-            yield log.conversation
-
-
-async def _rows_since(node: NodeParts, turn: Position, conversation: str) -> Numbered:
-    """The rows from the last start before the turn's on: the turn may have continued that one."""
-    parts: list[Numbered] = []
-    async for span in turns_back(node.agents.logs, turn.seat, conversation):
-        started_at = span.starts[-1][1]
-        if turn.ended_at is None or started_at <= turn.ended_at + SKEW:
-            parts.append(span.decoded())
-        if started_at < turn.started_at - SKEW:
-            break
-    return [row for part in reversed(parts) for row in part]

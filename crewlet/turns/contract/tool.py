@@ -58,6 +58,8 @@ class ToolResult(Struct, frozen=True):
     `text` has a line such as `[image 1: image/png, 48 KB]` in the place of each of `images`.
     `replayed`: an earlier attempt of the turn made this writing call, and this is its result.
     `notice`: what crewlet adds for the caller, such as that the tool's server was restarted.
+    `whole`: the text has a limit of its own, so a model gets it uncut.
+    `withheld`: the call was not made, because the model must read this text first.
     """
 
     text: str
@@ -66,6 +68,8 @@ class ToolResult(Struct, frozen=True):
     images: tuple[Image, ...] = ()
     replayed: bool = False
     notice: str = ""
+    whole: bool = False
+    withheld: bool = False
 
 
 class ToolsUnavailable(SeatBlocked):

@@ -97,6 +97,14 @@ def parse(text: str, ignore: Collection[str] = ()) -> PageFile:
     return PageFile(fields, lines, kept + text[block.end() :], tuple(warnings))
 
 
+def front_matter(text: str) -> tuple[str, list[tuple[yaml.Node, yaml.Node]], str]:
+    """Return the YAML, its keys with their values, and the text after it. Raises BadFile."""
+    if (block := _BLOCK.match(text)) is None:
+        problem = "has no closing line ---" if _OPENING.match(text) else "is missing"
+        raise BadFile(1, f"the front matter, between two lines ---, {problem}")
+    return block[2], _entries(block[2], block[1].count("\n") + 1), text[block.end() :]
+
+
 def aliases(body: str) -> list[str]:
     """Return the other names that Obsidian's key `aliases` gives a file."""
     block = _BLOCK.match(body)

@@ -35,6 +35,7 @@ function Side({ page }) {
     ["By", html`<${Author} by=${page.by} turn=${page.turn} />`],
     page.owner && ["Owner", seat(page.owner)],
     ["Review by", page.review_by],
+    page.unreviewed && ["Unreviewed", "An agent has changed it"],
     page.followers.length > 0 && ["Followers", commas(page.followers.map(seat))],
   ];
   const children = page.children.map((child) => ({ ...child, page: titleOf(child.page) }));

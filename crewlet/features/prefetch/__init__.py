@@ -1,0 +1,1 @@
+"""Shows a turn the reviewed pages that match its events."""

@@ -1,0 +1,1 @@
+"""Skills: procedures in the SKILL.md format, kept as pages."""

@@ -1,0 +1,114 @@
+"""A turn's skills: the catalogue at its start, and what `skill_load` returns."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from crewlet.agents.log_state import shortened
+from crewlet.company.problems import nearest
+from crewlet.events.bodies import SkillUsed
+from crewlet.features.feature import Host
+from crewlet.features.learning.events import publish
+from crewlet.features.learning.in_turn import lines_of
+from crewlet.features.learning.lessons import Lessons
+from crewlet.features.learning.opening import Part, query_for
+from crewlet.features.pages.hooks import PageHooks
+from crewlet.features.skills import ageing
+from crewlet.features.skills.folder import SKILL_MD
+from crewlet.features.skills.library import Library, Skill
+from crewlet.features.skills.skill_file import MAX_CHARS
+from crewlet.features.skills.tool_rules import Rule, ToolRules, matches
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.storage.statelog.search.one_off import ranked
+from crewlet.turns.contract.tool import ToolResult
+from crewlet.turns.contract.turn import Turn
+
+MAX_LISTED: Final = 30
+DESCRIPTION_CHARS: Final = 200
+FILES_CHARS: Final = 4000
+
+HEADING: Final = "Your skills. If one fits your task, read it with `skill_load` before you act:"
+
+
+class TurnSkills:
+    """Its methods raise StoreUnavailable."""
+
+    def __init__(self, host: Host, library: Library, rules: ToolRules) -> None:
+        self._host = host
+        self._library = library
+        self._rules = rules
+
+    async def catalogue(self, turn: Turn) -> Part:
+        if not (skills := await self._library.of_turn(turn)):
+            return Part()
+        uses = await ageing.update(self._host, turn, skills)
+        ages = {
+            one.name: uses[one.id].age if one.id in uses else "active" for one in skills.values()
+        }
+        files = [one.file for one in skills.values() if one.file and ages[one.name] != "archived"]
+        best = ranked((f"{one.name} {one.description}" for one in files), query_for(turn.events))
+        order = [files[number] for number in dict.fromkeys([*best, *range(len(files))])]
+        listed = sorted(order, key=lambda one: ages[one.name] == "stale")[:MAX_LISTED]
+        lines = [f"- {one.name}: {one.description[:DESCRIPTION_CHARS]}" for one in listed]
+        text = "\n".join([HEADING, *lines]) if lines else ""
+        return Part(text=text, skills=tuple(one.name for one in listed))
+
+    async def rules_for(self, turn: Turn, tool: str) -> list[Rule]:
+        return [
+            Rule(text=await self._text_of(turn, one), skill=one.name, page=(one.id, one.address))
+            for one in (await self._library.of_turn(turn)).values()
+            if one.file and matches(tool, one.file.tools)
+        ]
+
+    async def _text_of(self, turn: Turn, skill: Skill) -> str:
+        """The skill's instructions, and the seat's lessons for it."""
+        rows = await self._host.use(Lessons).of_turn(turn)
+        lessons = list(
+            lines_of([row for row in rows if row.active and row.active.skill == skill.name])
+        )
+        file = skill.file
+        parts = [f"# The skill {skill.name}", file and (file.body.strip() or file.description)]
+        if skill.references:
+            files = shortened(", ".join(sorted(skill.references)), FILES_CHARS)
+            parts.append(f"Its other files, which `skill_load` reads with `file`: {files}")
+        parts += ["\n".join(["Your lessons for this skill:", *lessons])] if lessons else []
+        return "\n\n".join(filter(None, parts))
+
+    async def load(self, turn: Turn, arguments: Mapping[str, Any]) -> ToolResult:
+        skills, name = await self._library.of_turn(turn), str(arguments.get("name") or "")[:80]
+        if (skill := skills.get(name)) is None:
+            return ToolResult(
+                f"You have no skill {name!r}{nearest(name, list(skills))}", failed=True
+            )
+        if (file := str(arguments.get("file") or SKILL_MD).removeprefix("./")) != SKILL_MD:
+            return await self._reference(turn, skill, file)
+        if turn.turn_id:  # `crewlet tools call` is no use by the seat
+            await ageing.update(self._host, turn, skills, loaded=name)
+            used = SkillUsed(
+                agent_role=turn.seat.handle,
+                turn_id=turn.turn_id,
+                skill=name,
+                source_page_id=skill.id,
+                source_container=skill.space,
+            )
+            publish(self._host, used, turn)
+        self._host.use(PageHooks).read(turn, "skill_loaded", {skill.id: skill.address})
+        text = await self._text_of(turn, skill)
+        if skill.file and skill.file.tools:
+            await self._rules.loaded(turn, text)
+        return ToolResult(text, whole=True)
+
+    async def _reference(self, turn: Turn, skill: Skill, file: str) -> ToolResult:
+        if (id := skill.references.get(file)) is None:
+            hint = nearest(file[:200], list(skill.references)) or "; it has only Markdown files"
+            return ToolResult(f"{skill.name} has no file {file[:200]!r}{hint}", failed=True)
+        try:
+            page = await self._library.page(id)
+        except (LogRefusal, Rejected) as error:
+            return ToolResult(f"{file} cannot be read: {error}", failed=True)
+        if page.unreviewed or page.trashed:
+            return ToolResult(f"{file} waits for a person's review, or was removed.", failed=True)
+        self._host.use(PageHooks).read(turn, "skill_loaded", {id: f"{page.space}/{page.title}"})
+        return ToolResult(page.body, whole=len(page.body) <= MAX_CHARS)

@@ -1,0 +1,21 @@
+"""The parts of skills that need the pages."""
+
+from __future__ import annotations
+
+from crewlet.features.feature import Host
+from crewlet.features.skills.drafts import Drafts
+from crewlet.features.skills.editor import Editor
+from crewlet.features.skills.in_turn import TurnSkills
+from crewlet.features.skills.library import Library
+from crewlet.features.skills.listing import Listing
+from crewlet.features.skills.tool_rules import ToolRules
+
+
+class Service:
+    def __init__(self, host: Host, rules: ToolRules) -> None:
+        library = Library(host)
+        self.host = host
+        self.listing = Listing(host, library)
+        self.editor = Editor(host, library)
+        self.drafts = Drafts(host, library, self.editor)
+        self.in_turn = TurnSkills(host, library, rules)

@@ -1,0 +1,1 @@
+"""Sub-agents: tasks that a model hands to fresh contexts."""
