@@ -75,9 +75,9 @@ def test_below_a_path_and_with_the_proxys_own_bearer_token(rig, tmp_path):
         urls = []
         tab.page.on("request", lambda request: urls.append(request.url))
         main = tab.go("/overview")
-        running.call("send", handle="dev", text="Hello", conversation="a/b#1")
+        running.call("send", handle="dev", text="Hello", conversation="a@b")
         shows(main.locator(".live-list"), "turn ended")
-        shows(tab.go(f"/conversations/{quote('chat:a/b#1', safe='')}"), "Hello")
+        shows(tab.go(f"/conversations/{quote('chat:a@b', safe='')}"), "Hello")
         link(tab.go("/pages?space=eng"), "New page").click()
         main.get_by_label("Title").fill("Long")
         main.get_by_label("Text", exact=True).fill("A line of text.\n" * 5000)

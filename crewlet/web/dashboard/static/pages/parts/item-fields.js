@@ -68,7 +68,8 @@ function TitleInput({ item, onDone }) {
 
 export function Title({ item }) {
   const [editing, setEditing] = useState(false);
-  const key = html`<span class="key">${item.key}<span class="unseen">:</span></span> `;
+  const key = html`<span class="key" aria-hidden="true">${item.key}</span>
+    <span class="unseen">${item.key}: </span>`;
   if (!useOperator()) return html`${key}<bdi>${item.title}</bdi>`;
   if (editing) return html`${key}<${TitleInput} item=${item} onDone=${() => setEditing(false)} />`;
   return html`${key}<button type="button" class="in-place" title="Change the title"
