@@ -77,6 +77,21 @@ class NodeRefused(CrewletError):
     blame = "node"
 
 
+class TaskFailed(CrewletError):
+    """The task of `Node.request` has ended without an answer.
+
+    `outcome` is `dead_letter`, `abandon` or `stopped`.
+    """
+
+    code = "task_failed"
+    blame = "peer"
+
+    def __init__(self, message: str, *, outcome: str = "", event_id: str = "") -> None:
+        super().__init__(message)
+        self.outcome = outcome
+        self.event_id = event_id
+
+
 class TurnStopped(CrewletError):
     """An operator asked the turn to stop. A handler lets it propagate to end the turn."""
 

@@ -45,6 +45,7 @@ from crewlet.node.fleet import Disk, disk_of
 from crewlet.node.http_ports import DashboardPort, WebhookPort
 from crewlet.node.joint_stop import wait_for_stopping_peers
 from crewlet.node.parts import NodeOptions, NodeParts
+from crewlet.node.request import answer_to
 from crewlet.node.seat_factory import Reflect
 from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.node.send import send_task
@@ -99,6 +100,7 @@ class Node(FeatureAttributes):
         self.turns = TurnRegistry(self.settings.node.max_concurrent)
         self.overdue_calls = OverdueCalls()
         self.stopping = asyncio.Event()
+        self._stopped = asyncio.Event()
         self.protocol: int = PROTOCOL
         self.lost = False
         self.failed = False
@@ -298,6 +300,7 @@ class Node(FeatureAttributes):
             if self._drained is None and hasattr(self, "runtime"):
                 await self.drain()
         finally:
+            self._stopped.set()
             await self._closers.aclose()
 
     async def __aenter__(self) -> Self:
@@ -352,15 +355,42 @@ class Node(FeatureAttributes):
         return disk_of(self._data)
 
     async def send(
-        self, handle: str, text: str, *, sender: str = "", within_s: float = UNKNOWN_AFTER_S
+        self,
+        handle: str,
+        text: str,
+        *,
+        sender: str = "",
+        conversation: str = "",
+        within_s: float = UNKNOWN_AFTER_S,
     ) -> Published:
         """Put a task into a seat's inbox and return once it is stored.
 
-        Raises NodeRefused if `handle` is not an agent seat, StorageFull if the broker's disk has
-        no room, and PublishUnknown if the broker does not confirm within `within_s`."""
+        An agent remembers the earlier tasks of a `conversation`: up to 200 letters, digits and
+        `_:.@-`. Raises NodeRefused if `handle` is not an agent seat, StorageFull if the broker's
+        disk has no room, and PublishUnknown if the broker does not confirm within `within_s`."""
         if self._core is None:
             raise NodeRefused("the node has not started: send inside `async with node:`")
-        return await send_task(self._core, handle, text, sender=sender, within_s=within_s)
+        return await send_task(
+            self._core, handle, text, sender=sender, conversation=conversation, within_s=within_s
+        )
+
+    async def request(
+        self,
+        handle: str,
+        text: str,
+        *,
+        conversation: str = "",
+        sender: str = "",
+        timeout_s: float = 600.0,
+    ) -> str:
+        """`send` a task and return its answer, from any node, after retries and approvals.
+
+        Raises TaskFailed if it ends without one. After `timeout_s` it raises TimeoutError, and
+        NodeRefused if this node stops first; the task then stays in the inbox."""
+        if not timeout_s > 0:
+            raise ValueError(f"timeout_s={timeout_s!r} must be a positive number of seconds")
+        sent = await self.send(handle, text, sender=sender, conversation=conversation)
+        return await answer_to(self.parts, handle, sent.event.id, timeout_s, self._stopped)
 
     def on_answer(self, heard: Callable[[str, str], None]) -> None:
         """Call `heard(handle, answer)` for each turn that this node finishes with an answer."""

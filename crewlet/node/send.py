@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from msgspec import UNSET
@@ -16,6 +17,10 @@ from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
 
 CHAT: Final = "chat:"
+
+NAME: Final = r"^[\w:.@-]*(?!\n)$"
+MAX_NAME: Final = 200
+"""The form and the length of a conversation's name."""
 
 
 async def send_task(
@@ -36,6 +41,8 @@ async def send_task(
         known = ", ".join(s.handle for s in core.company.agents()[:20])
         what = "a human seat, which runs no turns" if seat else "not a seat of this company"
         raise NodeRefused(f"{handle!r} is {what}; agent seats: {known}")
+    if len(conversation) > MAX_NAME or not re.match(NAME, conversation):
+        raise NodeRefused(f"a conversation's name has up to {MAX_NAME} letters, digits and _:.@-")
     check_storage(core.trouble())
     key = CHAT + conversation.removeprefix(CHAT)
     place = {PARTITION_KEY: key, CONVERSATION_IDENTITY: key} if conversation else {}
