@@ -107,6 +107,11 @@ PARTS = {
     "gemini": Part(npm, "@google/gemini-cli@0.72.0"),
     "skills-ref": Part(pip, "skills-ref==0.1.1"),
     "oidc-provider": Part(pip, "oidc-provider-mock==0.3.4 authlib<1.7"),
+    "frameworks": Part(
+        pip,
+        "pydantic-ai-slim[openai]==2.82.0 langgraph==1.3.6 langchain==1.7.1 "
+        "langchain-openai==1.8.11 openai-agents==0.28.0",
+    ),
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),
     "llama.cpp": Part(conda, "llama.cpp=9222=cpu*"),

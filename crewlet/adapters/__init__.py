@@ -1,0 +1,64 @@
+"""Makes a handler from an agent of pydantic-ai, LangGraph or OpenAI Agents.
+
+    handler = pydantic_ai(agent)      # in the company file: handler: {python: "desk:handler"}
+
+The agent keeps its model, instructions and tools. It gains the seat's tools, role and conversation,
+its requests are reserved in the seat's budgets, and a turn that is run again goes on from the
+logged round. Each function imports its library, and raises ConfigError if that is missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from crewlet.errors import ConfigError
+from crewlet.turns.contract.turn import Outcome, Turn
+
+__all__ = ["langgraph", "openai_agents", "pydantic_ai"]
+
+
+def pydantic_ai(
+    agent: Any, *, deps: Callable[[Turn], Any] | None = None, **options: Any
+) -> Callable[[Turn], Awaitable[Outcome]]:
+    """Return a handler that runs a `pydantic_ai.Agent`.
+
+    `deps` makes a run's dependencies from the turn. `options` are passed to `agent.run`.
+    """
+    with _needing("pydantic-ai"):
+        from crewlet.adapters.for_pydantic_ai import PydanticAi
+    return PydanticAi(agent, deps, options)
+
+
+def langgraph(build: Any, **config: Any) -> Callable[[Turn], Awaitable[Outcome]]:
+    """Return a handler that runs a graph whose state has `messages`.
+
+    `build(tools)` returns the compiled graph for a turn. A graph that needs none of the seat's
+    tools may be passed itself. `config` is the run's; its `configurable` gains `turn`.
+    """
+    with _needing("langgraph"):
+        from crewlet.adapters.for_langgraph import LangGraph
+    return LangGraph(build, config)
+
+
+def openai_agents(
+    agent: Any, *, context: Callable[[Turn], Any] | None = None, **options: Any
+) -> Callable[[Turn], Awaitable[Outcome]]:
+    """Return a handler that runs an `agents.Agent`.
+
+    `context` makes a run's context from the turn. `options` are passed to `Runner.run`.
+    """
+    with _needing("openai-agents"):
+        from crewlet.adapters.for_openai_agents import OpenAiAgents
+    return OpenAiAgents(agent, context, options)
+
+
+@contextmanager
+def _needing(package: str) -> Iterator[None]:
+    try:
+        yield
+    except ImportError as error:
+        raise ConfigError(
+            f"this adapter needs a current {package}: `pip install --upgrade {package}` ({error})"
+        ) from error

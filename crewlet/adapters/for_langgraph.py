@@ -1,0 +1,167 @@
+"""Runs a graph of LangGraph. A callback meters every model, and the state gives the messages."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import uuid
+from collections.abc import Mapping
+from contextlib import aclosing
+from typing import Any
+
+from langchain_core import messages as lc
+from langchain_core.callbacks import AsyncCallbackHandler
+from langchain_core.tools import BaseTool
+from langgraph.errors import GraphRecursionError
+from langgraph.pregel import Pregel
+
+from crewlet.adapters.adapter import Adapter
+from crewlet.adapters.run import FrameworkRun, Message
+from crewlet.agents.models.reply import Call, Usage, count_at
+from crewlet.errors import ConfigError, SeatBlocked
+
+
+class LangGraph(Adapter):
+    name = "langgraph"
+    limits = (GraphRecursionError,)
+
+    def __init__(self, build: Any, config: Mapping[str, Any]) -> None:
+        if not isinstance(build, Pregel) and not callable(build):
+            raise ConfigError(
+                f"expected a compiled graph or a function that builds one from a list of tools, "
+                f"not {type(build).__name__}"
+            )
+        self._build = build
+        self._config = config
+
+    async def drive(self, run: FrameworkRun) -> object:
+        messages = [lc.SystemMessage(run.instructions), *map(_message, run.history())]
+        for one in messages:
+            one.id = one.id or str(uuid.uuid4())
+        config = {
+            **self._config,
+            "callbacks": [*self._config.get("callbacks", ()), _Reporter(run)],
+            "configurable": {**self._config.get("configurable", {}), "turn": run.turn},
+        }
+        seen, state, answer = {one.id for one in messages}, {}, ""
+        steps = self._graph(run).astream({"messages": messages}, config, stream_mode="values")
+        async with aclosing(steps):
+            async for state in steps:
+                if "__interrupt__" in state:
+                    reason = "the graph called interrupt(), which a seat cannot resume"
+                    raise SeatBlocked(reason, fix="put the tool under `approve` instead")
+                for one in state.get("messages", ()):
+                    if isinstance(one, lc.BaseMessage) and (key := one.id or id(one)) not in seen:
+                        seen.add(key)
+                        await _log(run, one)
+                        answer = answer if isinstance(one, lc.HumanMessage) else str(one.text)
+                run.raise_if_halted()
+        return state.get("structured_response", answer)
+
+    def _graph(self, run: FrameworkRun) -> Any:
+        graph = self._build
+        if not isinstance(graph, Pregel):
+            graph = graph([_SeatTool.of(run, tool) for tool in run.tools])
+        if not isinstance(graph, Pregel):
+            reason = f"the function returned {type(graph).__name__}, not a compiled graph"
+            raise SeatBlocked(reason, fix="return `builder.compile()`")
+        if graph.checkpointer:
+            reason = "the graph has a checkpointer, which would repeat the seat's history"
+            raise SeatBlocked(reason, fix="compile it without one")
+        return graph
+
+
+class _Reporter(AsyncCallbackHandler):
+    """A node that is no coroutine calls it from a thread, on another loop."""
+
+    raise_error = True
+
+    def __init__(self, run: FrameworkRun) -> None:
+        self._run = run
+        self._loop = asyncio.get_running_loop()
+
+    async def on_chat_model_start(
+        self, serialized: Any, messages: Any, *, run_id: Any, metadata: Any = None, **more: Any
+    ) -> None:
+        about, params = metadata or {}, more.get("invocation_params") or {}
+        sent = [*((one.content, getattr(one, "tool_calls", "")) for one in messages[0]), params]
+        model, limit = about.get("ls_model_name") or "", about.get("ls_max_tokens")
+        await self._on_loop(self._run.before_request(run_id, model, sent, limit))
+
+    async def on_llm_end(self, response: Any, *, run_id: Any, **_: Any) -> None:
+        answer = getattr(response.generations[0][0], "message", None)
+        used = getattr(answer, "usage_metadata", None)
+        usage = Usage(
+            count_at(used, "input_tokens"),
+            count_at(used, "output_tokens"),
+            count_at(used, "input_token_details", "cache_read"),
+            count_at(used, "input_token_details", "cache_creation"),
+        )
+        calls = bool(getattr(answer, "tool_calls", ()))
+        await self._on_loop(self._run.meter.end(run_id, usage, calls=calls))
+
+    async def on_llm_error(self, error: BaseException, *, run_id: Any, **_: Any) -> None:
+        if isinstance(error, Exception):  # a cancelled request is charged when the run ends
+            await self._on_loop(self._run.meter.fail(run_id))
+
+    async def _on_loop(self, work: Any) -> None:
+        if asyncio.get_running_loop() is self._loop:
+            await work
+        else:
+            await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
+
+
+class _SeatTool(BaseTool):
+    """It overrides `invoke`, because with a JSON schema only that sees the call's id."""
+
+    seat_run: Any
+    loop: Any
+
+    @classmethod
+    def of(cls, run: FrameworkRun, tool: Any) -> _SeatTool:
+        return cls(
+            name=tool.name,
+            description=tool.description,
+            args_schema=dict(tool.parameters),
+            seat_run=run,
+            loop=asyncio.get_running_loop(),
+        )
+
+    async def ainvoke(self, input: Any, config: Any = None, **_: Any) -> Any:
+        if input.get("type") != "tool_call":
+            return await self.seat_run.call(Call("", self.name, json.dumps(input)))
+        text = await self.seat_run.call(Call(input["id"], self.name, json.dumps(input["args"])))
+        return lc.ToolMessage(text, tool_call_id=input["id"], name=self.name)
+
+    def invoke(self, input: Any, config: Any = None, **_: Any) -> Any:
+        if asyncio._get_running_loop() is self.loop:
+            raise RuntimeError("this would block the node's loop: write `await tool.ainvoke(...)`")
+        return asyncio.run_coroutine_threadsafe(self.ainvoke(input), self.loop).result()
+
+    def _run(self, **arguments: Any) -> Any:
+        return self.invoke(arguments)
+
+
+async def _log(run: FrameworkRun, one: Any) -> None:
+    if isinstance(one, lc.ToolMessage):
+        await run.returned(one.tool_call_id, str(one.text), failed=one.status == "error")
+    elif isinstance(one, lc.AIMessage):
+        calls = [
+            Call(call["id"], call["name"], json.dumps(call["args"])) for call in one.tool_calls
+        ]
+        native = json.loads(json.dumps(lc.message_to_dict(one), default=str))
+        await run.answered(str(one.text), calls, native)
+
+
+def _message(one: Message) -> Any:
+    if one.native is not None:
+        return lc.messages_from_dict([one.native])[0]
+    if one.role == "assistant":
+        calls = [
+            {"id": call.id, "name": call.name, "args": json.loads(call.arguments)}
+            for call in one.calls
+        ]
+        return lc.AIMessage(one.text, tool_calls=calls)
+    if one.role == "tool":
+        return lc.ToolMessage(one.text, tool_call_id=one.calls[0].id, name=one.calls[0].name)
+    return lc.HumanMessage(one.text)

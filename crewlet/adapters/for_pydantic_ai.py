@@ -1,0 +1,122 @@
+"""Runs an agent of pydantic-ai. A capability reports its requests."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from pydantic_ai import FunctionToolset, Tool, UsageLimitExceeded
+from pydantic_ai import messages as parts
+from pydantic_ai.agent import AbstractAgent
+from pydantic_ai.capabilities import AbstractCapability, ReinjectSystemPrompt
+
+from crewlet.adapters.adapter import Adapter, refuse_options
+from crewlet.adapters.run import FrameworkRun, Message
+from crewlet.agents.models.reply import Call, Usage
+from crewlet.errors import ConfigError
+from crewlet.turns.contract.tool import Tool as SeatTool
+from crewlet.turns.contract.turn import Turn
+
+_KEY = "request"
+"""A run makes one request at a time."""
+
+
+class PydanticAi(Adapter):
+    name = "pydantic_ai"
+    limits = (UsageLimitExceeded,)
+
+    def __init__(
+        self, agent: Any, deps: Callable[[Turn], Any] | None, options: Mapping[str, Any]
+    ) -> None:
+        if not isinstance(agent, AbstractAgent):
+            raise ConfigError(f"expected a pydantic_ai.Agent, not {type(agent).__name__}")
+        refuse_options(options, ("user_prompt", "message_history", "conversation", "usage"))
+        self._agent = agent
+        self._deps = deps
+        self._options = options
+
+    async def drive(self, run: FrameworkRun) -> object:
+        options, reporter = dict(self._options), _Reporter(run)
+        own = options.pop("instructions", None) or []
+        tools = FunctionToolset([_tool(run, tool) for tool in run.tools])
+        # With a history, pydantic-ai leaves out the agent's `system_prompt`.
+        capabilities = [*options.pop("capabilities", ()), ReinjectSystemPrompt(), reporter]
+        try:
+            result = await self._agent.run(
+                message_history=[_message(one) for one in run.history()],
+                instructions=[*(own if isinstance(own, list | tuple) else [own]), run.instructions],
+                toolsets=[*options.pop("toolsets", ()), tools],
+                capabilities=capabilities,
+                deps=None if self._deps is None else self._deps(run.turn),
+                **options,
+            )
+        finally:
+            if (usage := reporter.usage) is not None:
+                run.meter.add_rest(run.meter.model, usage.input_tokens, usage.output_tokens)
+        await _log_results(run, result.all_messages())
+        return result.output
+
+
+class _Reporter(AbstractCapability[Any]):
+    def __init__(self, run: FrameworkRun) -> None:
+        self._run = run
+        self.usage: Any = None
+
+    async def prepare_model_request(self, ctx: Any, request_context: Any) -> Any:
+        self.usage, model = ctx.usage, request_context.model
+        await _log_results(self._run, ctx.messages)
+        settings = {**(model.settings or {}), **(request_context.model_settings or {})}
+        sent = [*(one.parts for one in request_context.messages)]
+        sent.append(request_context.model_request_parameters)
+        await self._run.before_request(_KEY, model.model_name, sent, settings.get("max_tokens"))
+        return request_context
+
+    async def after_model_request(self, ctx: Any, *, request_context: Any, response: Any) -> Any:
+        used = response.usage
+        usage = Usage(
+            used.input_tokens, used.output_tokens, used.cache_read_tokens, used.cache_write_tokens
+        )
+        calls = [
+            Call(one.tool_call_id, one.tool_name, one.args_as_json_str())
+            for one in response.tool_calls
+        ]
+        await self._run.meter.end(_KEY, usage, calls=bool(calls))
+        (native,) = parts.ModelMessagesTypeAdapter.dump_python([response], mode="json")
+        await self._run.answered(response.text or "", calls, native)
+        return response
+
+    async def on_model_request_error(
+        self, ctx: Any, *, request_context: Any, error: Exception
+    ) -> Any:
+        await self._run.meter.fail(_KEY)
+        raise error
+
+
+async def _log_results(run: FrameworkRun, messages: Sequence[Any]) -> None:
+    for part in messages[-1].parts if messages else ():
+        if isinstance(part, parts.ToolReturnPart):
+            await run.returned(part.tool_call_id, part.model_response_str())
+        elif isinstance(part, parts.RetryPromptPart):
+            await run.returned(part.tool_call_id, part.model_response(), failed=True)
+
+
+def _tool(run: FrameworkRun, tool: SeatTool) -> Any:
+    async def call(ctx: Any, /, **arguments: Any) -> str:
+        return await run.call(Call(ctx.tool_call_id, tool.name, json.dumps(arguments)))
+
+    made = Tool.from_schema(call, tool.name, tool.description, dict(tool.parameters), True)
+    made.strict = False
+    return made
+
+
+def _message(one: Message) -> Any:
+    if one.native is not None:
+        return parts.ModelMessagesTypeAdapter.validate_python([one.native])[0]
+    if one.role == "assistant":
+        calls = [parts.ToolCallPart(call.name, call.arguments, call.id) for call in one.calls]
+        return parts.ModelResponse([*([parts.TextPart(one.text)] if one.text else []), *calls])
+    if one.role == "tool":
+        (call,) = one.calls
+        return parts.ModelRequest([parts.ToolReturnPart(call.name, one.text, call.id)])
+    return parts.ModelRequest([parts.UserPromptPart(one.text)])
