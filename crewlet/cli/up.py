@@ -16,6 +16,7 @@ Examples:
   crewlet up                                  ./company.yaml, data in ./.crewlet
   crewlet up acme.yaml --data /var/lib/acme   another file and folder
   crewlet up acme.yaml --node node.yaml       with the node's own settings
+  crewlet up --reload                         while you work on a Python handler
 \b
 Ctrl-C, SIGTERM or SIGHUP drains the node: no new turn starts and running turns may finish.
 A second Ctrl-C or SIGTERM stops it at once. Unhandled messages stay in their mailboxes.
@@ -47,6 +48,9 @@ _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
     type=click.Choice(("normal", "maintenance", "seal")),
     help="maintenance: append nothing to the tracker and the pages; seal: also stop their trim.",
 )
+@click.option(
+    "--reload", is_flag=True, help="Restart when the file, or Python code in its folder, changes."
+)
 @click.option("--quiet", is_flag=True, help="Print only problems.")
 @output_option
 def up(
@@ -56,6 +60,7 @@ def up(
     port: int | None,
     apply: bool,
     mode: str | None,
+    reload: bool,
     quiet: bool,
     out: Output,
 ) -> int:
@@ -65,6 +70,16 @@ def up(
     the demo runs. With -o json or jsonl, the only output is one object with the process id and the
     data folder.
     """
+    if reload:
+        from crewlet.cli.reload import Reloader
+
+        if company is None and not COMPANY_FILE.is_file():
+            raise click.UsageError("--reload needs a company file; `crewlet init` writes one")
+        given = {"node": node, "data": data, "port": port, "mode": mode, "output": out.format}
+        words = [f"--{name}={value}" for name, value in given.items() if value is not None]
+        words += ["--apply"] * apply + ["--quiet"] * quiet
+        files = [company or COMPANY_FILE, *filter(None, [node])]
+        return Reloader(["up", *words, "--", str(files[0])], files, data).run()
     if out.format != "table":
         out.one(encode({"pid": os.getpid(), "data": str(data.resolve())}))
         quiet = True
