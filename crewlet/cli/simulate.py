@@ -28,11 +28,15 @@ if TYPE_CHECKING:
 
 EPILOG = """\b
 Examples:
+  crewlet simulate company.yaml                    # your own seats
   crewlet simulate --seed 17                       # one seed
   crewlet simulate --seeds 1..500 --jobs 2         # many, on two cores
   crewlet simulate --seed 17 --trace t.jsonl       # write all its records
   jq -c 'select(.seat == "s3")' t.jsonl            # the records of one seat
   crewlet simulate --seeds 1..50 -o json | jq .sometimes
+\b
+With a company file, its Python handlers run as they are and a scripted model answers for the other
+seats, by default for seeds 1..3 of 2 minutes. A seat without a successful turn fails the run.
 \b
 Profiles: swarm (all kinds of faults), lease (nodes crash, freeze and are cut off), mail
 (redeliveries, holds, lost acknowledgements), poison (messages that always fail), moves (lease,
@@ -54,6 +58,9 @@ PROFILES: Final = ("swarm", "lease", "mail", "poison", "moves")
 """A copy of the profiles in actors.simulation.fault_plan, which is imported only on use."""
 
 STATE_LOG_PROFILES: Final = ("statelog", "statelog-core")
+
+COMPANY_SEEDS: Final = range(1, 4)
+COMPANY_MINUTES: Final = 2.0
 
 SHRUNK: Final = 3
 """Number of failed seeds that are shrunk. Each takes up to a minute."""
@@ -104,6 +111,12 @@ def _writable(ctx: click.Context, param: click.Parameter, path: Path | None) -> 
 
 
 @click.command(epilog=EPILOG)
+@click.argument(
+    "company",
+    required=False,
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    metavar="[COMPANY.yaml]",
+)
 @click.option("--seed", type=click.IntRange(min=0), help="Run this seed.")
 @click.option("--seeds", type=SeedRange(), help="Run the seeds from A to B.")
 @click.option(
@@ -140,6 +153,7 @@ def _writable(ctx: click.Context, param: click.Parameter, path: Path | None) -> 
 )
 @output_option
 def simulate(
+    company: Path | None,
     seed: int | None,
     seeds: range | None,
     jobs: int,
@@ -156,9 +170,13 @@ def simulate(
     """
     from crewlet.testing.simulated.campaign import Task, play
 
+    if company is not None and seed is None and seeds is None:
+        seeds = COMPANY_SEEDS
     if (seed is None) == (seeds is None):
         raise click.UsageError("give exactly one of --seed N and --seeds A..B")
     wanted = seeds if seeds is not None else range(seed or 0, (seed or 0) + 1)
+    if company is not None:
+        return _company(company, wanted, minutes, out)
     if profile in STATE_LOG_PROFILES:
         return _state_log(wanted, profile, jobs, trace, out)
     with simulated.stoppable() as stop:
@@ -175,10 +193,27 @@ def simulate(
     return _passed_code(summary, stop)
 
 
+def _is_given(name: str) -> bool:
+    return click.get_current_context().get_parameter_source(name) is not ParameterSource.DEFAULT
+
+
+def _company(file: Path, seeds: range, minutes: float, out: Output) -> int:
+    from crewlet.cli import simulate_company
+
+    for name in filter(_is_given, ("jobs", "profile", "trace", "shrink")):
+        raise click.UsageError(f"--{name} does not apply to a company file; leave it out")
+    minutes = minutes if _is_given("minutes") else COMPANY_MINUTES
+    with simulated.stoppable() as stop:
+        with _progress(len(seeds), "seeds") as step:
+            report = simulate_company.play(file, seeds, minutes, stop, step)
+        simulate_company.show(report, out)
+    return FAILED if report.problems else INTERRUPTED if report.seeds < len(seeds) else OK
+
+
 def _state_log(seeds: range, profile: Any, jobs: int, trace: Path | None, out: Output) -> int:
     from crewlet.cli import simulate_statelog
 
-    if click.get_current_context().get_parameter_source("minutes") is not ParameterSource.DEFAULT:
+    if _is_given("minutes"):
         raise click.UsageError(f"a seed of {profile} has a fixed length; leave out --minutes")
     text = "seeds, {task.fields[broken]} broken"
     with simulated.stoppable() as stop, _progress(len(seeds), text) as step:

@@ -11,9 +11,8 @@ import json
 import os
 from typing import Final
 
-import httpx
-
-from crewlet.demo.agent import agent_with, answer_with
+from crewlet.agents.models.scripted import ModelRequest, ScriptedModel
+from crewlet.demo.agent import agent_with
 from crewlet.demo.step import Step, reply
 from crewlet.turn import Outcome, Turn
 
@@ -39,17 +38,17 @@ _STEPS: Final = (
 )
 
 
-async def _complete(request: httpx.Request) -> httpx.Response:
-    results = sum(one["role"] == "tool" for one in json.loads(request.content)["messages"])
+async def _choose(asked: ModelRequest) -> Step:
+    results = len(asked.results)
     if results == 1 and os.environ.get(HANGS):
         print(f"{SAYS}{THINKS}", flush=True)
         await asyncio.Event().wait()
     step = _STEPS[min(results, len(_STEPS) - 1)]
     print(f"{SAYS}{step.tool} {json.dumps(step.arguments)}", flush=True)
-    return answer_with(step, request)
+    return step
 
 
-_AGENT: Final = agent_with(httpx.MockTransport(_complete))
+_AGENT: Final = agent_with(ScriptedModel(_choose))
 
 
 async def work(turn: Turn) -> Outcome:

@@ -2,14 +2,7 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
-
-from crewlet.demo.board import Json
-
-
-class Step(Struct, frozen=True):
-    tool: str
-    arguments: Json
+from crewlet.agents.models.scripted import Step as Step
 
 
 def reply(text: str) -> Step:

@@ -91,6 +91,10 @@ class WakeFeed:
                 log.warning("wakes_postponed", domain=self.name, error=str(error))
                 await asyncio.sleep(AGAIN_S)
 
+    async def has_published_all(self) -> bool:
+        """Whether this node's feed has passed the last record of its copy."""
+        return self.replica is None or not (await self.replica.wakes(self._through, 1)).rows
+
     async def _follow(self, lease: SeatLease, cursor: Cursor) -> None:
         while self.replica is None:
             self.changed.clear()

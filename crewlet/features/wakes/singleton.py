@@ -58,6 +58,9 @@ class WakeSingleton:
                 group.create_task(run(lease))
             group.create_task(self._watch_copies())
 
+    async def has_published_all(self) -> bool:
+        return all([await feed.has_published_all() for feed in self._feeds.values()])
+
     async def _watch_copies(self) -> None:
         """Other nodes answer the reads of a broken copy, so only its wakes would show the fault."""
         before: set[str] = set()

@@ -1,0 +1,194 @@
+"""Runs a company file in a test: one node in memory, with a scripted model."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import aclosing, asynccontextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+from actors.admin import Caller
+from actors.system import LoopClock
+from actors.system.virtual import VirtualTime
+from crewlet import topics
+from crewlet.agents.models.scripted import ScriptedModel, standing_in
+from crewlet.broker.memory import MemoryBroker
+from crewlet.company import Company
+from crewlet.events import Event, types
+from crewlet.events.bodies import AgentTurnCompleted
+from crewlet.features.feature import Parts
+from crewlet.features.wakes.singleton import WakeSingleton
+from crewlet.node import Node
+from crewlet.node.seats import why_codes
+from crewlet.node.verbs import operations_of
+from crewlet.testing.offline import FunctionTools, loaded, node_of, offline
+from crewlet.turns.contract.domain_client import AsyncReply, Reply
+from crewlet.turns.contract.page_client import PageClient
+from crewlet.turns.contract.work_client import WorkClient
+from crewlet.turns.runs.state_machine import RunState
+
+POLL_S: Final = 0.01
+
+_TESTER: Final = Caller(0, "test", role="admin")
+_HELD: Final = ("budget", "paused", "held", "quiesced", "run")
+"""The states of a seat whose messages wait for a person, a run or another day."""
+
+_VERBS: Final = {
+    "work_list": ("read", "work.ls"),
+    "work_get": ("read", "work.show"),
+    "work_create": ("write", "work.new"),
+    "work_update": ("write", "work.set"),
+    "work_comment": ("write", "work.comment"),
+    "page_search": ("read", "page.search"),
+    "page_list": ("read", "page.ls"),
+    "page_get": ("read", "page.show"),
+    "page_write": ("write", "page.new"),
+}
+
+
+class Approval(Struct, frozen=True):
+    """A call of the seat `handle` that waits for a person."""
+
+    id: str
+    handle: str
+    tool: str
+    arguments: dict[str, Any]
+
+
+class LocalCompany:
+    """A running company, which the test uses as an admin. Get it from `company`.
+
+    `work` and `pages` have the methods of `turn.work` and `turn.pages`, with the arguments and
+    results of the HTTP API. `turns` has each finished attempt's `agent_role`, `outcome`, `answer`,
+    `reason` and `spend`.
+    """
+
+    def __init__(self, node: Node, model: ScriptedModel) -> None:
+        self.node = node
+        self.model = model
+        self.request = node.request
+        self.send = node.send
+        self.work = WorkClient[AsyncReply](self._call_domain)
+        self.pages = PageClient[AsyncReply](self._call_domain)
+        self.turns: list[AgentTurnCompleted] = []
+        self._operations = operations_of(node.parts)
+        self._events = 0
+        self._checked = 0
+        node.queue.add_listener(self._on_event)
+
+    @property
+    def approvals(self) -> list[Approval]:
+        """The calls that wait for a person, oldest first."""
+        runs = [
+            run for seat in self.node.company.agents() for run in self.node.runs.of(seat.handle)
+        ]
+        return [
+            Approval(run.run_id, run.handle, asked.tool, json.loads(asked.arguments))
+            for run in sorted(runs, key=lambda run: run.opened_at)
+            if run.state is RunState.ASKING and (asked := run.request) and asked.kind == "approval"
+        ]
+
+    async def approve(self, approval: Approval) -> None:
+        """Release the call."""
+        await self.ask("run.answer", handle=approval.handle, run_id=approval.id, text="yes")
+
+    async def refuse(self, approval: Approval, reason: str = "") -> None:
+        """Refuse the call. The agent reads the reason."""
+        text = f"no, {reason}" if reason else "no"
+        await self.ask("run.answer", handle=approval.handle, run_id=approval.id, text=text)
+
+    async def ask(self, verb: str, /, **args: object) -> list[Any]:
+        """Return the rows of a verb of the node, such as `budget.ls`, as JSON values."""
+        if (operation := self._operations.get(verb)) is None:
+            raise ValueError(f"no verb {verb!r}; there are: {', '.join(sorted(self._operations))}")
+        async with aclosing(operation.run(msgspec.convert(args, operation.args), _TESTER)) as rows:
+            return [msgspec.json.decode(msgspec.json.encode(row)) async for row in rows]
+
+    async def idle(self, *, timeout_s: float = 60.0, failures: bool = False) -> None:
+        """Wait until all work is done, or waits for a person or a budget.
+
+        Raises AssertionError with the cause if a turn fails, unless `failures` are expected, and
+        after `timeout_s`. An error of the model's script is raised as it is.
+        """
+        clock, quiet_at = asyncio.get_running_loop().time, None
+        until = clock() + timeout_s
+        while True:
+            busy = await self._busy()
+            self._check(failures)
+            if not busy and quiet_at == self._events:  # else a message may have moved meanwhile
+                return
+            if busy and clock() >= until:
+                raise AssertionError(f"the company is not idle after {timeout_s:g} s: {busy}")
+            quiet_at = None if busy else self._events
+            await asyncio.sleep(POLL_S)
+
+    def _check(self, failures: bool) -> None:
+        if self.model.errors:
+            raise self.model.errors.pop(0)
+        new, self._checked = self.turns[self._checked :], len(self.turns)
+        for one in () if failures else new:
+            if one.outcome in ("nak", "abandon"):
+                why = one.traceback or one.reason
+                raise AssertionError(f"a turn of {one.agent_role} failed: {why}")
+        parts = self.node.parts
+        for seat in () if failures else self.node.company.agents():
+            if (outage := parts.outages.holding(seat.handle)) and outage.hold == "setup":
+                raise AssertionError(f"{seat.handle} is not set up correctly: {outage.reason}")
+
+    async def _busy(self) -> str:
+        """Name some unfinished work, in the order in which work moves."""
+        parts = self.node.parts
+        if not await parts.features.get(WakeSingleton).has_published_all():
+            return "a change of the tracker or the pages has woken no seat yet"
+        states = await why_codes(parts.seats, parts.company.agents())
+        for box in await parts.broker.list("crewlet.>"):
+            state = states.get(topics.handle_of(box.mailbox.topic) or "", "")
+            is_inbox = box.mailbox.topic.endswith(".inbox")
+            if box.waiting + box.in_flight and not (is_inbox and state in (*_HELD, "setup")):
+                return f"{box.mailbox.topic} has messages ({state or 'shared'})"
+        return "a turn is running" if parts.turns.all_running() else ""
+
+    def _on_event(self, topic: str, event: Event) -> None:
+        self._events += 1
+        if event.type == types.AGENT_TURN_COMPLETED:
+            self.turns.append(event.read(AgentTurnCompleted))
+
+    async def _call_domain(self, tool: str, arguments: Mapping[str, Any]) -> Reply:
+        kind, verb = _VERBS[tool]
+        verb = "page.set" if tool == "page_write" and "page" in arguments else verb
+        reply: Reply = (await self.ask(f"state.{kind}", verb=verb, args=dict(arguments)))[0]
+        return reply
+
+
+@asynccontextmanager
+async def company(
+    file: Company | Path | str,
+    *,
+    model: ScriptedModel | None = None,
+    tools: Mapping[str, Callable[..., Any]] | None = None,
+) -> AsyncIterator[LocalCompany]:
+    """Run a company in memory: `async with company("company.yaml", model=script) as co:`.
+
+    `model` answers for all of the file's models, and for its agent programs. `tools` maps names
+    such as `billing__refund` to functions, which replace the tool servers. Python handlers and
+    commands run as they are. Integrations, schedules and workspaces are off, and no key is needed.
+    """
+    given, folder = loaded(file)
+    script, loop = model or ScriptedModel(), asyncio.get_running_loop()
+    added = Parts(tools=(FunctionTools(given, tools or {}),))
+    clock = LoopClock(loop) if isinstance(loop, VirtualTime) else None
+    cut_off = offline(given, lambda spec: spec.program is not None)
+    with standing_in(script):
+        node = node_of(cut_off, folder, MemoryBroker().client("test"), clock, added)
+        async with node:
+            try:
+                yield LocalCompany(node, script)
+            finally:
+                await node.drain(0.0)  # a failed test must not wait for its turns
+    if script.errors:
+        raise script.errors.pop(0)

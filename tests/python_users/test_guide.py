@@ -1,0 +1,18 @@
+"""The examples of docs/guide/testing.md."""
+
+import re
+from pathlib import Path
+
+PAGE = (Path(__file__).parents[2] / "docs/guide/testing.md").read_text()
+
+
+def blocks(language):
+    return re.findall(rf"(?s)```{language}\n(.*?)```", PAGE)
+
+
+def test_the_examples_pass(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("company.yaml").write_text(*blocks("yaml"))
+    exec("\n".join(blocks("python")), names := {})
+    names["test_refund"]()
+    names["test_shout"]()
