@@ -15,6 +15,7 @@ from crewlet.cli.options import remote_options
 from crewlet.cli.output import Output
 from crewlet.cli.terminal import visible
 from crewlet.wording import counted
+from crewlet.words import word
 
 EPILOG: Final = """\b
 Examples:
@@ -57,6 +58,5 @@ def _paragraph(row: bytes) -> str:
     where = f" on {alarm['node']}" if alarm["node"] else ""
     since = alarm["since"][:19].replace("T", " ")
     body = "\n".join(map(visible, (alarm["text"], f"way out: {alarm['fix']}")))
-    return (
-        visible(f"{alarm['code']}{where}, since {since} UTC") + "\n" + textwrap.indent(body, "  ")
-    )
+    title = visible(f"{word('alarm', alarm['code'])}{where}, since {since} UTC")
+    return f"{title}\n{textwrap.indent(body, '  ')}"

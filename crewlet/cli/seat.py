@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 from pathlib import Path
 from typing import Final
@@ -14,10 +15,11 @@ from crewlet.cli.exits import REFUSED, USAGE, Failed
 from crewlet.cli.history import say_cursor
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import remote_options
-from crewlet.cli.output import Output
+from crewlet.cli.output import Output, encode
 from crewlet.cli.remote_command import DONE, Args, RemoteCommand, given_only, group, handle, node_id
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible, visible_lines
+from crewlet.words import word
 
 EPILOG: Final = "`crewlet seats` lists all seats; `crewlet why HANDLE` explains an idle one."
 LIST_EPILOG = """\b
@@ -37,6 +39,8 @@ COLUMNS: Final = columns_of(
     free="state",
     spare="turns last_turn name kind unit contact",
 )
+
+_OWN_HOLD: Final = re.compile(r"^resting \(held: (setup|provider|budget|paused|run|no handler)\)")
 
 
 def _confirmed(args: Args) -> Args:
@@ -252,4 +256,12 @@ seat = group("seat", "Inspect, hold, pause, move or delete one seat.", ACTS, EPI
 @remote_options
 def seats(data: Path, out: Output) -> None:
     """List the seats with their nodes and message counts."""
-    out.rows(ask(data, "seats"), COLUMNS)
+    rows = ask(data, "seats")
+    out.rows(map(in_words, rows) if out.format == "table" else rows, COLUMNS)
+
+
+def in_words(row: bytes) -> bytes:
+    """Name a seat's only hold as the dashboard does. An operator's hold keeps its key."""
+    shown = json.loads(row)
+    state = _OWN_HOLD.sub(lambda hold: word("state", hold[1]), shown["state"])
+    return encode({**shown, "state": state})

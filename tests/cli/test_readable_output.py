@@ -154,3 +154,15 @@ def test_a_command_waits_for_a_node_that_is_starting(tmp_path, crewlet, monkeypa
 def test_one_seat_is_singular():
     load = {"node": "n", "cpu_percent": 0, "rss_mib": 1, "running": 0, "waiting": 0, "in_flight": 0}
     assert top._headers({**load, "seats": 1, "here": 1, "busy": 0})[1].startswith("1 seat,")
+
+
+@pytest.mark.parametrize(
+    ("state", "shown"),
+    [
+        ("resting (held: setup): no key", "not set up: no key"),
+        ("resting (held: budget): day used up", "over budget: day used up"),
+        ("resting (held: deploy)", "resting (held: deploy)"),
+    ],
+)
+def test_the_table_of_seats_names_a_hold_in_words(state, shown):
+    assert shown.encode() in seat.in_words(f'{{"state": "{state}"}}'.encode())
