@@ -141,7 +141,9 @@ def python_page():
     ]
     for name, kind in METHODS.items():
         lines += [f"## {name}\n", *table(("Member", "Description"), members(name, kind))]
-    for name in sorted({*PUBLIC, "crewlet.adapters"}, key=lambda one: (one.startswith("actors"), one)):
+    for name in sorted(
+        {*PUBLIC, "crewlet.adapters"}, key=lambda one: (one.startswith("actors"), one)
+    ):
         module = import_module(name)
         names = getattr(module, "__all__", None) or [
             one for one in PUBLIC[name] if not one.startswith("_") and one in vars(module)

@@ -307,6 +307,59 @@ def test_an_agent_that_never_ends_is_not_retried(make):
     asyncio.run(main())
 
 
+def nested_in_pydantic_ai(url):
+    from pydantic_ai import Agent, RunContext
+    from pydantic_ai.models.openai import OpenAIChatModel
+    from pydantic_ai.providers.openai import OpenAIProvider
+
+    model = OpenAIChatModel("house-1", provider=OpenAIProvider(openai_client=client(url)))
+
+    async def expert(ctx: RunContext[str], input: str) -> str:
+        STOCK.append(ctx.deps)
+        return (await Agent(model).run(input, usage=ctx.usage)).output
+
+    return adapters.pydantic_ai(Agent(model, tools=[expert]), deps=lambda turn: turn.seat.handle)
+
+
+def nested_in_openai_agents(url):
+    import agents
+
+    def instructions(context, _):
+        STOCK[:] = [context.context]
+        return INSTRUCTIONS
+
+    model = agents.OpenAIResponsesModel("house-1", client(url))
+    tools = [agents.Agent("Expert", model=model).as_tool("expert", "Ask.")]
+    agent = agents.Agent("Desk", instructions=instructions, model=model, tools=tools)
+    return adapters.openai_agents(agent, context=lambda turn: turn.seat.handle)
+
+
+def nested_in_langgraph(url):
+    from langchain.agents import create_agent
+    from langchain_core.runnables import RunnableConfig
+
+    async def expert(input: str, config: RunnableConfig) -> str:
+        """Ask."""
+        STOCK.append(config["configurable"]["turn"].seat.handle)
+        return (await chat_model(url).ainvoke(input, config)).text
+
+    return adapters.langgraph(create_agent(chat_model(url), [expert]))
+
+
+@pytest.mark.parametrize(
+    "make", [nested_in_pydantic_ai, nested_in_openai_agents, nested_in_langgraph]
+)
+def test_a_nested_agent_is_charged_and_the_turn_reaches_the_users_code(make):
+    async def main():
+        answers = [Answer(text, usage=(100, 10)) for text in ("inner", "outer")]
+        async with shop(make, call(("expert", {"input": "why?"})), *answers) as (co, _):
+            assert await co.request("support", "ask") == "outer"
+            assert (await co.ask("budget.ls"))[0]["spent"] == pytest.approx(0.33)
+            assert STOCK == ["support"]
+
+    asyncio.run(main())
+
+
 def test_structured_output_is_json_also_outside_a_node():
     from pydantic import BaseModel
 
