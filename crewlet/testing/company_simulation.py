@@ -13,7 +13,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, cast
 
-import httpx
 from msgspec import Struct, field
 
 from actors.ports import BrokerError
@@ -226,7 +225,7 @@ class _Run:
         """It has no memory, so only the conversation's log keeps it from writing twice."""
         await asyncio.sleep(self._random.uniform(0.5, 2))
         if self._model_is_down:
-            raise httpx.ConnectError("the simulated model is down")
+            raise ConnectionError("the simulated model is down")
         task = re.search(r"task-[0-9a-f]{8}", asked.text)
         if task is None or asked.results or WRITE.name not in asked.tools:
             return "Done."

@@ -61,7 +61,7 @@ class ScriptedModel:
     A text is a final answer, and a Step a tool call. A function gets the ModelRequest and returns
     one of these; as the last step, it answers all further requests. `requests` has the latest
     1,000. `errors` has what a function has raised, and each request beyond the script's end.
-    A token is counted for four bytes.
+    A function plays an outage by raising ConnectionError. A token is counted for four bytes.
     """
 
     def __init__(self, *steps: Choice) -> None:
@@ -82,7 +82,7 @@ class ScriptedModel:
         self.requests = [*self.requests[-999:], asked]
         try:
             step = await self._next(asked)
-        except httpx.TransportError:  # a script's way to play an outage
+        except ConnectionError:
             raise
         except Exception as error:
             self.errors.append(error)
