@@ -34,6 +34,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "simulate": "hand-offs a minute, and virtual seconds a second, of a simulated fleet",
     "identity": "time and memory of the identity log at 1,000 and at 10,000 people",
     "learning": "a turn's first message; with --model, what reflection gains on a real model",
+    "dashboard": "from a click to the drawn page, with 3,000 items and 200 agents",
     "search": "how well the search of pages ranks, on SciFact (needs SCIFACT_DIR)",
     "derived": "time and memory of search by meaning and of usage, at two sizes",
 }

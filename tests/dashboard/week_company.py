@@ -82,7 +82,9 @@ FINDING = """I found the cause and have a change ready.
 
 
 async def analyse(turn):
-    return {"signups": 120}["churn"]
+    """Fails on work. It also hears that an item was taken from it, which needs no analysis."""
+    is_work = turn.events[-1].event_type in ("item.created", "task_assigned")
+    return {"signups": 120}["churn"] if is_work else None
 
 
 def _model(asked):
