@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 import uuid
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from contextlib import aclosing
 from typing import Any
 
 from langchain_core import messages as lc
-from langchain_core.callbacks import AsyncCallbackHandler
+from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.tools import BaseTool
 from langgraph.errors import GraphRecursionError
 from langgraph.pregel import Pregel
@@ -71,8 +71,9 @@ class LangGraph(Adapter):
         return graph
 
 
-class _Reporter(AsyncCallbackHandler):
-    """A node that is no coroutine calls it from a thread, on another loop."""
+class _Reporter(BaseCallbackHandler):
+    """LangChain calls it in a thread. It is not async, because `model.invoke` only logs the error
+    of an async callback and then makes the request."""
 
     raise_error = True
 
@@ -80,15 +81,15 @@ class _Reporter(AsyncCallbackHandler):
         self._run = run
         self._loop = asyncio.get_running_loop()
 
-    async def on_chat_model_start(
+    def on_chat_model_start(
         self, serialized: Any, messages: Any, *, run_id: Any, metadata: Any = None, **more: Any
     ) -> None:
         about, params = metadata or {}, more.get("invocation_params") or {}
         sent = [*((one.content, getattr(one, "tool_calls", "")) for one in messages[0]), params]
         model, limit = about.get("ls_model_name") or "", about.get("ls_max_tokens")
-        await self._on_loop(self._run.before_request(run_id, model, sent, limit))
+        _from_thread(self._loop, self._run.before_request(run_id, model, sent, limit))
 
-    async def on_llm_end(self, response: Any, *, run_id: Any, **_: Any) -> None:
+    def on_llm_end(self, response: Any, *, run_id: Any, **_: Any) -> None:
         answer = getattr(response.generations[0][0], "message", None)
         used = getattr(answer, "usage_metadata", None)
         usage = Usage(
@@ -98,17 +99,11 @@ class _Reporter(AsyncCallbackHandler):
             count_at(used, "input_token_details", "cache_creation"),
         )
         calls = bool(getattr(answer, "tool_calls", ()))
-        await self._on_loop(self._run.meter.end(run_id, usage, calls=calls))
+        _from_thread(self._loop, self._run.meter.end(run_id, usage, calls=calls))
 
-    async def on_llm_error(self, error: BaseException, *, run_id: Any, **_: Any) -> None:
+    def on_llm_error(self, error: BaseException, *, run_id: Any, **_: Any) -> None:
         if isinstance(error, Exception):  # a cancelled request is charged when the run ends
-            await self._on_loop(self._run.meter.fail(run_id))
-
-    async def _on_loop(self, work: Any) -> None:
-        if asyncio.get_running_loop() is self._loop:
-            await work
-        else:
-            await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
+            _from_thread(self._loop, self._run.meter.fail(run_id))
 
 
 class _SeatTool(BaseTool):
@@ -134,12 +129,18 @@ class _SeatTool(BaseTool):
         return lc.ToolMessage(text, tool_call_id=input["id"], name=self.name)
 
     def invoke(self, input: Any, config: Any = None, **_: Any) -> Any:
-        if asyncio._get_running_loop() is self.loop:
-            raise RuntimeError("this would block the node's loop: write `await tool.ainvoke(...)`")
-        return asyncio.run_coroutine_threadsafe(self.ainvoke(input), self.loop).result()
+        return _from_thread(self.loop, self.ainvoke(input))
 
     def _run(self, **arguments: Any) -> Any:
         return self.invoke(arguments)
+
+
+def _from_thread(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any]) -> Any:
+    if asyncio._get_running_loop() is loop:
+        work.close()
+        reason = "a coroutine of the graph calls `invoke`, which would block the node"
+        raise SeatBlocked(reason, fix="await `ainvoke` there")
+    return asyncio.run_coroutine_threadsafe(work, loop).result()
 
 
 async def _log(run: FrameworkRun, one: Any) -> None:

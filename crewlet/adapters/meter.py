@@ -12,6 +12,7 @@ from crewlet.agents.models.prices import PriceList, price_list_of
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Usage
 from crewlet.agents.ports import Reservation
 from crewlet.agents.services import agents_of, budgets_for
+from crewlet.errors import TurnStopped
 from crewlet.events.phases import Round
 from crewlet.turns.contract.phases import MAX_NAME, Phase
 from crewlet.turns.contract.turn import Turn
@@ -35,6 +36,7 @@ class Meter:
         self._budgets = budgets_for(turn)
         self._open: dict[object, _Request] = {}
         self._failed = False
+        self._closed = False
 
     @property
     def has_failed(self) -> bool:
@@ -51,6 +53,9 @@ class Meter:
                 self._turn, tokens=sum(most), usd=prices.most_usd(*most), model=model
             )
         self._open[key] = _Request(model, size_bytes, prices, reservation, self._phase.now())
+        if self._closed:  # a framework's thread has outlived the run
+            await self.fail(key)
+            raise TurnStopped("the turn is over")
 
     async def end(self, key: object, usage: Usage, *, calls: bool) -> None:
         """Without counts from the provider, the input is estimated."""
@@ -67,6 +72,7 @@ class Meter:
 
     async def close(self) -> None:
         """A provider may bill a request that was cut off, so its input is charged."""
+        self._closed = True
         while self._open:
             _, request = self._open.popitem()
             await self._settle(request, _estimated(request, Round(error_kind="cancelled")))

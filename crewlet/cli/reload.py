@@ -6,7 +6,7 @@ import os
 import signal
 import subprocess
 import sys
-import time
+import threading
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
@@ -96,7 +96,7 @@ class Reloader:
                 _say("the node has ended; it starts again when a file changes")
             if changed := stamps(*self._watched).items() ^ before.items():
                 return min(changed)[0]
-            time.sleep(POLL_S)
+            threading.Event().wait(POLL_S)
         return None
 
     def _pass_on(self, number: int, _: object) -> None:

@@ -13,7 +13,7 @@ import pytest
 from crewlet import adapters, testing
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
-from crewlet.errors import TaskFailed
+from crewlet.errors import SeatBlocked, TaskFailed
 from crewlet.features.feature import Parts
 from crewlet.testing.offline import FunctionTools, node_of, offline
 from tests.doubles import Answer, Failure, Vendor
@@ -358,6 +358,18 @@ def test_a_nested_agent_is_charged_and_the_turn_reaches_the_users_code(make):
             assert STOCK == ["support"]
 
     asyncio.run(main())
+
+
+def test_a_graph_that_would_block_the_node_makes_no_request():
+    from langgraph.graph import START, MessagesState, StateGraph
+
+    async def think(state):
+        return {"messages": chat_model(vendor.url).invoke(state["messages"])}
+
+    graph = StateGraph(MessagesState).add_node(think).add_edge(START, "think").compile()
+    with Vendor("Hello.").serving() as vendor, pytest.raises(SeatBlocked, match="would block"):
+        asyncio.run(adapters.langgraph(graph)(testing.turn("hi")))
+    assert not vendor.seen
 
 
 def test_structured_output_is_json_also_outside_a_node():

@@ -9,6 +9,7 @@ import asyncio
 import functools
 import re
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -22,6 +23,9 @@ if TYPE_CHECKING:
 
 CONTEXT_TOKENS: Final = 128_000
 """The context size that is assumed for an unknown model."""
+
+_LOOKUPS: Final = ThreadPoolExecutor(1, "prices")
+"""Not the loop's own executor, all of whose threads may be waiting for a price in an adapter."""
 
 _PROVIDER_IDS: Final = {
     "gemini": "google",
@@ -88,13 +92,13 @@ async def price_list(spec: ModelSpec) -> PriceList:
         return PriceList(spec.price)
     url = spec.endpoint.base_url if spec.provider == OWN_CLIENT else ""
     provider = "" if url else _PROVIDER_IDS.get(spec.provider, spec.provider)
-    listed = await asyncio.to_thread(_listed, spec.endpoint.model, provider, url)
+    listed = await _looked_up(spec.endpoint.model, provider, url)
     return PriceList(spec.price, listed)
 
 
 async def price_list_by_name(model: str) -> PriceList:
     """Return the prices of a model whose provider is not known."""
-    return PriceList(None, await asyncio.to_thread(_listed, model, "", ""))
+    return PriceList(None, await _looked_up(model, "", ""))
 
 
 async def price_list_of(model: str, models: Mapping[str, ModelSpec]) -> PriceList:
@@ -110,6 +114,11 @@ async def priced(made: Round, models: Mapping[str, ModelSpec]) -> Round:
         return made
     prices = await price_list_of(made.model, models)
     return structs.replace(made, cost_usd=prices.cost_usd(made))
+
+
+async def _looked_up(model: str, provider: str, url: str) -> tuple[Provider, ModelInfo] | None:
+    loop = asyncio.get_running_loop()
+    return await loop.run_in_executor(_LOOKUPS, _listed, model, provider, url)
 
 
 @functools.lru_cache(maxsize=256)
