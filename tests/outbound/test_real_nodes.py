@@ -61,7 +61,8 @@ def test_a_kill_at_any_step_leaves_one_post_and_one_run_of_the_handler(tmp_path)
 def test_a_model_remembers_across_a_restart_and_its_answers_are_posted(tmp_path):
     vendors = Vendors()
     note = {"key": "release-day", "text": "We release on Tuesdays."}
-    models = Models(calls(("remember", note)), text("Noted."), text("Tuesday."))
+    strangers = calls(("remember", note | {"text": "We never release."}))
+    models = Models(calls(("remember", note)), text("Noted."), strangers, text("Tuesday."))
     with vendors.serving() as url, serving(models) as model_url:
         handler = (
             f'{{agent: {{models: [m]}}}}\nmodels: {{m: {{openai: x, base_url: "{model_url}"}}}}'
@@ -82,7 +83,7 @@ def test_a_model_remembers_across_a_restart_and_its_answers_are_posted(tmp_path)
                 node.end()
     assert [post.shown for post in vendors.posts] == ["Noted.", "Tuesday."]
     assert note["text"] in json.dumps(models.seen[-1]["messages"][1:])
-    assert "remember" not in json.dumps(models.seen[-1]["tools"])
+    assert "only if a person accepts it" in models.seen[-1]["messages"][-1]["content"]
 
 
 AS_APP = """
