@@ -79,7 +79,7 @@ def _put(data: Path, local: LocalSkill) -> Row:
         try:
             (done,) = _rows(data, "skill.put", name=local.name, file=file, text=text)
         except Failed as error:
-            if error.exit_code == FAILED:
+            if error.code == FAILED:
                 raise
             return _refused(local.name, f"{file}: {error}") | {"files": len(actions)}
         actions.append(done["note"])

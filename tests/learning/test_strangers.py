@@ -11,6 +11,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from actors.admin import Refused
 from tests.skills.shelf import DRAFTING, shelve, skill
 
 from .school import attend, calls, text_of
@@ -112,7 +113,7 @@ async def person_comments_on_the_item(school, model, seat, place):
 
 async def person_edits_the_page(school, model, seat, place):
     school.main.script = [model]
-    with suppress(AssertionError):  # a seat has renamed it
+    with suppress(Refused):  # a seat has renamed it
         await school.write("page.set", page="docs/Bug", append="Checked the spelling.")
     await asyncio.sleep(10)
 

@@ -15,6 +15,8 @@ from tests.real.vendor_server import call, handler_for
 from tests.skills.shelf import skill
 from tests.skills.test_on_processes import FILES, SKILLED, actions, write
 
+FLOW = "---\nname: flow\ndescription: A.\nmodel: small\nmetadata: {crewlet-seats: [dev]}\n---\n"
+
 
 @pytest.mark.parametrize("name", ["claude", "codex"])
 @in_loop
@@ -43,10 +45,10 @@ def test_the_standards_validator_accepts_the_export(tmp_path):
         command = [program("skills-ref", "agentskills"), "validate", folder]
         return subprocess.run(command, check=False).returncode == 0
 
-    write(tmp_path / "source", FILES)
-    assert not is_valid(tmp_path / "source/merge")
+    write(tmp_path / "source", FILES | {"flow/SKILL.md": FLOW})
+    assert not is_valid(tmp_path / "source/flow")
     company = Folder(tmp_path, SKILLED.replace("URL", "http://x"))
     with company.running():
         actions(company, "import", tmp_path / "source")
         actions(company, "export", tmp_path / "out")
-    assert is_valid(tmp_path / "out/merge") and is_valid(tmp_path / "out/pdf")
+    assert all(is_valid(tmp_path / "out" / name) for name in ("flow", "merge", "pdf"))

@@ -52,14 +52,15 @@ def actions(company, *words):
 @pytest.mark.certifies(770)
 def test_skills_survive_export_and_import_into_another_company(tmp_path):
     source, out, again = tmp_path / "source", tmp_path / "out", tmp_path / "again"
-    write(source, FILES | {"bad/SKILL.md": "# No front matter"})
+    bad = {"bad/SKILL.md": "# No front matter", "lost/SKILL.md": skill("lost", seats="gone")}
+    write(source, FILES | bad)
     for name in ("one", "two"):
         (tmp_path / name).mkdir()
     one, two = (Company(tmp_path / n, SKILLED.replace("URL", "http://x")) for n in ("one", "two"))
     with one.running():
         imported = run(one, "skill", "import", source)
         assert imported.returncode == 4 and "bad: SKILL.md: line 1" in imported.stderr
-        assert "scripts/" in imported.stdout
+        assert "scripts/" in imported.stdout and "gone, which is no agent" in imported.stderr
         assert actions(one, "export", out) == {"merge": "create", "pdf": "create"}
         assert set(actions(one, "import", out).values()) == {"unchanged"}
         exported = read(out)

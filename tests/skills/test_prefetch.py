@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
 from crewlet.features.pages.hooks import PageHooks
-from crewlet.features.prefetch.search import Search
+from crewlet.features.pages.results import PageHit, PageHits
+from crewlet.features.prefetch.search import Search, _all_words, _subject
 from tests.learning.school import COMPANY, REVIEWED, attend, calls, text_of
 from tests.node.operated import Operated
 
@@ -45,8 +47,35 @@ def test_a_turn_starts_with_three_pages_that_have_all_words_of_its_subject():
         assert summary["pages"] == [one["id"] for one in event["pages"]]
         await school.say("@octo-dev please", title="Roll back a release")
         assert "make undo" in text_of(school.main.seen[-1])
+        await school.write(
+            "work.new", title="Roll back a release", project="ENG", assignee="triage"
+        )
+        await asyncio.sleep(10)
+        assert "handle triage" in school.main.seen[-1].system
+        assert "make undo" in text_of(school.main.seen[-1])
 
     attend(test, SKILLED)
+
+
+def test_a_chat_message_is_about_its_first_line_without_mentions():
+    body = "<@UDEV> @triage how do I roll back?\nThanks!"
+    event = SimpleNamespace(source="slack", subject="app mention", body=body)
+    assert _all_words(_subject(event)) == '"roll" "back"'
+
+
+def test_with_embeddings_a_close_page_needs_none_of_the_words():
+    def hit(id, **more):
+        return PageHit(
+            id=id, page=f"docs/{id}", version=1, edited=None, snippet="", offset=0, **more
+        )
+
+    async def read(question, args, surface):
+        hits = [hit("far", matched="some"), hit("close", matched="meaning", close=True)]
+        return SimpleNamespace(value=PageHits(hits * (args.ranking == "hybrid"), "some", False))
+
+    search = Search(SimpleNamespace(read=read), "", by_meaning=True)
+    asyncio.run(search.run([SimpleNamespace(source="github", subject="Undo", body="it")]))
+    assert [one.id for one in search.shown] == ["close"]
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -10,7 +11,7 @@ from crewlet.features.pages import questions
 from crewlet.features.pages.arguments import SearchPages
 from crewlet.features.pages.results import PageHit
 from crewlet.storage.statelog.corpus import Ranking
-from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS
+from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS, terms
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import TurnEvent
 
@@ -18,6 +19,10 @@ MAX_PAGES: Final = 3
 MAX_SUBJECTS: Final = 3
 CANDIDATES: Final = 8
 """More than are shown, because skills and unreviewed pages are left out."""
+
+_CHATS: Final = ("slack", "mattermost")
+_ITEM_KEY: Final = re.compile(r"^[A-Z][A-Z0-9]+-\d+: ")
+_MENTION: Final = re.compile(r"<@[^>\s]+>|(?<!\w)@[\w.-]+")
 
 
 class Search:
@@ -41,15 +46,14 @@ class Search:
         """Raises what a read of the pages raises."""
         latest_first = events[::-1]
         for subject in list(dict.fromkeys(map(_subject, latest_first)))[:MAX_SUBJECTS]:
-            await self._add(subject, "words")
+            await self._add(_all_words(subject), "words")
         if self._by_meaning and len(self.shown) < MAX_PAGES:
             await self._add(query_for(events), "hybrid")
 
-    async def _add(self, text: str, ranking: Ranking) -> None:
-        # Quotation marks in a message are no search syntax.
-        if not (query := text.replace('"', " ").strip()[:MAX_QUERY_CHARS]):
+    async def _add(self, query: str, ranking: Ranking) -> None:
+        if not query.strip():
             return
-        args = SearchPages(query=query, limit=CANDIDATES, ranking=ranking)
+        args = SearchPages(query=query[:MAX_QUERY_CHARS], limit=CANDIDATES, ranking=ranking)
         answer = await self._service.read(questions.SEARCH, args, surface="seat")
         for hit in answer.value.hits:
             is_skill = hit.page.partition("/")[0] == self._skill_space
@@ -57,6 +61,15 @@ class Search:
                 self._hits.setdefault(hit.id, hit)
 
 
+def _all_words(subject: str) -> str:
+    """Quotes make each word required, so the index does not rank all pages that have one."""
+    return " ".join(f'"{term.text}"' for term in terms(subject.replace('"', " ")))
+
+
 def _subject(event: TurnEvent) -> str:
-    """A message without a subject has its first line as one."""
-    return event.subject or event.body[:MAX_QUERY_CHARS].strip().partition("\n")[0]
+    """What an event is about, without the words that no page would have.
+
+    The subject of a chat message names only its kind, so its first line stands in."""
+    if event.subject and event.source not in _CHATS:
+        return _ITEM_KEY.sub("", event.subject)
+    return _MENTION.sub(" ", event.body[:MAX_QUERY_CHARS]).strip().partition("\n")[0]

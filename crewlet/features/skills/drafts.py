@@ -96,7 +96,7 @@ class Drafts:
             raise Refused(
                 "no_answer", f"the node that ran the turn {id[:64]!r} may be down", exit=1
             )
-        return turn.turn_id, Position(
+        return turn.id, Position(
             seat=turn.seat,
             conversation=turn.conversation,
             started_at=turn.started_at,

@@ -21,7 +21,6 @@ from crewlet.features.skills.skill_file import MAX_CHARS
 from crewlet.features.skills.tool_rules import Rule, ToolRules, matches
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import LogRefusal
-from crewlet.storage.statelog.search.one_off import ranked
 from crewlet.turns.contract.tool import ToolResult
 from crewlet.turns.contract.turn import Turn
 
@@ -44,13 +43,11 @@ class TurnSkills:
         if not (skills := await self._library.of_turn(turn)):
             return Part()
         uses = await ageing.update(self._host, turn, skills)
-        ages = {
-            one.name: uses[one.id].age if one.id in uses else "active" for one in skills.values()
-        }
-        files = [one.file for one in skills.values() if one.file and ages[one.name] != "archived"]
-        best = ranked((f"{one.name} {one.description}" for one in files), query_for(turn.events))
-        order = [files[number] for number in dict.fromkeys([*best, *range(len(files))])]
-        listed = sorted(order, key=lambda one: ages[one.name] == "stale")[:MAX_LISTED]
+        ages = {name: uses[one.id].age for name, one in skills.items() if one.id in uses}
+        order = dict.fromkeys([*self._library.matching(query_for(turn.events)), *skills])
+        files = (skills[name].file for name in order if name in skills)
+        current = [one for one in files if one and ages.get(one.name) != "archived"]
+        listed = sorted(current, key=lambda one: ages.get(one.name) == "stale")[:MAX_LISTED]
         lines = [f"- {one.name}: {one.description[:DESCRIPTION_CHARS]}" for one in listed]
         text = "\n".join([HEADING, *lines]) if lines else ""
         return Part(text=text, skills=tuple(one.name for one in listed))

@@ -27,6 +27,7 @@ from crewlet.features.skills.skill_file import BadSkill, SkillFile
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question, Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
+from crewlet.storage.statelog.search.one_off import Texts
 from crewlet.turns.contract.turn import Turn
 
 A = TypeVar("A", bound=Struct)
@@ -75,6 +76,7 @@ class Library:
         self._host = host
         self._state = ("", "")
         self._pages: dict[str, tuple[PageDetail, SkillFile | None, str]] = {}
+        self._index: Texts | None = None
         self._reading = asyncio.Lock()
         self._of_attempt: WeakKeyDictionary[object, dict[str, Skill]] = WeakKeyDictionary()
         self._known: dict[str, Skill] = {}
@@ -88,6 +90,7 @@ class Library:
             state = space, await self._read(questions.STATE, OfSpace(space=space), exact=exact)
             if state != self._state:
                 self._known, self._state = await self._skills(space), state
+                self._index = None
             return self._known
 
     async def of_turn(self, turn: Turn) -> dict[str, Skill]:
@@ -107,6 +110,13 @@ class Library:
         if turn.desk:
             self._of_attempt[turn.desk] = found
         return found
+
+    def matching(self, query: str) -> list[str]:
+        """The names of the known skills whose name or description matches, the best first."""
+        skills = list(self._known.values())
+        if self._index is None:
+            self._index = Texts(f"{s.name} {s.file.description if s.file else ''}" for s in skills)
+        return [skills[number].name for number in self._index.ranked(query)]
 
     async def require(self, name: str) -> Skill:
         """Raises Refused."""

@@ -1,4 +1,4 @@
-"""Searches a few texts as the pages are searched, in an index that lasts for one call."""
+"""Searches a few texts as the pages are searched, in an index in memory."""
 
 from __future__ import annotations
 
@@ -14,14 +14,28 @@ _TABLE: Final = """CREATE VIRTUAL TABLE words USING fts5(body,
   tokenize="porter unicode61 remove_diacritics 0 categories 'L* N* M*'")"""
 
 
-def ranked(texts: Iterable[str], query: str) -> list[int]:
-    """Return the indexes of the texts that match, the best first."""
-    found: dict[int, None] = {}
-    with closing(apsw.Connection(":memory:")) as db:
-        db.execute(_TABLE)
-        rows = enumerate(map(indexed, texts))
-        db.executemany("INSERT INTO words (rowid, body) VALUES (?, ?)", rows)
+class Texts:
+    """An index for several searches."""
+
+    def __init__(self, texts: Iterable[str]) -> None:
+        self._db = apsw.Connection(":memory:")
+        with self._db:
+            self._db.execute(_TABLE)
+            rows = enumerate(map(indexed, texts))
+            self._db.executemany("INSERT INTO words (rowid, body) VALUES (?, ?)", rows)
+
+    def close(self) -> None:
+        self._db.close()
+
+    def ranked(self, query: str) -> list[int]:
+        """Return the indexes of the texts that match, the best first."""
+        found: dict[int, None] = {}
         for _, match in attempts(terms(query)):
-            hits = db.execute("SELECT rowid FROM words(?) ORDER BY rank, rowid", (match,))
+            hits = self._db.execute("SELECT rowid FROM words(?) ORDER BY rank, rowid", (match,))
             found |= dict.fromkeys(number for (number,) in hits)
-    return list(found)
+        return list(found)
+
+
+def ranked(texts: Iterable[str], query: str) -> list[int]:
+    with closing(Texts(texts)) as index:
+        return index.ranked(query)
