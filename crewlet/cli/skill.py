@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,6 +17,7 @@ from crewlet.cli.output import Output, encode
 from crewlet.cli.page import print_text
 from crewlet.cli.page_folder import Terminal, encoding_option
 from crewlet.cli.remote_command import DONE, RemoteCommand, given_only, group
+from crewlet.cli.state import Json
 from crewlet.cli.table import Column, Row, columns_of
 from crewlet.wording import counted
 
@@ -26,11 +27,11 @@ if TYPE_CHECKING:
 COLUMNS: Final = columns_of("action skill files note", free="note")
 
 
-def _rows(data: Path, verb: str, **args: Any) -> list[dict[str, Any]]:
+def _rows(data: Path, verb: str, **args: Any) -> list[Json]:
     return [json.loads(row) for row in ask(data, verb, args)]
 
 
-def _shown(row: Row) -> Row:
+def _shown(row: Mapping[str, Any]) -> Row:
     seats = ", ".join(row["seats"]) or ("" if row["problem"] else "all")
     about = row["problem"] or row["description"]
     return {**row, "seats": seats, "tools": ", ".join(row["tools"]), "description": about}
@@ -90,7 +91,7 @@ def _put(data: Path, local: LocalSkill) -> Row:
     return {**row, "note": note if places else "", "skipped": local.skipped}
 
 
-def _refused(name: str, why: str) -> dict[str, Any]:
+def _refused(name: str, why: str) -> Json:
     return {"action": "refused", "skill": name, "files": 0, "note": why}
 
 
@@ -123,7 +124,7 @@ def export_skills(data: Path, out: Output, folder: Path, force: bool) -> int:
     return _finish(terminal, out, rows)
 
 
-def _export(data: Path, folder: Path, skill: Row, force: bool) -> Row:
+def _export(data: Path, folder: Path, skill: Json, force: bool) -> Row:
     if skill["problem"]:
         return _refused(skill["name"], skill["problem"])
     texts = {folder / skill["name"] / file: text for file, text in _texts(data, skill)}
@@ -139,7 +140,7 @@ def _export(data: Path, folder: Path, skill: Row, force: bool) -> Row:
     return {"action": action, "skill": skill["name"], "files": len(texts), "note": ""}
 
 
-def _texts(data: Path, skill: Row) -> Iterator[tuple[str, bytes]]:
+def _texts(data: Path, skill: Json) -> Iterator[tuple[str, bytes]]:
     from crewlet.features.skills.folder import SKILL_MD
     from crewlet.features.skills.skill_file import portable
 

@@ -120,7 +120,11 @@ def test_a_seats_page_that_a_person_moves_there_is_a_skill_only_after_a_review()
         assert "- pay:" not in await school.prompt()
         await school.write("page.set", page="skills/pay", reviewed=True)
         assert "- pay:" in await school.prompt()
-        await school.write("page.set", page="skills/pay", trashed=True)
+        await school.send("go", calls(("page_write", {"title": "Wire it", "body": "Now."})))
+        await school.write("page.set", page="docs/Wire it", space="skills", parent="pay")
+        assert (await school.ask("skill.ls"))[0]["files"] == ["SKILL.md"]
+        for page in ("skills/Wire it", "skills/pay"):
+            await school.write("page.set", page=page, trashed=True)
         assert "- pay:" not in await school.prompt()
 
     attend(test, SKILLED)

@@ -66,7 +66,10 @@ class TurnSkills:
             lines_of([row for row in rows if row.active and row.active.skill == skill.name])
         )
         file = skill.file
-        parts = [f"# The skill {skill.name}", file and (file.body.strip() or file.description)]
+        parts = [
+            f"# The skill {skill.name}",
+            (file.body.strip() or file.description) if file else "",
+        ]
         if skill.references:
             files = shortened(", ".join(sorted(skill.references)), FILES_CHARS)
             parts.append(f"Its other files, which `skill_load` reads with `file`: {files}")

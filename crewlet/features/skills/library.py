@@ -135,11 +135,12 @@ class Library:
         listed = await self._listed(space)
         pages = {one.id: await self._parsed(one) for one in listed.values() if not one.parent}
         below: dict[str, dict[str, str]] = {id: {} for id in pages}
+        unreviewed = await self._listed(space, unreviewed=True)  # a seat may have chosen the title
         for one in listed.values():
             top = one
             for _ in range(MAX_DEPTH):
                 top = listed.get(top.parent or "", top)
-            if top is not one and top.id in below:
+            if top is not one and top.id in below and one.id not in unreviewed:
                 below[top.id][file_of(one.title, one.id, below[top.id])] = one.id
         self._pages = pages
         return {
@@ -157,11 +158,11 @@ class Library:
             for page, file, problem in pages.values()
         }
 
-    async def _listed(self, space: str) -> dict[str, PageSummary]:
+    async def _listed(self, space: str, *, unreviewed: bool = False) -> dict[str, PageSummary]:
         pages: dict[str, PageSummary] = {}
         after: str | None = ""
         while after is not None:
-            args = ListPages(space=space, after=after, limit=MAX_ROWS)
+            args = ListPages(space=space, unreviewed=unreviewed, after=after, limit=MAX_ROWS)
             found = await self._read(questions.LIST, args)
             pages, after = pages | {one.id: one for one in found.pages}, found.next
         return pages
