@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import timedelta
 
 import pytest
@@ -125,6 +126,7 @@ def test_a_seats_page_that_a_person_moves_there_is_a_skill_only_after_a_review()
         assert (await school.ask("skill.ls"))[0]["files"] == ["SKILL.md"]
         for page in ("skills/Wire it", "skills/pay"):
             await school.write("page.set", page=page, trashed=True)
+        await asyncio.sleep(10)  # the seat follows both pages, and is woken
         assert "- pay:" not in await school.prompt()
 
     attend(test, SKILLED)
