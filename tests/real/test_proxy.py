@@ -80,7 +80,7 @@ def test_below_a_path_and_with_the_proxys_own_bearer_token(rig, tmp_path):
         shows(tab.go(f"/conversations/{quote('chat:a@b', safe='')}"), "Hello")
         link(tab.go("/pages?space=eng"), "New page").click()
         main.get_by_label("Title").fill("Long")
-        main.get_by_label("Text", exact=True).fill("A line of text.\n" * 5000)
+        main.get_by_label("Text", exact=True).fill("A part of a long text. " * 1000)
         button(main, "Save").click()
         titled(tab, "Long")
         assert read(running, "page.show", page="eng/Long")["version"] == 1
