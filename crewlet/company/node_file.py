@@ -45,7 +45,8 @@ ARTIFACTS_PORT: Final = 18500
 LEAST_BLOB_BYTES: Final = 8 * 2**20
 
 _URL: Final = re.compile(
-    r"https?://(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)*/?"
+    r"https?://(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?"
+    r"(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)*/?"
 )
 _URL_RULE: Final = "write a scheme, a host and perhaps a path, such as https://example.com/crewlet"
 LONGEST_DRAIN_S: Final = 3600
