@@ -26,7 +26,7 @@ function Outcome({ outcome, note }) {
 function RunNow({ row: { name, scope } }) {
   const done = (rows) => rows.find((row) => !row.changed)?.note ?? `Sent the task of ${name}`;
   return html`<${ActButton} verb="schedule.run" args=${{ name, scope }} label="Run now"
-    name="Run ${name} now" done=${done} />`;
+    name="Run now: ${name}" done=${done} />`;
 }
 
 const COLUMNS = [
