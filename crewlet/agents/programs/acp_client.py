@@ -72,7 +72,7 @@ class Listener:
         self._calls: dict[str, Any] = {}
 
     async def request_permission(self, tool_call: Any, options: Any, **_: Any) -> Any:
-        call = self._step(tool_call)
+        call = self._step(tool_call, is_asked=True)
         wanted = "allow_once" if is_allowed(call, self._access, Path.cwd()) else "reject_once"
         if (chosen := next((one for one in options if one.kind == wanted), None)) is None:
             return acp.RequestPermissionResponse(outcome=schema.DeniedOutcome(outcome="cancelled"))
@@ -87,7 +87,7 @@ class Listener:
         elif kind in ("tool_call", "tool_call_update"):
             self._step(update)
 
-    def _step(self, update: Any) -> Any:
+    def _step(self, update: Any, *, is_asked: bool = False) -> Any:
         """Return the call with this update, which has only the fields that have changed."""
         id, self.answer = update.tool_call_id, ""
         changed = {name: value for name, value in update if value is not None}
@@ -97,7 +97,7 @@ class Listener:
             del self._calls[id]
         if is_the_seats(call):  # the node records it
             emit()
-        elif is_over or call.status == "in_progress":  # a pending one may lack its arguments
+        elif is_asked or is_over or call.status == "in_progress":  # else it may lack arguments
             text = json.dumps(call.raw_input or {"title": call.title}, ensure_ascii=False)
             emit(step={"kind": "call", "tool": call.kind or "other", "text": text, "call": id})
             if is_over:
