@@ -19,6 +19,7 @@ from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.waiting import may_ask_again, seconds_until
+from crewlet.wording import argument
 from crewlet.words import word
 
 EPILOG = """\b
@@ -163,7 +164,7 @@ def _result(handle: str, event_id: str, timeout_s: float | None, data: Path) -> 
 def _outcome_text(handle: str, row: dict[str, Any]) -> str:
     if row["outcome"] == "running":
         return visible(
-            f"{handle} is at work (`crewlet run logs {handle} {row['reason']} --follow`)"
+            f"{handle} is at work (`crewlet run logs {handle} {argument(row['reason'])} --follow`)"
         )
     if row["outcome"] == "dead_letter":
         return visible(row["reason"])

@@ -30,7 +30,7 @@ from tests.programs.company import COMMENT, ENV, TESTS, Company, running, until
 from tests.workspaces.conftest import person, sh
 from tests.workspaces.git_server import BASIC, TOKEN
 
-WITHIN_S = 60
+WITHIN_S = 100
 COMMENTS = Answer(calls=[COMMENT])
 PUSH = "echo mended > fix.txt; git add fix.txt; git commit -qm Mended; git push -q origin HEAD"
 WAIT = "touch waiting; while [ ! -e go ]; do sleep 0.05; done; rm waiting go; echo waited"

@@ -16,7 +16,7 @@ from crewlet.features.alarms.alarm import CODES, Alarm
 from crewlet.features.alarms.facts import Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.state_logs import log_alarms
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP
-from crewlet.wording import counted
+from crewlet.wording import argument, counted
 
 STALLED: Final = timedelta(minutes=5)
 """How long a message may wait for a seat that nothing holds."""
@@ -141,8 +141,8 @@ def _idle(facts: NodeFacts) -> Iterator[Alarm]:
                 since=turn.stalls_at,
                 seat=turn.seat,
                 text=f"the program of {turn.seat} has printed and requested nothing for `stall_s`",
-                fix=f"`crewlet turn show {turn.turn_id} --follow` shows its last step; end it with "
-                f"`crewlet turn stop {turn.turn_id}`, or raise `stall_s`",
+                fix=f"`crewlet turn show {argument(turn.turn_id)} --follow` shows its last step; "
+                f"end it with `crewlet turn stop {argument(turn.turn_id)}`, or raise `stall_s`",
             )
 
 
