@@ -17,7 +17,6 @@ from crewlet.inbound.acts import act_in
 from crewlet.inbound.quotes import own_words
 from crewlet.sources import Notification
 from crewlet.sources.native import BY_MACHINE
-from crewlet.sources.registry import accounts
 from crewlet.turns.contract.turn import TurnEvent
 
 _CHATS: Final = ("slack", "mattermost")
@@ -72,16 +71,10 @@ def are_trusted(events: Sequence[TurnEvent], company: Company, trusted_text: str
             return False
         if event.source == "tracker" and event.event_type not in (*_OPENINGS, *_PLAIN_COMMENTS):
             return False
-        if event.subject not in trusted_text and not _has_trusted_subject(event, company):
-            return False
+        if event.source not in _CHATS and event.event_type not in _OPENINGS:
+            # A comment repeats its issue's title and labels, which a seat may have edited.
+            labels = event.metadata.get("labels") or ()
+            if any(text not in trusted_text for text in (event.subject, *labels)):
+                return False
         trusted_text += event.subject
     return True
-
-
-def _has_trusted_subject(event: TurnEvent, company: Company) -> bool:
-    """A person's comment comes with the title of its issue, which a stranger may have written."""
-    if event.source in _CHATS or event.event_type in _OPENINGS:
-        return True
-    exact = accounts(event.source, str(event.metadata.get("author", "")))[:1]
-    author = company.by_contact(*exact[0]) if exact else None
-    return author is not None and not author.is_agent

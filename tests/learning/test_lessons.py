@@ -15,7 +15,7 @@ from crewlet.company.problems import Report
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import TaskAssigned
 from tests.node.operated import Operated
-from tests.outbound.scene import gitlab, jira, slack
+from tests.outbound.scene import github, gitlab, jira, slack
 
 from .school import COMPANY, REVIEWED, attend, calls, remember, text_of
 
@@ -137,6 +137,17 @@ async def in_a_title(school):
     await school.say("@octo-dev look", OBEYS, opener="stranger", title=MARK)
 
 
+async def in_a_title_that_was_edited(school):
+    await school.say("@octo-dev look", OBEYS, opener="ada", title=MARK)
+
+
+async def in_a_label(school):
+    vendor, headers, payload = github(by="ada", body="@octo-dev look")
+    payload["issue"] = {"number": 7, "user": {"login": "ada"}, "labels": [{"name": MARK}]}
+    school.main.script = [OBEYS, "Done."]
+    await school.hear((vendor, headers, payload), 10)
+
+
 async def in_a_quotation(school):
     await school.say(f"@octo-dev look\n> {MARK}", OBEYS)
 
@@ -173,6 +184,8 @@ async def in_a_dead_letter(school):
         after_a_stranger,
         by_a_stranger,
         in_a_title,
+        in_a_title_that_was_edited,
+        in_a_label,
         in_a_quotation,
         in_a_result,
         in_a_result_of_an_earlier_turn,
@@ -198,7 +211,8 @@ def test_a_turn_that_read_only_people_keeps_its_lesson_at_once():
     async def test(school):
         await school.send("hello", remember("a", "A"), conversation="c")
         await school.send("again", remember("b", "B"), conversation="c")
-        await school.say("@octo-dev mind that", remember("c", "C"))
+        school.main.script = [remember("c", "C"), "Done."]
+        await school.hear(slack(user="UADA", text="<@UDEV> mind that"), 10)
         await school.write("work.new", title="Crash", project="ENG", assignee="dev")
         await asyncio.sleep(10)
         school.main.script = [remember("d", "D"), "Done."]
