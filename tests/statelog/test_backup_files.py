@@ -1,6 +1,7 @@
 """A damaged backup is found, and a restore keeps the file that it replaces."""
 
 import json
+from datetime import UTC, datetime
 
 import pytest
 
@@ -74,3 +75,13 @@ async def test_a_restore_sets_the_file_of_a_killed_node_aside_with_its_wal(fleet
     assert store.inspect(backup.file_of(state, NAME), REGISTERS).seq == 2
     a = await fleet.node("a", file=backup.file_of(state, NAME))
     assert await a.get("a") == 5
+
+
+@pytest.mark.parametrize("place", ["restore", "restore/monday"])
+def test_a_backup_in_the_folder_for_staged_streams_is_not_deleted(tmp_path, place):
+    (folder := tmp_path / place).mkdir(parents=True)
+    manifest = Manifest(version="1", node="a", created=datetime.now(UTC), logs=())
+    backup.write_manifest(folder, manifest)
+    with pytest.raises(NodeRefused, match="move"):
+        backup.stage(folder, manifest, tmp_path, print)
+    assert backup.read_manifest(folder) == manifest

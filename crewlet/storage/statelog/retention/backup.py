@@ -124,6 +124,9 @@ def verify(folder: Path, domains: Mapping[str, Domain]) -> Manifest:
 def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int], None]) -> None:
     """Leave the streams in a stopped node's data folder, for its next start."""
     staged = data / snapshots.STAGED
+    for path in staged.glob("*"):
+        if path.suffix != ".stream" and path.name not in (snapshots.PLAN, "partial"):
+            raise NodeRefused(f"a restore empties {staged}; move {path.name} out of it first")
     shutil.rmtree(staged, ignore_errors=True)
     staged.mkdir(mode=0o700)
     for copy in manifest.streams:
