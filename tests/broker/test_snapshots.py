@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import os
+import shutil
 from datetime import UTC, datetime
 
 import msgspec
@@ -13,7 +14,7 @@ from actors.delivery import Mailbox
 from crewlet import topics
 from crewlet.broker import open_broker
 from crewlet.broker.coordination.store import PAUSES, RUNS, TOKENS
-from crewlet.broker.jetstream import restore, snapshots
+from crewlet.broker.jetstream import names, restore, snapshots
 from crewlet.broker.jetstream.snapshot_file import Chunk
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.snapshots import PLAN, STAGED, Plan
@@ -115,3 +116,38 @@ async def test_a_restore_overwrites_no_broker(tmp_path):
     with pytest.raises(BrokerRefused, match="made after the backup"):
         async with running(tmp_path / "other"):
             pass
+
+
+def restorer(broker, data):
+    one = restore.Restore(broker._api, broker._topology, data / STAGED)
+    one.announce()
+    return one
+
+
+@in_loop
+async def test_a_broker_that_lacks_only_the_seats_stream_is_not_overwritten(tmp_path):
+    async with running(tmp_path / "old") as broker:
+        await stage(broker, tmp_path / "new")
+        await broker.store.put(RUNS, "dev", b"after the backup")
+        await broker._api.call(f"STREAM.DELETE.{names.AGENT}")
+        with pytest.raises(BrokerRefused, match="KV_crewlet_runs"):
+            await restorer(broker, tmp_path / "new").run()
+        assert (await broker.store.get(RUNS, "dev")).value == b"after the backup"
+
+
+@in_loop
+async def test_of_two_restored_nodes_only_one_fills_the_broker(tmp_path, monkeypatch):
+    whole, restored = restore.Restore._restore, []
+
+    async def counted(self, stream, *rest):
+        restored.append(self)
+        await whole(self, stream, *rest)
+
+    monkeypatch.setattr(restore.Restore, "_restore", counted)
+    async with running(tmp_path / "old") as broker:
+        await stage(broker, tmp_path / "a")
+        shutil.copytree(tmp_path / "a", tmp_path / "b")
+        for stream in await snapshots.our_streams(broker._api):
+            await broker._api.call(f"STREAM.DELETE.{stream}")
+        await asyncio.gather(*(restorer(broker, tmp_path / name).run() for name in "ab"))
+    assert len(set(restored)) == 1

@@ -1,12 +1,15 @@
 """Puts the streams of a backup into an empty broker, while the fleet's other nodes wait.
 
 They wait while the stream MARKER exists. Before a new cluster can store one, they learn of the
-restore by a request to its node."""
+restore by a request to its node. If several nodes have a backup, the marker's last message names
+the one that restores."""
 
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
+import secrets
 import shutil
 import time
 from pathlib import Path
@@ -17,12 +20,21 @@ import structlog
 
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names, snapshot_file
-from crewlet.broker.jetstream.api import STREAM_MISSING, Api, ApiError, decoded, timestamp
+from crewlet.broker.jetstream.api import (
+    MEETS_ANOTHER,
+    STREAM_MISSING,
+    WRONG_SEQUENCE,
+    Api,
+    ApiError,
+    decoded,
+    timestamp,
+)
 from crewlet.broker.jetstream.batch_write import TTL
+from crewlet.broker.jetstream.connection import NoResponders
 from crewlet.broker.jetstream.rewind import PROBE
 from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
 from crewlet.broker.jetstream.snapshot_file import Chunk, Head, Late, Reached
-from crewlet.broker.jetstream.snapshots import our_streams
+from crewlet.broker.jetstream.snapshots import OURS, our_streams
 from crewlet.broker.jetstream.state_log_streams import IDENTITY_KEY
 from crewlet.broker.jetstream.streams import Topology
 from crewlet.broker.jetstream.subscription import NatsMessage, Route
@@ -30,6 +42,7 @@ from crewlet.broker.snapshots import PLAN, Plan, file_of
 from crewlet.errors import BrokerRefused
 
 MARKER: Final = "CREWLET_RESTORE"
+CLAIMS: Final = "crewlet.RESTORE.marker"
 QUESTION: Final = "crewlet.RESTORE.running"
 ASK_S: Final = 1.0
 LOOK_S: Final = 0.05
@@ -48,27 +61,30 @@ class Restore:
     def __init__(self, api: Api, topology: Topology, folder: Path | None) -> None:
         self._api, self._topology, self._folder = api, topology, folder
         self._plan: Plan | None = None
-        self._answering: Route | None = None
+        self._answering: list[Route] = []
+        self._address = f"{QUESTION}.{secrets.token_hex(8)}"
         self._said = time.monotonic()
 
     def announce(self) -> None:
         """Call it as soon as the client is connected."""
         if self._folder is not None and (self._folder / PLAN).exists():
             self._plan = msgspec.json.decode((self._folder / PLAN).read_bytes(), type=Plan)
-            self._answering = self._api.connection.route(QUESTION, self._answer)
+            subjects = (QUESTION, self._address)
+            self._answering = [self._api.connection.route(one, self._answer) for one in subjects]
 
     def _answer(self, question: NatsMessage) -> None:
         self._api.connection.send(question.reply, b"yes")
 
     async def run(self) -> None:
         """Restore, if there is a plan. Raises BrokerRefused and Unavailable; it can run again."""
-        if self._plan is None or self._folder is None or self._answering is None:
+        if self._plan is None or self._folder is None:
             return
         if await self._begin(self._plan):
             await self._restore_all(self._plan, self._folder)
         (self._folder / PLAN).unlink()
         await asyncio.to_thread(shutil.rmtree, self._folder)
-        self._api.connection.drop(self._answering)
+        for route in self._answering:
+            self._api.connection.drop(route)
         self._plan = None
 
     async def wait_for_another(self) -> None:
@@ -88,20 +104,69 @@ class Restore:
 
     async def _begin(self, plan: Plan) -> bool:
         """Return False if the broker continues the backup's history, and so has newer data."""
-        if await self._info(MARKER) is None:
-            if (seats := await self._info(names.AGENT)) is not None:
-                if timestamp(seats["created"]) > plan.created and not await self._has_logs(plan):
-                    raise BrokerRefused(
-                        "the broker has streams that were made after the backup, and a restore "
-                        "overwrites nothing: stop all nodes, empty the broker and start this node "
-                        f"first; or delete {self._folder} to keep the broker as it is"
-                    )
-                log.warning("restore_kept_the_broker", note="it is newer than the backup")
-                return False
-            await self._topology.ensure(self._topology.unlimited(MARKER, "crewlet.RESTORE.marker"))
+        waited = False
+        while True:
+            filled = await self._filled()  # before the marker, so it has none of a running restore
+            if (marker := await self._info(MARKER)) is None:
+                restored = waited and await self._info(names.AGENT)
+                if restored or not await self._is_empty(plan, filled):
+                    return False
+                await self._topology.ensure(self._topology.unlimited(MARKER, CLAIMS))
+            elif await self._claim(marker["state"]["last_seq"]):
+                break
+            else:
+                waited = True
+                self._say("broker_waits_for_restore", note="keep the restored node running")
+                await asyncio.sleep(ASK_S)
         for stream in await our_streams(self._api):  # those of a restore that was cut off
             if stream != MARKER:
                 await self._api.call(f"STREAM.DELETE.{stream}", wait_s=WAIT_S)
+        return True
+
+    async def _filled(self) -> list[str]:
+        found = [one async for one in self._api.pages("STREAM.LIST", "streams")]
+        filled = (one["config"]["name"] for one in found if one["state"]["messages"])
+        return sorted(name for name in filled if name.startswith(OURS))
+
+    async def _is_empty(self, plan: Plan, filled: list[str]) -> bool:
+        """Raises BrokerRefused for data that does not continue the backup."""
+        if (seats := await self._info(names.AGENT)) is None:
+            if not filled:
+                return True
+            what = f"data in {', '.join(filled)}"
+        elif timestamp(seats["created"]) > plan.created and not await self._has_logs(plan):
+            what = "streams that were made after the backup"
+        else:
+            log.warning("restore_kept_the_broker", note="it is newer than the backup")
+            return False
+        raise BrokerRefused(
+            f"the broker has {what}, and a restore overwrites nothing: stop all nodes, empty the "
+            f"broker and start this node first; or delete {self._folder} to keep the broker"
+        )
+
+    async def _claim(self, last: int) -> bool:
+        """Take the restore, unless the node that has it still runs."""
+        try:
+            if last:
+                claim = await self._api.call(f"STREAM.MSG.GET.{MARKER}", {"seq": last})
+                owner = base64.b64decode(claim["message"]["data"]).decode()
+                if owner == self._address or await self._is_connected(owner):
+                    return owner == self._address
+            expected = {"Nats-Expected-Last-Sequence": str(last)}
+            await self._api.ask(CLAIMS, self._address.encode(), headers=expected)
+        except NoResponders:  # that node has ended the restore meanwhile
+            return False
+        except ApiError as error:
+            if error.code not in (STREAM_MISSING, WRONG_SEQUENCE, MEETS_ANOTHER):
+                raise
+            return False
+        return True
+
+    async def _is_connected(self, address: str) -> bool:
+        try:
+            await self._api.connection.request(address, wait_s=ASK_S)
+        except Unavailable as error:  # a slow node still restores
+            return not isinstance(error, NoResponders)
         return True
 
     async def _has_logs(self, plan: Plan) -> bool:
