@@ -140,3 +140,14 @@ def test_the_prompt_that_is_shown_is_the_one_that_the_model_gets(tmp_path):
             f"models: {{m: {{openai: m, base_url: '{vendor.url}/v1', context_tokens: 99000}}}}\n"
         )
         with_file(path, test)
+
+
+def test_a_name_may_come_from_the_env_file(tmp_path):
+    (tmp_path / ".env").write_text("FOUNDERS_NAME=Ada\n")
+    (path := tmp_path / "company.yaml").write_text(FILE.replace("Boss", '"${FOUNDERS_NAME}"'))
+
+    async def test(node, http):
+        assert row(await http.get("/company"))["seats"][0]["handle"] == "ada"
+        assert row(await patch(http, 1, RAISE))["changed"]
+
+    with_file(path, test)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import os
 from collections.abc import Callable, Iterator
 from typing import Annotated, Final, Literal, TypeAlias
 
@@ -10,7 +11,7 @@ from msgspec import Meta, Struct
 
 from actors.admin import Refused
 from crewlet.company.problems import nearest, shown
-from crewlet.features.team.levels import NESTED, UNITS, Level, levels_of, roles_of
+from crewlet.features.team.levels import NESTED, UNITS, Level, Variables, levels_of, roles_of
 from crewlet.features.team.rewrite import rewritten
 from crewlet.features.team.rules import EDITABLE, has_references, values_of
 from crewlet.features.team.spans import Data, data_of
@@ -34,35 +35,35 @@ class Change(Struct, frozen=True, forbid_unknown_fields=True):
     set: Annotated[dict[str, Value], Meta(max_length=200)] = {}
 
 
-def changed(text: str, change: Change) -> str:
+def changed(text: str, change: Change, env: Variables = os.environ) -> str:
     """Raises Refused and NotRewritten."""
     for step in _steps(change):
         data = data_of(text)
-        step(data, change)
+        step(data, change, env)
         text = rewritten(text, data)
     return text
 
 
-def _steps(change: Change) -> Iterator[Callable[[dict[str, Data], Change], None]]:
+def _steps(change: Change) -> Iterator[Callable[[dict[str, Data], Change, Variables], None]]:
     """A move is a step of its own, so that the role's lines can be recognised and carried along."""
     if change.op == "edit" and change.seat and change.unit is not None:
         yield _move
     yield {"edit": _edit, "remove": _remove}.get(change.op, _add)
 
 
-def _find(data: dict[str, Data], seat: str, unit: tuple[str, ...] | None) -> Level:
+def _find(data: dict[str, Data], env: Variables, seat: str, unit: tuple[str, ...] | None) -> Level:
     if seat:
-        if (role := (roles := roles_of(data)).get(seat)) is None:
+        if (role := (roles := roles_of(data, env)).get(seat)) is None:
             raise Refused("unknown_seat", f"there is no seat {shown(seat)}{nearest(seat, roles)}")
         return role
-    for level in levels_of(data):
+    for level in levels_of(data, env):
         if level.kind != "role" and level.path == (unit or ()):
             return level
     raise Refused("unknown_unit", f"there is no unit {shown('/'.join(unit or ()))}")
 
 
-def _edit(data: dict[str, Data], change: Change) -> None:
-    level = _find(data, change.seat, change.unit)
+def _edit(data: dict[str, Data], change: Change, env: Variables) -> None:
+    level = _find(data, env, change.seat, change.unit)
     if level.kind == "role" and {"handle", "kind"} & change.set.keys():
         why = "a seat keeps its handle and its kind, because its messages and notes belong to them"
         raise Refused("locked", f"{why}; hire a new seat instead", exit=3)
@@ -71,34 +72,36 @@ def _edit(data: dict[str, Data], change: Change) -> None:
     if level.kind == "role" and level.data.get("name") and level.name != name:
         if level.handle != handle:
             _put(level.data, "handle", handle, after="name")
-        if name not in roles_of(data):
-            _repoint(data, {name}, handle)
+        if name not in roles_of(data, env):
+            _repoint(data, env, {name}, handle)
 
 
-def _add(data: dict[str, Data], change: Change) -> None:
+def _add(data: dict[str, Data], change: Change, env: Variables) -> None:
     if change.seat or not change.set.get("name"):
         raise Refused("bad_args", f"{change.op} needs `name` in `set`, and takes no `seat`", exit=2)
-    outer = _find(data, "", change.unit)
-    new = Level("role" if change.op == "hire" else "unit", {"name": ""}, (*outer.outer, outer))
+    outer = _find(data, env, "", change.unit)
+    new = Level(
+        "role" if change.op == "hire" else "unit", {"name": ""}, (*outer.outer, outer), env=env
+    )
     _set_all(new, change)
     key = "roles" if new.kind == "role" else next((k for k in UNITS if k in outer.data), UNITS[0])
     outer.data[key] = [*(outer.data.get(key) or ()), new.data]
 
 
-def _move(data: dict[str, Data], change: Change) -> None:
-    role, unit = _find(data, change.seat, None), _find(data, "", change.unit)
+def _move(data: dict[str, Data], change: Change, env: Variables) -> None:
+    role, unit = _find(data, env, change.seat, None), _find(data, env, "", change.unit)
     if role.outer[-1].data is not unit.data:
         _take_out(role)
         unit.data["roles"] = [*(unit.data.get("roles") or ()), role.data]
 
 
-def _remove(data: dict[str, Data], change: Change) -> None:
-    level = _find(data, change.seat, change.unit)
+def _remove(data: dict[str, Data], change: Change, env: Variables) -> None:
+    level = _find(data, env, change.seat, change.unit)
     if level.kind == "company" or any(level.data.get(key) for key in NESTED):
         raise Refused("not_empty", "only a seat or an empty unit can be removed", exit=3)
     _take_out(level)
     if level.kind == "role":
-        _repoint(data, {level.handle, level.name} - roles_of(data).keys(), "")
+        _repoint(data, env, {level.handle, level.name} - roles_of(data, env).keys(), "")
 
 
 def _take_out(level: Level) -> None:
@@ -106,9 +109,9 @@ def _take_out(level: Level) -> None:
     _put(outer, level.key, [one for one in outer[level.key] if one is not level.data])
 
 
-def _repoint(data: dict[str, Data], names: set[str], handle: str) -> None:
+def _repoint(data: dict[str, Data], env: Variables, names: set[str], handle: str) -> None:
     """Let the reporting lines that use one of the names use the handle; remove them if it is ''."""
-    for level in levels_of(data):
+    for level in levels_of(data, env):
         if level.data.get("lead") in names:
             _put(level.data, "lead", handle)
         if names.intersection(manages := level.data.get("manages") or ()):

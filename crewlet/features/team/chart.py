@@ -8,7 +8,7 @@ from typing import Any, Literal
 from msgspec import Struct
 
 from crewlet.company import Company, Seat, Unit
-from crewlet.features.team.levels import Level, levels_of
+from crewlet.features.team.levels import Level, Variables, levels_of
 from crewlet.features.team.rules import EDITABLE, is_editable, kind_of, values_of
 from crewlet.features.team.spans import data_of
 
@@ -75,8 +75,10 @@ class Chart(Struct, frozen=True, kw_only=True):
     """Whether this caller may change the file."""
 
 
-def chart_of(company: Company, revision: int, saved: Literal["file", "download"]) -> Chart:
-    levels = list(levels_of(data_of(company.source_text))) if company.source_text else []
+def chart_of(
+    company: Company, revision: int, saved: Literal["file", "download"], env: Variables
+) -> Chart:
+    levels = list(levels_of(data_of(company.source_text), env)) if company.source_text else []
     roles = {one.handle: one for one in levels if one.kind == "role"}
     forms = {one.path: _form(one) for one in levels if one.kind != "role"}
     return Chart(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import difflib
-from collections.abc import Sequence
-from functools import reduce
+from collections.abc import Callable, Sequence
+from functools import partial, reduce
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
@@ -18,6 +18,7 @@ from crewlet.errors import ConfigError
 from crewlet.features.feature import Revisions
 from crewlet.features.team import company_file
 from crewlet.features.team.changes import IN_THE_FILE, Change, changed
+from crewlet.features.team.levels import Variables
 from crewlet.features.team.rewrite import NotRewritten
 from crewlet.features.team.rules import violations
 
@@ -48,7 +49,8 @@ class Edited(Struct, frozen=True, kw_only=True):
 
 
 class Editor:
-    def __init__(self, revisions: Revisions) -> None:
+    def __init__(self, revisions: Revisions, variables: Callable[[], Variables]) -> None:
+        self._variables = variables
         self._revisions = revisions
         self._lock = asyncio.Lock()
 
@@ -96,13 +98,16 @@ class Editor:
             return result
 
     async def _proposed(self, edit: Edit, old: Company) -> tuple[Company, list[str]]:
+        env = self._variables()
         try:
             if edit.revert_to is not None:
                 text = await self._revisions.text_of(edit.revert_to)
             else:
-                text = await asyncio.to_thread(reduce, changed, edit.changes, old.source_text)
+                step = partial(changed, env=env)
+                text = await asyncio.to_thread(reduce, step, edit.changes, old.source_text)
             # The rules come before the handlers are built, because that imports Python targets.
-            _refuse(await asyncio.to_thread(violations, old, await self._revisions.parse(text)))
+            new = await self._revisions.parse(text)
+            _refuse(await asyncio.to_thread(violations, old, new, env))
             return await self._revisions.check(text)
         except NotRewritten:
             why = f"this part of the file is written in a form that cannot be edited; {IN_THE_FILE}"

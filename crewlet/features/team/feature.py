@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from datetime import datetime
+from functools import partial
 from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
+from crewlet.company import env_file
 from crewlet.features.feature import Host, Parts
 from crewlet.features.operation import Nothing, Rows, Verbs, this_node
 from crewlet.features.people import includes, is_local
@@ -23,7 +25,8 @@ BODY_BYTES: Final = 1024 * 1024
 class Service:
     def __init__(self, host: Host) -> None:
         self.revisions = host.revisions
-        self.editor = Editor(host.revisions)
+        self._variables = partial(env_file.variables, host.folder)
+        self.editor = Editor(host.revisions, self._variables)
         self.company = host.company
         self._drawn: tuple[object, Chart] | None = None
 
@@ -33,7 +36,8 @@ class Service:
         key = company.source_text, number, self.editor.file
         if self._drawn is None or self._drawn[0] != key:
             saved: Final = "download" if key[2] is None else "file"
-            self._drawn = key, await asyncio.to_thread(chart_of, company, number, saved)
+            env = self._variables()
+            self._drawn = key, await asyncio.to_thread(chart_of, company, number, saved, env)
         return self._drawn[1]
 
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterator
-from typing import Final, Literal
+from collections.abc import Iterator, Mapping
+from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
 
@@ -16,6 +15,9 @@ from crewlet.features.team.spans import Data
 UNITS: Final = ("units", *COMPANY_SECTIONS["unit"]["units"].spellings)
 NESTED: Final = ("roles", *UNITS)
 
+Variables: TypeAlias = Mapping[str, str]
+"""What `${NAME}` stands for in the file."""
+
 
 class Level(Struct, frozen=True):
     """`outer` has the enclosing levels, the company first. `key` is the list that holds it."""
@@ -24,14 +26,15 @@ class Level(Struct, frozen=True):
     data: dict[str, Data]
     outer: tuple[Level, ...] = ()
     key: str = ""
+    env: Variables = {}
 
     @property
     def name(self) -> str:
-        return expand(self.data.get("name") or "", os.environ)
+        return expand(self.data.get("name") or "", self.env)
 
     @property
     def handle(self) -> str:
-        return expand(self.data.get("handle") or "", os.environ) or slug(self.name)
+        return expand(self.data.get("handle") or "", self.env) or slug(self.name)
 
     @property
     def path(self) -> tuple[str, ...]:
@@ -39,8 +42,8 @@ class Level(Struct, frozen=True):
         return tuple(one.name for one in (*self.outer, self) if one.kind == "unit")
 
 
-def levels_of(data: dict[str, Data]) -> Iterator[Level]:
-    return _walk(Level("company", data))
+def levels_of(data: dict[str, Data], env: Variables) -> Iterator[Level]:
+    return _walk(Level("company", data, env=env))
 
 
 def _walk(level: Level) -> Iterator[Level]:
@@ -48,8 +51,8 @@ def _walk(level: Level) -> Iterator[Level]:
     for key in NESTED:
         for one in level.data.get(key) or ():
             kind: Literal["role", "unit"] = "role" if key == "roles" else "unit"
-            yield from _walk(Level(kind, one, (*level.outer, level), key))
+            yield from _walk(Level(kind, one, (*level.outer, level), key, level.env))
 
 
-def roles_of(data: dict[str, Data]) -> dict[str, Level]:
-    return {one.handle: one for one in levels_of(data) if one.kind == "role"}
+def roles_of(data: dict[str, Data], env: Variables) -> dict[str, Level]:
+    return {one.handle: one for one in levels_of(data, env) if one.kind == "role"}

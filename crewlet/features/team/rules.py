@@ -7,6 +7,7 @@ that EDITABLE does not name is locked, and so is any value with a `${NAME}` refe
 from __future__ import annotations
 
 import json
+import os
 from collections import Counter
 from collections.abc import Iterator
 from itertools import chain
@@ -18,7 +19,7 @@ from crewlet.company import Company, Seat
 from crewlet.company.environment import has_reference
 from crewlet.company.sections.handler import KINDS, HandlerSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.team.levels import NESTED, Level, levels_of, roles_of
+from crewlet.features.team.levels import NESTED, Level, Variables, levels_of, roles_of
 from crewlet.features.team.spans import Data, data_of
 
 _BUDGET: Final = ("budget.day", "budget.week", "budget.month")
@@ -77,16 +78,16 @@ def has_references(value: Data) -> bool:
     return value is not None and has_reference(value)
 
 
-def violations(old: Company, new: Company) -> list[str]:
+def violations(old: Company, new: Company, env: Variables = os.environ) -> list[str]:
     """Return each way in which `new` differs from `old` by more than a browser may change."""
     before, after = data_of(old.source_text), data_of(new.source_text)
-    was, now = roles_of(before), roles_of(after)
+    was, now = roles_of(before, env), roles_of(after, env)
     if was.keys() != {s.handle for s in old.seats} or now.keys() != {s.handle for s in new.seats}:
         return ["the roles of the file could not be matched to the seats"]
     found = list(
         _changed("the company", _locked(Level("company", before)), Level("company", after))
     )
-    found += _new_unit_settings(before, after)
+    found += _new_unit_settings(before, after, env)
     sandboxes = {_sandbox(old, seat) for seat in old.agents()}
     for seat in new.seats:
         if (earlier := old.seat(seat.handle)) is None:
@@ -120,11 +121,13 @@ def _settings(units: tuple[Level, ...], *, without: tuple[str, ...] = ()) -> str
     return json.dumps([one for one in kept if one], sort_keys=True)
 
 
-def _new_unit_settings(before: dict[str, Data], after: dict[str, Data]) -> Iterator[str]:
+def _new_unit_settings(
+    before: dict[str, Data], after: dict[str, Data], env: Variables
+) -> Iterator[str]:
     """A unit has no id that survives a new name, so it is known by its locked keys."""
 
     def units(data: dict[str, Data]) -> list[tuple[Level, str]]:
-        found = (one for one in levels_of(data) if one.kind == "unit" and _locked(one))
+        found = (one for one in levels_of(data, env) if one.kind == "unit" and _locked(one))
         return [(one, _settings((*one.outer, one))) for one in found]
 
     known = Counter(settings for _, settings in units(before))
@@ -133,7 +136,7 @@ def _new_unit_settings(before: dict[str, Data], after: dict[str, Data]) -> Itera
         if known[settings] < 0:
             keys = ", ".join(f"`{key}`" for key in _locked(unit))
             yield f"{keys} of the unit {unit.data['name']}"
-    paths = {one.path for one in levels_of(after) if one.kind == "unit"}
+    paths = {one.path for one in levels_of(after, env) if one.kind == "unit"}
     for unit, settings in units(before):
         if known[settings] > 0 and unit.path in paths:
             yield f"the settings of the unit {unit.data['name']}"
