@@ -68,6 +68,7 @@ def _client(job: Job, agent: Sequence[str], text: str) -> tuple[list[str], str]:
         "model": job.spec.model,
         "mcp_url": job.mcp_url,
         "access": job.access,
+        "tools": job.tools,
         "text": text,
     }
     return [sys.executable, "-I", str(Path(__file__).with_name("acp_client.py"))], json.dumps(task)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import sys
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +25,7 @@ MAX_LINE_BYTES: Final = 64 * 1024 * 1024
 MAX_ANSWER_CHARS: Final = 1024 * 1024
 EXIT_S: Final = 2.0
 
+_TITLE: Final = re.compile(r"(?:(?:mcp[_.]+)?crewlet[_./:]+)?([\w-]+)")
 _ON_FILES: Final = ("read", "edit", "delete", "move", "search")
 _ERRORS: Final = {
     "refusal": "the model refused to go on",
@@ -38,8 +40,9 @@ def emit(**line: object) -> None:
 
 
 def is_the_seats(call: Any) -> bool:
-    """The protocol does not name a call's server, but agents put it into the title."""
-    return call.kind in (None, "other") and "crewlet" in (call.title or "")
+    """The protocol does not name a call's server, but a title begins with the tool's name."""
+    named = _TITLE.match(call.title or "")
+    return call.kind in (None, "other") and named is not None and named[1] in TASK.get("tools", ())
 
 
 def is_allowed(call: Any, access: str, folder: Path) -> bool:

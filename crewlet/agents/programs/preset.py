@@ -37,6 +37,8 @@ class Job(Struct, frozen=True, kw_only=True):
     access: Literal["none", "edit", "shell"]
     max_cost_usd: float
     git_folders: Sequence[Path] = ()
+    tools: Sequence[str] = ()
+    """The names of the seat's tools, for a `Preset.client`."""
 
 
 class Invocation(Struct, frozen=True, kw_only=True):
