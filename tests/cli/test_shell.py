@@ -211,7 +211,14 @@ def examples() -> list[str]:
 
 
 @pytest.mark.parametrize("example", examples())
-def test_the_examples_of_the_help_are_command_lines(example: str):
+def test_the_examples_of_the_help_are_command_lines(
+    example: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.chdir(tmp_path)
+    for folder in ("skills", ".claude/skills/pdf", "report"):
+        Path(folder).mkdir(parents=True)
+    for file in ("chart.png", "leads.csv", "crm.csv"):
+        Path(file).touch()
     words = shlex.split(re.split(r" {2,}| \| ", example)[0])[1:]
     words = [word for word in words if word != "ID"]
     command: click.Command = console
@@ -221,6 +228,9 @@ def test_the_examples_of_the_help_are_command_lines(example: str):
 
 
 # -- every verb ---------------------------------------------------------------------------
+
+FILES = Path(__file__).parent / "files"
+OF_A_LESSON = [f"lesson {word}" for word in ("show", "accept", "reject", "undo", "rm")]
 
 LINES = {
     "send": "send dev hello",
@@ -285,6 +295,25 @@ LINES = {
     "inbox peek": "inbox peek dev",
     "channel show": "channel show a2a-0123456789ab",
     "ask": "ask dev hello --turn turn-0",
+    "seat episodes": "seat episodes dev",
+    "schedule run": "schedule run none",
+    **{f"run {word}": f"run {word} dev r1" for word in ("logs", "stop")},
+    "lesson add": "lesson add dev 'Answer in German'",
+    **{verb: f"{verb} dev/none" for verb in OF_A_LESSON},
+    **{f"skill {word}": f"skill {word} none" for word in ("show", "promote", "export")},
+    "skill draft": "skill draft none --turn t1",
+    "skill import": f"skill import {FILES / 'skills'}",
+    **{
+        f"artifact {word}": f"artifact {word} none"
+        for word in ("show", "get", "share", "trash", "restore")
+    },
+    "artifact purge": "artifact purge none --yes",
+    "artifact publish": f"artifact publish {FILE}",
+    **{f"data {word}": f"data {word} leads" for word in ("get", "export")},
+    "data put": "data put leads name=Kim",
+    "data rm": "data rm leads 1",
+    "data drop": "data drop leads --yes",
+    "data import": f"data import leads {FILES / 'leads.csv'}",
     "iam add": "iam add kim --role viewer",
     "iam set": "iam set kim --disable",
     "iam rm": "iam rm kim",
@@ -318,12 +347,15 @@ REFUSED = {
     "channel show",
     "ask",
     *OF_A_RUN,
+    *OF_A_LESSON,
+    *("run logs", "run stop", "schedule run", "lesson add"),
     *(f"retention {verb}" for verb in ("set-capacity", "evict", "readmit", "re-anchor")),
 }
 
 
-OF_DOMAINS = {verb for verb in verbs() if verb.startswith(("page ", "work ", "iam "))}
-"""They need a company with a space or a project, and have test files of their own."""
+DOMAIN_WORDS = ("page", "work", "iam", "skill", "artifact", "data")
+OF_DOMAINS = {verb for verb in verbs() if verb.split()[0] in DOMAIN_WORDS}
+"""They need a company that uses their state log, and have test files of their own."""
 
 
 @pytest.mark.parametrize("verb", [verb for verb in verbs() if verb not in {*ENDLESS, *OF_DOMAINS}])
