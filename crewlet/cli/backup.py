@@ -43,7 +43,7 @@ its streams is left as it is. Otherwise this is lost or set back:
 - all that happened after {began}; ask the vendors for later webhooks
 - turns that ran or waited then run again, and may repeat what they have done since
 - money that was spent since then is not counted in the budgets
-- tokens that were revoked and people who were disabled since then are valid again
+- tokens and shares that were revoked and people who were disabled since then are valid again
 - commits that were not pushed, and the sessions of agent programs"""
 
 

@@ -132,11 +132,11 @@ def test_up_serves_the_dashboard_unless_it_is_turned_off(tmp_path, text, port, e
     assert (load_node_settings(file).dashboard is None) == ("dashboard" not in text)
 
 
-@pytest.mark.parametrize("url", ["crew.example", "https://crew.example/app", "http://[1:2]"])
-def test_a_url_that_is_no_origin_is_refused(tmp_path, url):
+@pytest.mark.parametrize("url", ["crew.example", "https://crew.example/?app", "http://[1:2]"])
+def test_a_url_that_is_no_address_is_refused(tmp_path, url):
     (file := tmp_path / "node.yaml").write_text(f"dashboard: {{url: '{url}'}}")
     (problem,) = check_node_settings(file)
-    assert "a scheme and a host" in str(problem)
+    assert "a scheme, a host and perhaps a path" in str(problem)
 
 
 def test_the_greeting_has_a_login_link_only_on_a_persons_terminal(monkeypatch):
