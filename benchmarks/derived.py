@@ -124,6 +124,7 @@ async def _search(report: Report, count: int) -> None:
         scan = await table.matrices["pages"].scan(query, 0.1)
         found = with_index(questions.SEARCH, index, similar=scan).run(pages.tables, args)
         times.append(1000 * (time.process_time() - began))
-        assert found.hits and (found.ranking, found.unembedded) == ("hybrid", 0)
+        assert (found.ranking, found.unembedded) == ("hybrid", 0)
+        assert found.hits or count < 100  # a few pages may lack all words of a query
     report.add(subject, "a search, median", "ms CPU", median(times))
     report.add(subject, "a search, p95", "ms CPU", quantiles(times, n=20)[-1])

@@ -157,6 +157,7 @@ CHANGES = [
     ("spaces", "space: eng", "+ space eng"),
     ("work_tools", "work_tools: read", "+ work_tools of dev"),
     ("page_tools", "page_tools: read", "+ page_tools of dev"),
+    ("artifact_tools", "artifact_tools: read", "+ artifact_tools of dev"),
 ]
 
 

@@ -244,7 +244,7 @@ class EmbeddedServer:
             (self._folder / server_files.CONFIG).unlink(missing_ok=True)
 
     async def _fork(self) -> asyncio.subprocess.Process:
-        stored = await asyncio.to_thread(server_files.stored_bytes, self._folder)
+        stored = server_files.stored_bytes(self._folder)
         gogc = GOGC if stored < LARGE_STORE_BYTES else LARGE_STORE_GOGC
         output = os.open(
             self._folder / server_files.OUTPUT, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600

@@ -25,6 +25,7 @@ from crewlet.features.identity.arguments import (
 )
 from crewlet.features.people import Lookup, Person
 from crewlet.storage.statelog.domain import Rejected, Tables
+from crewlet.wording import argument
 
 MAX_PEOPLE: Final = 10_000
 
@@ -160,7 +161,7 @@ def _check_unique(tables: Tables, person: Person) -> None:
         if other is not None and other.id != person.id:
             why = f"the {name} {value} belongs to {other.login}"
             if name == "login":
-                why = f"the person {value} exists; `crewlet iam set {value}` changes them"
+                why = f"the person {value} exists; `crewlet iam set {argument(value)}` changes them"
             raise Rejected("taken", why, field=name, holder=other.login)
 
 

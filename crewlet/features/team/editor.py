@@ -21,6 +21,7 @@ from crewlet.features.team.changes import IN_THE_FILE, Change, changed
 from crewlet.features.team.levels import Variables
 from crewlet.features.team.rewrite import NotRewritten
 from crewlet.features.team.rules import violations
+from crewlet.wording import argument
 
 MOST_CHANGES: Final = 20
 LISTED: Final = 5
@@ -72,7 +73,7 @@ class Editor:
             if file is not None and not company_file.has_text(file, old.source_text):
                 why = (
                     f"{file.name} differs from the active revision, and this change would "
-                    f"overwrite it; run `crewlet apply {file.name}` first, or undo the edit"
+                    f"overwrite it; run `crewlet apply {argument(file.name)}`, or undo the edit"
                 )
                 raise Refused("file_changed", why, exit=3)
             new, warnings = await self._proposed(edit, old)

@@ -152,7 +152,7 @@ class Phase:
                 self._uncharged.append(len(self.rounds))
             self.rounds.append(made)
             count = len(self.rounds)
-        if self._context is not None and self.is_open and not self.auxiliary:
+        if self._recorder is not None and self._context and self.is_open and not self.auxiliary:
             with suppress(RuntimeError):  # a handler's thread has outlived the node's loop
                 self._context.loop.call_soon_threadsafe(self._announce_round, count)
 

@@ -19,6 +19,7 @@ from crewlet.features.operation import SHOWN
 from crewlet.features.people import People, Person, lower
 from crewlet.web.api.people import is_person, person_for
 from crewlet.web.api.tokens import MACHINE, Grant, Holder, Tokens, holder_of
+from crewlet.wording import argument
 
 AGAIN_S: Final = 5.0
 SOCKET_S: Final = 0.5
@@ -80,10 +81,11 @@ class Bindings:
         person = await self.people.find("login", login, fresh=True)
         if person is None:
             seat = f" --seat {login}" if is_person(self.company(), login) else ""
-            fix = f"`crewlet iam add {login[:SHOWN]} --role operator{seat}` adds one"
+            fix = f"`crewlet iam add {argument(login[:SHOWN])} --role operator{seat}` adds one"
             raise Refused("not_found", f"there is no person {login[:SHOWN]!r}; {fix}")
         if person.state != "active":
-            raise Refused("disabled", f"{login} is disabled; `crewlet iam set {login} --enable`")
+            fix = f"`crewlet iam set {argument(login)} --enable`"
+            raise Refused("disabled", f"{login} is disabled; {fix}")
         return person
 
     async def holder(self, named: str | None, user: str = "") -> Holder:

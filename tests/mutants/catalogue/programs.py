@@ -82,4 +82,4 @@ def a_restarted_node_starts_the_program_again(patch: Patches) -> None:
 @TIER.fault(f"{DETACHED}::test_a_run_shows_its_steps_while_it_works_and_reads_a_note", lines=(591,))
 def a_silent_program_raises_no_alarm(patch: Patches) -> None:
     """A program that hangs keeps its seat for hours, unnoticed."""
-    patch.set(turn_run.TurnRun, "progressed", lambda run, is_over=False: None)
+    patch.set(turn_run.TurnRun, "progressed", lambda run, *, is_over=False: None)
