@@ -11,6 +11,7 @@ import pytest
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.events import Event, Trace
+from crewlet.features.usage import counting
 from crewlet.features.usage.feature import SPEC
 from crewlet.features.usage.publisher import UsagePublisher
 from crewlet.features.usage.table import UsageTable
@@ -256,6 +257,18 @@ def test_a_list_keeps_its_largest_entries_and_a_record_its_limit():
         largest = max(rig.broker.logs.get(SPEC.stream).entries, key=lambda one: len(one.body))
         assert len(largest.body) <= MAX_RECORD_BYTES
         assert len(msgspec.json.decode(largest.body)["by"]["page"]) == 101
+
+    on_rig(test)
+
+
+def test_a_days_count_does_not_grow_with_its_items(monkeypatch):
+    monkeypatch.setattr(counting, "MAX_COUNTED", 10)
+
+    async def test(rig):
+        for number in (0, *range(50)):
+            rig.add("skill_used", skill=f"s{number}")
+        rows = await rig.rows("skill", "loads")
+        assert (len(rows) <= 10, rows["s0"], sum(rows.values())) == (True, 2, 51)
 
     on_rig(test)
 

@@ -39,6 +39,8 @@ COUNTED: Final = (
 )
 
 MAX_KEY_CHARS: Final = 300
+MAX_COUNTED: Final = 10 * MAX_ENTRIES
+"""Of one list in memory. Beyond it, the smaller half joins `(other)`."""
 
 Counted: TypeAlias = tuple[Amounts, dict[str, str]]
 """Amounts, and their key in each dimension that lists them."""
@@ -125,6 +127,8 @@ class SeatCount:
             sums.total += amounts
             for dimension, key in keys.items():
                 add_to(sums.by[dimension], {key[:MAX_KEY_CHARS]: amounts})
+                if len(sums.by[dimension]) > MAX_COUNTED:
+                    sums.by[dimension] = largest(sums.by[dimension], MAX_COUNTED // 2)
 
     def encoded(self, max_bytes: int) -> bytes:
         """Return the record, with shorter lists if it is too large; nothing if it is empty."""
