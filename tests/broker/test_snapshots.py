@@ -15,6 +15,7 @@ from crewlet import topics
 from crewlet.broker import open_broker
 from crewlet.broker.coordination.store import PAUSES, RUNS, TOKENS
 from crewlet.broker.jetstream import names, restore, snapshots
+from crewlet.broker.jetstream.api import Api
 from crewlet.broker.jetstream.snapshot_file import Chunk
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.snapshots import PLAN, STAGED, Plan
@@ -151,3 +152,23 @@ async def test_of_two_restored_nodes_only_one_fills_the_broker(tmp_path, monkeyp
             await broker._api.call(f"STREAM.DELETE.{stream}")
         await asyncio.gather(*(restorer(broker, tmp_path / name).run() for name in "ab"))
     assert len(set(restored)) == 1
+
+
+@in_loop
+async def test_a_mailbox_that_the_servers_snapshot_lacks_keeps_its_mail(tmp_path, monkeypatch):
+    call = Api.call
+
+    async def without_consumers(api, verb, body=None, *rest, **more):
+        if verb.startswith("STREAM.SNAPSHOT."):
+            body = {**body, "no_consumers": True}
+        return await call(api, verb, body, *rest, **more)
+
+    monkeypatch.setattr(Api, "call", without_consumers)
+    monkeypatch.setattr(restore, "CONSUMER_S", 0)
+    async with running(tmp_path / "old") as broker:
+        await broker.ensure(SHARED)
+        await broker.publish(SHARED.topic, b"waits", message_id="1")
+        await stage(broker, tmp_path / "new")
+    async with running(tmp_path / "new") as broker:
+        assert not await broker.ensure(SHARED)
+        assert [one.body for one in await broker.peek(SHARED, 10)] == [b"waits"]

@@ -45,6 +45,7 @@ MARKER: Final = "CREWLET_RESTORE"
 CLAIMS: Final = "crewlet.RESTORE.marker"
 QUESTION: Final = "crewlet.RESTORE.running"
 ASK_S: Final = 1.0
+CONSUMER_S: Final = 3.0
 LOOK_S: Final = 0.05
 SAY_S: Final = 5.0
 WAIT_S: Final = 20.0
@@ -206,14 +207,22 @@ class Restore:
             assert isinstance(head, Head)
             ours = self._topology.unlimited(stream, "")
             config = head.config | {key: ours[key] for key in ("num_replicas", "storage")}
-            request = {"config": config, "state": head.state}
+            # Without its consumers, a stream of interest would drop its messages.
+            of_interest = config["retention"] == "interest"
+            first = config | {"retention": "limits"} if of_interest else config
+            request = {"config": first, "state": head.state}
             inbox = (await self._api.call(f"STREAM.RESTORE.{stream}", request))["deliver_subject"]
             while isinstance(frame := snapshot_file.read(file), Chunk):
                 for start in range(0, len(frame.data), PIECE_BYTES):
                     await self._send(inbox, frame.data[start : start + PIECE_BYTES])
                 self._say("broker_restoring", stream=stream, percent=100 * file.tell() // size)
             await self._send(inbox, b"")
-            await self._until_replicated(stream, head)
+            await self._until_replicated(stream, ())
+            for name, consumer in head.consumers.items():
+                await self._ensure_consumer(stream, name, consumer)
+            await self._until_replicated(stream, head.durables)
+            if of_interest:
+                await self._api.call(f"STREAM.UPDATE.{stream}", config)
             last = head.state["last_seq"]
             while isinstance(frame, Late | Reached):
                 if stream == OWNERSHIP:  # its sequences are stored elsewhere, so they must not move
@@ -224,9 +233,20 @@ class Restore:
         for subject in head.forget:
             await self._api.call(f"STREAM.PURGE.{stream}", {"filter": subject})
 
-    async def _until_replicated(self, stream: str, head: Head) -> None:
+    async def _ensure_consumer(self, stream: str, name: str, config: dict[str, Any]) -> None:
+        """Create a durable unless the snapshot has brought it, which a cluster shows late."""
+        deadline = time.monotonic() + CONSUMER_S
+        while time.monotonic() < deadline:
+            with contextlib.suppress(ApiError, Unavailable):
+                await self._api.call(f"CONSUMER.INFO.{stream}.{name}", wait_s=ASK_S)
+                return
+            await asyncio.sleep(LOOK_S)
+        request = {"stream_name": stream, "config": config, "action": "create"}
+        await self._api.call(f"CONSUMER.CREATE.{stream}.{name}", request)
+
+    async def _until_replicated(self, stream: str, durables: tuple[str, ...]) -> None:
         """A cluster confirms a restore before the stream has its leader, replicas and consumers."""
-        verbs = [f"STREAM.INFO.{stream}", *(f"CONSUMER.INFO.{stream}.{c}" for c in head.durables)]
+        verbs = [f"STREAM.INFO.{stream}", *(f"CONSUMER.INFO.{stream}.{c}" for c in durables)]
         deadline = time.monotonic() + WAIT_S
         while verbs:
             with contextlib.suppress(ApiError, Unavailable):

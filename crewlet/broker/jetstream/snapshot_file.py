@@ -14,12 +14,15 @@ from actors.syscalls import flush_to_disk
 
 
 class Head(Struct, frozen=True, tag="head"):
-    """The first frame. A restore purges the subjects of `forget`."""
+    """The first frame. A restore purges the subjects of `forget`.
+
+    `consumers` has each durable's configuration, to start after what it had acknowledged."""
 
     config: dict[str, Any]
     state: dict[str, Any]
     forget: tuple[str, ...] = ()
     durables: tuple[str, ...] = ()
+    consumers: dict[str, dict[str, Any]] = {}
 
 
 class Chunk(Struct, frozen=True, tag="chunk"):

@@ -109,6 +109,7 @@ async def _copy_once(api: Api, stream: str, path: Path, forget: tuple[str, ...])
     durables = tuple(
         one for one in consumers if names.is_durable(one) or one.startswith(names.SOURCE_PREFIX)
     )
+    configs = {name: await _config_of(api, stream, name) for name in durables}
     with _inbox(api) as (inbox, heard):
         request = {
             "deliver_subject": inbox,
@@ -118,7 +119,7 @@ async def _copy_once(api: Api, stream: str, path: Path, forget: tuple[str, ...])
         }
         answer = await api.call(f"STREAM.SNAPSHOT.{stream}", request, SILENCE_S)
         config, state = answer["config"], answer["state"]
-        await _write(path, [Head(config, state, forget, durables)])
+        await _write(path, [Head(config, state, forget, durables, configs)])
         index = 0
         while (message := await _next(heard, stream)).data:
             index += 1
@@ -132,6 +133,14 @@ async def _copy_once(api: Api, stream: str, path: Path, forget: tuple[str, ...])
     if config["max_msgs_per_subject"] > 0 or stream == names.AGENT:
         await _copy_late(api, stream, state["last_seq"] + 1, path)
     return int(state["messages"])
+
+
+async def _config_of(api: Api, stream: str, consumer: str) -> dict[str, Any]:
+    """A cluster's snapshot sometimes lacks the stream's consumers, without an error."""
+    info = await api.call(f"CONSUMER.INFO.{stream}.{consumer}")
+    config: dict[str, Any] = info["config"]
+    start = max(info["ack_floor"]["stream_seq"] + 1, config.get("opt_start_seq", 0))
+    return config | {"deliver_policy": "by_start_sequence", "opt_start_seq": start}
 
 
 async def _copy_late(api: Api, stream: str, start: int, path: Path) -> None:
