@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias
 
 from msgspec.structs import astuple, replace
 
+from crewlet import topics
 from crewlet.events import Event, types
 from crewlet.events.phases import Spend
 from crewlet.features.alarms.alarm import Alarm
@@ -20,6 +21,7 @@ from crewlet.web.live.frames import Counts, Delta, LiveSeat, Point, Snapshot
 FEED: Final = 400
 DELTA_EVENTS: Final = 40
 SERIES_S: Final = 300
+NEW_SEATS: Final = 100
 SEEN: Final = 4_000
 """Event ids that are remembered. A publish that is retried is broadcast twice."""
 MAX_DETAIL: Final = 300
@@ -80,7 +82,9 @@ class Projection:
         self._move_seat(event, row)
 
     def stepped(self, handles: Iterable[str]) -> None:
-        self._stepped.update(handle for handle in handles if handle in self._seats)
+        """A seat that was just hired takes its first steps before a listing shows it."""
+        room = len(self._seats) + NEW_SEATS - len(self._stepped)
+        self._stepped.update(islice(filter(topics.is_handle, handles), max(0, room)))
 
     def _move_seat(self, event: Event, row: EventRow) -> None:
         if event.type == types.OPERATOR_ACTED:
