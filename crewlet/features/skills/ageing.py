@@ -19,7 +19,7 @@ from crewlet.events.bodies import (
 )
 from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
-from crewlet.features.skills.library import Skill
+from crewlet.features.skills.shelf import Skill
 from crewlet.turns.contract.turn import Turn
 
 STALE_AFTER: Final = timedelta(days=30)

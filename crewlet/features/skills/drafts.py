@@ -34,7 +34,7 @@ from crewlet.features.learning.verbs import teacher
 from crewlet.features.skills import skill_file
 from crewlet.features.skills.editor import Editor
 from crewlet.features.skills.folder import SKILL_MD
-from crewlet.features.skills.library import Library, checked, refusals
+from crewlet.features.skills.shelf import Library, checked, refusals
 from crewlet.features.skills.skill_file import TOOLS, BadSkill, SkillFile
 from crewlet.redaction import redacted_for_storage
 from crewlet.storage.history.arguments import ById

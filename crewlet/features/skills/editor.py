@@ -17,7 +17,7 @@ from crewlet.features.pages.hooks import PageHooks, is_person
 from crewlet.features.pages.results import PagePreview
 from crewlet.features.skills import skill_file
 from crewlet.features.skills.folder import SKILL_MD, is_reference
-from crewlet.features.skills.library import Library, checked, refusals
+from crewlet.features.skills.shelf import Library, checked, refusals
 from crewlet.features.skills.skill_file import SEATS, BadSkill, SkillFile
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected

@@ -16,7 +16,7 @@ from crewlet.features.learning.opening import Part, query_for
 from crewlet.features.pages.hooks import PageHooks
 from crewlet.features.skills import ageing
 from crewlet.features.skills.folder import SKILL_MD
-from crewlet.features.skills.library import Library, Skill
+from crewlet.features.skills.shelf import Library, Skill
 from crewlet.features.skills.skill_file import MAX_CHARS
 from crewlet.features.skills.tool_rules import Rule, ToolRules, matches
 from crewlet.storage.statelog.domain import Rejected

@@ -9,8 +9,8 @@ from crewlet.features.feature import Host
 from crewlet.features.operation import agent_of
 from crewlet.features.skills import ageing
 from crewlet.features.skills.folder import SKILL_MD
-from crewlet.features.skills.library import Library, Skill, refusals
 from crewlet.features.skills.rows import SkillRow, SkillText
+from crewlet.features.skills.shelf import Library, Skill, refusals
 
 
 class Listing:
