@@ -220,7 +220,7 @@ class Restore:
             await self._until_replicated(stream, ())
             for name, consumer in head.consumers.items():
                 await self._ensure_consumer(stream, name, consumer)
-            await self._until_replicated(stream, head.durables)
+            await self._until_replicated(stream, tuple(head.consumers))
             if of_interest:
                 await self._api.call(f"STREAM.UPDATE.{stream}", config)
             last = head.state["last_seq"]

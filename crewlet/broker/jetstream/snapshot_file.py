@@ -21,7 +21,6 @@ class Head(Struct, frozen=True, tag="head"):
     config: dict[str, Any]
     state: dict[str, Any]
     forget: tuple[str, ...] = ()
-    durables: tuple[str, ...] = ()
     consumers: dict[str, dict[str, Any]] = {}
 
 

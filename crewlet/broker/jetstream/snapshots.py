@@ -119,7 +119,7 @@ async def _copy_once(api: Api, stream: str, path: Path, forget: tuple[str, ...])
         }
         answer = await api.call(f"STREAM.SNAPSHOT.{stream}", request, SILENCE_S)
         config, state = answer["config"], answer["state"]
-        await _write(path, [Head(config, state, forget, durables, configs)])
+        await _write(path, [Head(config, state, forget, configs)])
         index = 0
         while (message := await _next(heard, stream)).data:
             index += 1
