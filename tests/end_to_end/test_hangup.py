@@ -33,12 +33,14 @@ def test_a_closed_terminal_lets_the_running_turn_finish(tmp_path: Path) -> None:
     node = Running(company, process)
     try:
         node.wait_until_up()
-        node.send("dev", "sleep 2")
+        node.send("dev", "wait")
         until(lambda: company.lines("start"))
         os.close(terminal)
         process.send_signal(signal.SIGHUP)
         until(lambda: (node.try_status() or {}).get("state") == "draining")
-        assert node.stop(signal.SIGHUP) == 0
+        process.send_signal(signal.SIGHUP)  # a second one does not cut the drain short
+        company.end_waits()
+        assert process.wait(40) == 0
     finally:
         node.end()
     with company.running() as again:

@@ -66,6 +66,7 @@ def test_a_model_remembers_across_a_restart_and_its_answers_are_posted(tmp_path)
     with vendors.serving() as url, serving(models) as model_url:
         handler = (
             f'{{agent: {{models: [m]}}}}\nmodels: {{m: {{openai: x, base_url: "{model_url}"}}}}'
+            "\nlearning: {review: false}"  # else even Ada's turn proposes: it reads a title
         )
         company = Company(tmp_path, COMPANY.replace("URL", url).replace("HANDLER", handler))
         for number, sender in enumerate(("ada", "stranger"), 1):

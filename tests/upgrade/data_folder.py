@@ -26,7 +26,7 @@ class Built:
     listings: dict[tuple[str, ...], list[dict]]
 
 
-def build(folder, code, cleanup, *, killed):
+def build(folder, code, cleanup, *, killed, edits_file):
     """Run the code in `code` on a new data folder. It ends during a turn of the seat `busy`: by
     SIGKILL if `killed`, otherwise by SIGTERM, which lets the turn finish."""
     old = Deployment(folder, ROLES, code, cleanup)
@@ -37,7 +37,7 @@ def build(folder, code, cleanup, *, killed):
     node.send("dead", "poison")
     _waiting_mail(node)
     _long_run(node)
-    _second_revision(old, node)
+    _second_revision(old, node, edits_file)
     old.wait_for("end", "idle")
     until(lambda: node.call("dlq.list"), why="the dead letter")
     until(lambda: node.call("schedule.ls")[0]["since"], why="the schedule is stored")
@@ -93,9 +93,9 @@ def _long_run(node):
     until(lambda: len(_peek(node, "runner")) == 1, why="the run's trigger is acknowledged")
 
 
-def _second_revision(old, node):
-    """The company file stays at revision 1, so the seat `added` exists only in the store."""
-    second = old.folder / "second.yaml"
+def _second_revision(old, node, edits_file):
+    """Unless the company file is edited, the seat `added` exists only in the store."""
+    second = old.file if edits_file else old.folder / "second.yaml"
     second.write_text(old.file.read_text() + role("added"))
     old.cli("apply", str(second))
     until(lambda: node.call("status")[0]["revision"] == 2, why="revision 2 is in use")

@@ -5,18 +5,26 @@ import re
 import pytest
 
 from tests.end_to_end.harness import until
+from tests.released.checkout import RELEASE_WITH_AGENTS
 from tests.upgrade.data_folder import CONVERSATIONS, build
 from tests.upgrade.deployment import CURRENT
-from tests.upgrade.formats import FORMATS, cases
+from tests.upgrade.formats import FORMATS, StorageFormat, cases
+
+WITH_AGENTS = StorageFormat(number=2, commit=RELEASE_WITH_AGENTS, protocol=2)
+IGNORE_A_STALE_FILE = FORMATS[:2]
+"""Their single node ran the active revision. Since then it runs its file."""
 
 
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize(
     "killed", [pytest.param(False, marks=pytest.mark.long), True], ids=["stopped", "killed"]
 )
-@pytest.mark.parametrize("stored", cases(FORMATS))
+@pytest.mark.parametrize(
+    "stored", [*cases(FORMATS), pytest.param(WITH_AGENTS, id="with-agents", marks=pytest.mark.long)]
+)
 def test_a_released_data_folder_opens_whole(stored, killed, code_of, tmp_path, cleanup):
-    built = build(tmp_path, code_of(stored), cleanup, killed=killed)
+    edits_file = stored not in IGNORE_A_STALE_FILE
+    built = build(tmp_path, code_of(stored), cleanup, killed=killed, edits_file=edits_file)
     new = built.deployment
     new.code = CURRENT
     new.repair()
