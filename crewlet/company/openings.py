@@ -31,7 +31,7 @@ def _open(handler: HandlerSpec, spec: WorkspaceSpec) -> Iterator[str]:
             yield "the network (`workspace.network`)"
         if spec.read is None and not spec.wrapper:
             yield "the files of the node's user (`workspace.read`)"
-        if spec.repo and spec.pushes is None and not handler.agent:
+        if spec.repo and not spec.limits_pushes and not handler.agent:
             yield "pushes to any ref (`workspace.push`)"
 
 

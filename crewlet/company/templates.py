@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from crewlet.company.model_names import CURRENT
 from crewlet.company.sections.confinement import ALL_REFS
+from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import handles_for, scalar
 
 BUDGET: Final = "5 USD"
@@ -114,8 +115,9 @@ class Team(Struct, frozen=True, kw_only=True):
     def _workspace(self) -> str:
         keys = {"repo": _inline(self.repo), "network": "[registries]", "read": "[]"}
         keys |= {"token": f'"${{{self.token}}}"'} if self.token else {}
-        if self.handler != "agent" and not self.repo.startswith(("https://", "http://")):
-            keys["push"] = f'["{ALL_REFS}"]'  # only the gateway can limit a program's pushes
+        spec = WorkspaceSpec(repo=self.repo)
+        if self.handler != "agent" and not (spec.is_http or spec.is_local):
+            keys["push"] = f'["{ALL_REFS}"]'  # the gateway cannot limit a push over SSH
         return f"{_table(keys)}  # a closed sandbox"
 
 

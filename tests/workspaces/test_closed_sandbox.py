@@ -134,6 +134,16 @@ def test_a_command_pushes_only_its_own_branches(tmp_path, origin, site, keys) ->
     check_pushes(Turns(tmp_path, PUSHES.strip(), **remote(site), **keys), origin)
 
 
+@needs_bwrap
+@pytest.mark.certifies(364)
+def test_the_same_holds_for_a_repository_on_this_machine(tmp_path, origin) -> None:
+    origin = origin.rename(tmp_path / "my app.git")
+    around = f"git push 'file://{origin}' HEAD:trunk; touch '{origin}/refs/heads/x'"
+    turns = Turns(tmp_path, f"{PUSHES.strip()}; {around}", repo=origin.name, network=[], read=[])
+    check_pushes(turns, origin)
+    assert not (origin / "refs/heads/x").exists()
+
+
 def test_the_token_is_added_for_one_repository(tmp_path, origin, site) -> None:
     sh(tmp_path, "cp -r origin.git origin-2.git")
     climb = "$(git ls-remote --get-url)/%2e%2e/origin-2.git"

@@ -95,7 +95,7 @@ def company_text(block: str, handler: str = "{program: claude}") -> str:
         ('repo: "https://a.example/a", push: ["a b"]', "is not a branch"),
         ("network: [], sandbox: off", "need the sandbox"),
         ('repo: "git@a.example:a", network: []', "https://"),
-        ("repo: ./a, push: [main]", "https://"),
+        ("repo: ./a, push: [main]", "`sandbox: required` or"),
         ("wrapper: [docker, run, image]", "must mount"),
     ],
 )

@@ -10,10 +10,12 @@ import structlog
 
 from crewlet.agents.gateway.exchange import Refusal
 from crewlet.agents.gateway.git import GitRoute, OnPush
+from crewlet.agents.gateway.local_git import LocalGitRoute
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.server import Gateway, open_gateway
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.services import agents_of
+from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LEASES, lease_key
 from crewlet.company.hosts import Hosts
 from crewlet.company.sections.confinement import may_push
@@ -66,21 +68,28 @@ def serve_git(
     gateway: Gateway, turn: Turn, spec: WorkspaceSpec, on_push: OnPush | None = None
 ) -> Mapping[str, str]:
     """Add `/git`, and return the variables that make git use it."""
-    if not spec.is_http:
-        return {}
     allowed = None if spec.pushes is None else partial(may_push, spec.pushes, turn.seat.handle)
-    token = partial(_token, turn, spec)
-    route = GitRoute(spec.repo, f"{gateway.url}/git", token, allowed, refusals_of(turn), on_push)
+    base, refusals = f"{gateway.url}/git", refusals_of(turn)
+    if spec.is_http:
+        route = GitRoute(spec.repo, base, partial(_token, turn, spec), allowed, refusals, on_push)
+    elif spec.is_local and spec.limits_pushes and allowed is not None:
+        route = LocalGitRoute(_workspaces(turn).url_of(spec.repo), base, allowed, refusals, on_push)
+    else:
+        return {}
     gateway.routes["git"] = route
     gateway.resources.push_async_callback(route.upstream.aclose)
     return route.variables
 
 
-async def _token(turn: Turn, spec: WorkspaceSpec) -> str:
+def _workspaces(turn: Turn) -> Workspaces:
     agents = agents_of(turn)
     assert agents is not None and agents.workspaces is not None, "the turn has a checkout"
+    return agents.workspaces
+
+
+async def _token(turn: Turn, spec: WorkspaceSpec) -> str:
     try:
-        return await agents.workspaces.token_of(spec)
+        return await _workspaces(turn).token_of(spec)
     except SeatBlocked as error:
         raise Refusal(503, str(error)) from None
 

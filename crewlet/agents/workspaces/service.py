@@ -106,7 +106,7 @@ class Workspaces:
 
         The checkout of an adopted run stays as it is, because its program is at work there.
         """
-        url, record = self._url(spec.repo), self._record_of(turn, spec)
+        url, record = self.url_of(spec.repo), self._record_of(turn, spec)
         env = credentials(url, await self.token_of(spec))
         if spec.per != "seat":
             record = await self._following_pull_request(turn, record, env)
@@ -138,7 +138,7 @@ class Workspaces:
                     notes=told,
                     env={"CREWLET_WORKSPACE": str(path), "CREWLET_WORKSPACE_NOTES": told, **env},
                     readable=(self._clone(url).path, *_local(url)),
-                    writable=(path, *_written_by_a_push(url)),
+                    writable=(path, *([] if spec.limits_pushes else _written_by_a_push(url))),
                 )
             finally:
                 del self._open[path]
@@ -285,7 +285,7 @@ class Workspaces:
         seat = turn.seat
         conversation = "" if spec.per == "seat" else conversation_of(turn)
         origin = Origin(
-            url=self._url(spec.repo),
+            url=self.url_of(spec.repo),
             branch=branch_of(seat.handle, conversation),
             name=seat.name,
             email=seat.email or f"{seat.handle}@crewlet.invalid",
@@ -299,7 +299,7 @@ class Workspaces:
             pull_ref=pull_ref(turn, origin.url),
         )
 
-    def _url(self, repo: str) -> str:
+    def url_of(self, repo: str) -> str:
         """Make a path absolute. As in git, a colon before the first slash marks a URL."""
         if ":" in repo.partition("/")[0]:
             return repo

@@ -110,6 +110,15 @@ class WorkspaceSpec(Struct, frozen=True, kw_only=True):
         return self.repo.startswith(("https://", "http://"))
 
     @property
+    def is_local(self) -> bool:
+        """As in git, a colon before the first slash marks a URL."""
+        return self.repo.startswith("file://") or ":" not in self.repo.partition("/")[0]
+
+    @property
+    def limits_pushes(self) -> bool:
+        return self.pushes is not None and ALL_REFS not in self.pushes
+
+    @property
     def pushes(self) -> tuple[str, ...] | None:
         """The patterns of the refs that the seat may push; None for any."""
         return (OWN_BRANCHES,) if self.push is None and self.network is not None else self.push
@@ -155,10 +164,9 @@ def read_workspaces(record: SectionValues, directory: Directory) -> Mapping[str,
 
 
 def _check_pushes_pass_the_gateway(role: SectionValues, spec: WorkspaceSpec, out: Report) -> None:
-    if not spec.is_http and spec.pushes is not None and ALL_REFS not in spec.pushes:
-        problem = (
-            "`network` and `push` limit this seat's pushes, which needs a `repo` with https://"
-        )
+    if spec.limits_pushes and not (spec.is_http or (spec.is_local and spec.mode == "required")):
+        needed = "`sandbox: required` or " * spec.is_local + "a `repo` with https://"
+        problem = f"`network` and `push` limit this seat's pushes, which needs {needed}"
         out.add(role.mark, role.path, f'{problem}; or write `push: ["{ALL_REFS}"]`')
 
 
