@@ -171,3 +171,25 @@ def test_programs_on_three_nodes_and_their_sub_agents_stay_within_one_budget(com
         return len(acme.vendor.seen)
 
     assert 37 <= asyncio.run(main()) <= 40
+
+
+@pytest.mark.parametrize(
+    ("plan", "most"),
+    [
+        ([{"sub_agents": [1000] * 5}], 3),
+        ([{"requests": [3333] * 5}], 1),
+        ([{"requests": [1000] * 2}, {"requests": [1000] * 5}], 3),
+        ([{"requests": [1000] * 3}, {"requests": [1000] * 5}], 3),
+    ],
+    ids=["side by side", "without usage", "started again", "used up by its answer"],
+)
+def test_max_cost_usd_counts_every_request_of_a_run(company, plan, most):
+    """A program that has written nothing where it was addressed is started a second time."""
+
+    async def main():
+        async with company(*plan, more={"max_cost_usd": 0.03}) as acme:
+            await acme.comment(7, "it crashes")
+            await acme.ended(1)
+        return len(acme.vendor.seen)
+
+    assert asyncio.run(main()) == most

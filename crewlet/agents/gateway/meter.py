@@ -11,6 +11,7 @@ import structlog
 from msgspec import structs
 
 from crewlet.agents.gateway.requests import Parts
+from crewlet.agents.models.model import REASONING_OUTPUT_TOKENS
 from crewlet.agents.models.prices import PriceList, price_list_of
 from crewlet.agents.models.reply import Usage
 from crewlet.agents.ports import Reservation
@@ -29,15 +30,54 @@ class RunStopped(Exception):
     """The run may make no further request."""
 
 
+class Allowance:
+    """`max_cost_usd`, for all starts of one run.
+
+    `on_change` gets the most that the run may have spent, for a node that adopts it after a kill.
+    """
+
+    def __init__(self, max_usd: float, on_change: Callable[[float], None]) -> None:
+        self.max_usd = max_usd
+        self.spent_usd = 0.0
+        self._on_change = on_change
+        self._under_way: list[float] = []
+        self._settled = asyncio.Event()
+
+    @property
+    def left_usd(self) -> float:
+        return max(0.0, self.max_usd - self.spent_usd)
+
+    @property
+    def most_usd(self) -> float:
+        return round(self.spent_usd + sum(self._under_way), 9)
+
+    async def take(self, most_usd: float) -> bool:
+        """Wait while the requests under way might use up the rest. False if there is no rest."""
+        while self.left_usd and self.most_usd >= self.max_usd:
+            self._settled.clear()
+            await self._settled.wait()
+        if self.left_usd:
+            self._under_way.append(most_usd)
+            self._on_change(self.most_usd)
+        return bool(self.left_usd)
+
+    def charge(self, usd: float, *, taken: float | None = None) -> None:
+        if taken is not None:
+            self._under_way.remove(taken)
+        self.spent_usd = round(self.spent_usd + usd, 9)
+        self._on_change(self.most_usd)
+        self._settled.set()
+
+
 class Meter:
     """After one refusal it admits nothing more, and `stopped` is done.
 
-    `refusal` is then the budget's error, or None if the run has spent `max_usd`. `on_round` is
-    called with each round.
+    `refusal` is then the budget's error, or None if the run has spent its allowance. `on_round`
+    is called with each round.
     """
 
     def __init__(
-        self, turn: Turn, phase: Phase, max_usd: float, on_round: Callable[[Round], None]
+        self, turn: Turn, phase: Phase, allowance: Allowance, on_round: Callable[[Round], None]
     ) -> None:
         self._on_round = on_round
         self.rounds: list[Round] = []
@@ -49,8 +89,8 @@ class Meter:
         self.budgets = budgets_for(turn)
         self.phase = phase
         self._turn = turn
-        self._max_usd = max_usd
-        self._spent_usd = 0.0
+        self.allowance = allowance
+        self._max_usd = allowance.max_usd
         self._prices: dict[str, PriceList] = {}
         self._counted: dict[str, tuple[Parts, int]] = {}
         self._learning = asyncio.Lock()
@@ -62,15 +102,12 @@ class Meter:
     def carry_on(self, published: Sequence[Round], others: Sequence[Round]) -> None:
         """Count the rounds of an adopted run. No phase has published `others` yet."""
         self.rounds += [*published, *others]
-        self._spent_usd = round(sum(made.cost_usd or 0.0 for made in self.rounds), 9)
         for made in others:
             self.phase.append_round(made, charged=True)
 
     async def begin(self, model: str, parts: Parts, output_tokens: int) -> Payment:
         """Reserve the most that a request may cost. Raises RunStopped."""
         state_of(self._turn).program_requests += parts.has_tools
-        if self._spent_usd >= self._max_usd:
-            self._stop(f"the run was stopped at {self._max_usd:g} USD")
         if not self.stopped.done():
             try:
                 return await self._reserve(model, parts, output_tokens)
@@ -85,7 +122,6 @@ class Meter:
         """With `parts`, the provider has counted them as the round's input."""
         self.rounds.append(made)
         self._on_round(made)
-        self._spent_usd = round(self._spent_usd + (made.cost_usd or 0.0), 9)
         self.phase.append_round(made, charged=True)
         if parts is not None and made.input_tokens:
             self._counted[made.model] = parts, made.input_tokens
@@ -97,16 +133,20 @@ class Meter:
 
     async def _reserve(self, model: str, parts: Parts, output_tokens: int) -> Payment:
         prices = await self._prices_of(model)
-        most = Usage(parts.most_tokens(self._counted.get(model)), output_tokens)
-        reservation = None
-        if self.budgets is not None:
-            reservation = await self.budgets.reserve(
-                self._turn,
-                tokens=most.input_tokens + output_tokens,
-                usd=prices.most_usd(most.input_tokens, output_tokens) or 0.0,
-                model=model,
-            )
-        return Payment(self, model, parts, prices, reservation)
+        most = parts.most_tokens(self._counted.get(model)), output_tokens or REASONING_OUTPUT_TOKENS
+        usd, reservation = prices.most_usd(*most) or 0.0, None
+        if not await self.allowance.take(usd):
+            self._stop(f"the run was stopped at {self._max_usd:g} USD")
+            raise RunStopped(self.stopped.result())
+        try:
+            if self.budgets is not None:
+                reservation = await self.budgets.reserve(
+                    self._turn, tokens=sum(most), usd=usd, model=model
+                )
+        except BaseException:
+            self.allowance.charge(0.0, taken=usd)
+            raise
+        return Payment(self, model, parts, prices, usd, reservation)
 
     async def _prices_of(self, model: str) -> PriceList:
         async with self._learning:
@@ -143,7 +183,9 @@ class Meter:
         unseen, rest = not self.rounds, None
         unpriced = any(one.tokens and one.cost_usd is None for one in self.rounds)
         if reported is not None and reported.tokens and (unseen or unpriced):
-            usd = reported.cost_usd and max(0.0, reported.cost_usd - self._spent_usd)
+            seen_usd = round(sum(made.cost_usd or 0.0 for made in self.rounds), 9)
+            usd = reported.cost_usd and max(0.0, reported.cost_usd - seen_usd)
+            self.allowance.charge(usd or 0.0)
             rest = reported if unseen else Round(model=reported.model, cost_usd=usd)
             if rest.tokens or rest.cost_usd:
                 self.phase.append_round(rest, charged=self._held is not None)
@@ -163,12 +205,14 @@ class Payment:
         model: str,
         parts: Parts,
         prices: PriceList,
+        most_usd: float,
         reservation: Reservation | None,
     ) -> None:
         self._meter = meter
         self._model = model
         self._parts = parts
         self._prices = prices
+        self._most_usd = most_usd
         self._reservation = reservation
         self._started_at, self._began = meter.phase.now(), time.monotonic()
         self._ended = False
@@ -191,6 +235,8 @@ class Payment:
             cached_tokens=min(made.cached_tokens, made.input_tokens),
             cost_usd=self._prices.cost_usd(made) if known else None,
         )
+        cost_usd = self._most_usd if made.cost_usd is None else made.cost_usd
+        meter.allowance.charge(cost_usd, taken=self._most_usd)
         meter.record(made, None if failed else self._parts)
         if meter.budgets is not None and (held := self._reservation) is not None:
             tokens, usd = (made.tokens, made.cost_usd) if known else (held.tokens, None)

@@ -48,7 +48,7 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
     if report.at_limit:
         if report.limited_by_budget:  # the next try finds the budget full, and says until when
             return Unavailable(f"{reason}, which was the rest of a budget", 1.0)
-        return Nak(f"{reason}; raise `max_cost_usd`, then replay the dead letter", retry=False)
+        return at_max_cost(reason)
     if _NO_KEY.search(report.error):
         fix = f"set `key`, or run `crewlet secret set {argument(preset.key_variable)}`"
         return Misconfigured(reason, fix if preset.api else "set `api` beside `acp`, and `key`")
@@ -62,6 +62,10 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
     if error.kind == "declined":
         return Abandon(reason)
     return Nak(reason, retry=error.kind != "too_long")
+
+
+def at_max_cost(reason: str) -> Outcome:
+    return Nak(f"{reason}; raise `max_cost_usd`, then replay the dead letter", retry=False)
 
 
 def outcome_for_end(cause: str, name: str, timeout_s: float, *, attended: bool) -> Outcome:

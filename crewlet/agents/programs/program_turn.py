@@ -100,7 +100,7 @@ class ProgramTurn:
             adopting = partial(self._launcher.adopt, start, phase)
             outcome, known = await self._follow_up(session, start.stage, adopting)
         reminded = start is not None and start.stage.name == "remind"
-        while isinstance(outcome, Ack) and known is not None:
+        while isinstance(outcome, Ack) and known is not None and self._launcher.allowance.left_usd:
             stage = Stage(name="tell", session=known, resume=True, answer=outcome.answer or "")
             if text := prompt.notes_text(self._turn.notes(phase.name, len(phase.rounds))):
                 if self._run.shows_steps:

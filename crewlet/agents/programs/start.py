@@ -54,12 +54,15 @@ class Start(Struct, frozen=True, kw_only=True):
 
 
 class RoundsFile:
-    """The rounds of a start. A `null` line follows those that a phase's event has published."""
+    """The rounds of a start. A `null` line follows those that a phase's event has published.
+
+    A number is the most that the whole run may have spent by then.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._path = folder / "rounds.jsonl"
 
-    def add(self, made: Round | None) -> None:
+    def add(self, made: Round | float | None) -> None:
         with suppress(OSError), self._path.open("ab") as file:  # the budgets have it anyway
             file.write(b"\n" + msgspec.json.encode(made))
 
@@ -70,12 +73,15 @@ class RoundsFile:
         for made in self._lines():
             if made is None:
                 published, others = published + others, []
-            else:
+            elif isinstance(made, Round):
                 others.append(made)
         return published, others
 
-    def _lines(self) -> Iterator[Round | None]:
+    def spent_usd(self) -> float:
+        return [0.0, *(line for line in self._lines() if isinstance(line, float))][-1]
+
+    def _lines(self) -> Iterator[Round | float | None]:
         with suppress(OSError):
             for line in self._path.read_bytes().splitlines():
                 with suppress(msgspec.MsgspecError):
-                    yield msgspec.json.decode(line, type=Round | None)
+                    yield msgspec.json.decode(line, type=Round | float | None)
