@@ -4,9 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
+from msgspec import Struct
+
+from actors.ports import Clock
+from crewlet.broker.queue import Publisher
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import AgentTurnSteered
 from crewlet.turns.contract.turn import Note
 
 MAX_WAITING: Final = 20
@@ -15,21 +21,58 @@ Recorder = Callable[[Note, bool, str, int], None]
 """Called on the node's loop with (note, delivered, phase, round), once for each note."""
 
 
+class Fates(Struct, frozen=True):
+    """The `Recorder` that publishes `agent_turn_steered`."""
+
+    queue: Publisher
+    clock: Clock
+    handle: str
+    agent_id: str
+    turn_id: str
+    trace: Trace
+
+    def __call__(self, note: Note, delivered: bool, phase: str, round: int) -> None:
+        where = f" in round {round}" if round else ""
+        fate = f"was delivered{where}" if delivered else "expired: the turn ended first"
+        body = AgentTurnSteered(
+            turn_id=self.turn_id,
+            agent_id=self.agent_id,
+            agent_role=self.handle,
+            outcome="delivered" if delivered else "expired",
+            phase=phase,
+            round=round,
+            note=note.text,
+            note_id=note.id,
+            steered_by=note.by,
+            sent_at=note.sent_at,
+            summary=f"{self.handle}: the note of {note.by} {fate}",
+        )
+        now, trace = self.clock.now(), self.trace.child()
+        self.queue.record_soon(Event.new(types.AGENT_TURN_STEERED, at=now, trace=trace, body=body))
+
+
 class NoteQueue:
-    """The unread notes of one turn. They exist only in the memory of the turn's node."""
+    """The unread notes of one turn. Without `keep`, they exist only in the memory of its node."""
 
     def __init__(self, record: Recorder) -> None:
         self._record = record
         self._loop = asyncio.get_running_loop()
         self._lock = threading.Lock()
         self._waiting: list[Note] = []
+        self._save: Callable[[Sequence[Note]], None] | None = None
+
+    def keep(self, earlier: Sequence[Note], save: Callable[[Sequence[Note]], None]) -> None:
+        """Take over saved notes, and save each change. From now on, saved notes do not expire."""
+        with self._lock:
+            self._save = save
+            self._set([*earlier, *self._waiting])
 
     def add(self, note: Note) -> bool:
         """Queue a note. False if MAX_WAITING notes are unread."""
         with self._lock:
             if len(self._waiting) >= MAX_WAITING:
                 return False
-            self._waiting.append(note)
+            self._set([*self._waiting, note])
         return True
 
     def take(self, phase: str, round: int) -> list[Note]:
@@ -41,10 +84,16 @@ class NoteQueue:
 
     def expire(self) -> None:
         """Record the unread notes as expired, because the turn has ended."""
-        for note in self._drain():
+        for note in self._drain() if self._save is None else ():
             self._record(note, False, "", 0)
 
     def _drain(self) -> list[Note]:
         with self._lock:
-            notes, self._waiting = self._waiting, []
-        return notes
+            if notes := self._waiting:
+                self._set([])
+        return list(notes)
+
+    def _set(self, notes: list[Note]) -> None:
+        self._waiting = notes
+        if self._save is not None:
+            self._save(notes)

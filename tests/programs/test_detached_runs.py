@@ -5,6 +5,7 @@ import asyncio
 import json
 import os
 import signal
+import threading
 
 import msgspec
 import pytest
@@ -147,6 +148,20 @@ async def test_an_adopted_run_keeps_what_it_has_spent_and_what_it_has_asked(star
 
 
 @in_loop
+async def test_a_request_that_was_cut_off_counts_towards_max_cost_usd(start, model, monkeypatch):
+    monkeypatch.setattr("crewlet.agents.programs.attendance.FINISH_S", 0)
+    moved = threading.Event()
+    model.steps = [lambda asked: moved.wait(60) and "done"]
+    async with start({"max_cost_usd": 0.01}) as acme:
+        await acme.node.send("dev", "fix it")
+        await until(lambda: asyncio.sleep(0, model.seen))
+        await acme.moved("n1")
+        moved.set()
+        ended = await acme.outcome("nak")
+    assert "max_cost_usd" in ended.value("reason", str, "") and len(model.seen) == 1
+
+
+@in_loop
 async def test_a_runner_of_an_unknown_protocol_is_ended_and_its_turn_starts_again(start, model):
     model.steps = [shell(WAIT)]
     async with start(retry={"attempts": 1}) as acme:
@@ -211,6 +226,27 @@ async def test_a_note_that_comes_after_the_last_tool_resumes_the_session(start, 
     assert "fix it" in model.requests[1] and "One more thing" in model.requests[1]
 
 
+async def fates(acme):
+    events = await acme.recorded("agent_turn_steered")
+    return [(one.value("note", str, ""), one.value("outcome", str, "")) for one in events]
+
+
+@pytest.mark.parametrize("program", ["acp"], indirect=True)
+@in_loop
+async def test_an_unread_note_outlives_the_node(start, model, program):
+    model.steps = [shell(WAIT), COMMENTS, "done"]
+    async with start() as acme:
+        await acme.node.send("dev", "fix it")
+        await acme.waits()
+        await acme.ask("seat.tell", handle="dev", text="Keep the schema")
+        await acme.moved("n1")
+        acme.go()
+        await acme.outcome("ack")
+        assert await until(lambda: fates(acme)) == [("Keep the schema", "delivered")]
+        await until(lambda: asyncio.sleep(0, not leftovers(acme.folder / "n1")))
+    assert model.requests[-1].count("Keep the schema") == 1
+
+
 @pytest.mark.certifies(595)
 @pytest.mark.parametrize("program", ["acp"], indirect=True)
 @in_loop
@@ -262,6 +298,7 @@ async def test_a_run_that_no_turn_will_adopt_is_ended(start, model, gone, monkey
     async with start() as acme:
         await acme.node.send("dev", "fix it")
         run = await acme.waits()
+        await acme.ask("seat.tell", handle="dev", text="Too late")
         await acme.ask("seat.pause", handle="dev")
         await acme.moved("n1")
         if gone == "runner":
@@ -271,6 +308,7 @@ async def test_a_run_that_no_turn_will_adopt_is_ended(start, model, gone, monkey
             await acme.ask("seat.attach", handle="dev")
         await until(lambda: asyncio.sleep(0, not leftovers(acme.folder / "n1")))
         (why,), completed = await acme.ends()
+        assert await until(lambda: fates(acme)) == [("Too late", "expired")]
     assert why.startswith(f"lost: its {gone}") and not completed
 
 

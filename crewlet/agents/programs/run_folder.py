@@ -11,7 +11,7 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, TypeVar
@@ -24,6 +24,7 @@ from actors.syscalls import short_address
 from crewlet.agents.processes.environment import child_environment
 from crewlet.agents.programs import runner
 from crewlet.agents.workspaces.tree import remove_tree
+from crewlet.turns.contract.turn import Note
 
 T = TypeVar("T")
 
@@ -56,6 +57,14 @@ class End(Struct, frozen=True):
     cause: str
 
 
+class Unread(Struct, frozen=True):
+    """The notes that the program of a turn has not read yet."""
+
+    turn_id: str = ""
+    traceparent: str = ""
+    notes: tuple[Note, ...] = ()
+
+
 class Attached:
     """A connection to a live runner."""
 
@@ -81,6 +90,7 @@ class RunFolder:
         self.path = root / RUNS / handle
         self.door = (self.path / runner.DOOR).parent
         """The only part that the program sees."""
+        self._notes = self.path.with_name(f"{handle}.notes")  # beside it: each start empties it
 
     def has_runner(self) -> bool:
         """It may also have been killed."""
@@ -107,16 +117,25 @@ class RunFolder:
 
     def save(self, record: Struct) -> None:
         """Keep what a later node needs to adopt the run. Raises OSError."""
-        partial = self.path / f"{RECORD}.part"
-        partial.write_bytes(msgspec.json.encode(record))
-        partial.replace(self.path / RECORD)
+        _write(self.path / RECORD, record)
 
     def saved(self, kind: type[T]) -> T | None:
-        return self._read(RECORD, kind)
+        return _read(self.path / RECORD, kind)
+
+    def save_notes(self, turn_id: str, traceparent: str, notes: Sequence[Note]) -> None:
+        with suppress(OSError):  # this node still has them
+            if notes:
+                self.path.parent.mkdir(mode=0o700, exist_ok=True)
+                _write(self._notes, Unread(turn_id, traceparent, tuple(notes)))
+            else:
+                self._notes.unlink()
+
+    def unread(self) -> Unread:
+        return _read(self._notes, Unread) or Unread()
 
     def end(self) -> End | None:
         """None while the program runs, and if its runner was killed."""
-        return self._read(runner.END, End)
+        return _read(self.path / runner.END, End)
 
     def cause(self) -> str:
         """Why the program of a runner that is gone has ended; '' if it has ended by itself."""
@@ -124,12 +143,6 @@ class RunFolder:
             return end.cause
         boot = self.saved(_Boot)
         return RESTART if boot and abs(psutil.boot_time() - boot.booted_at) > 10 else KILLED
-
-    def _read(self, name: str, kind: type[T]) -> T | None:
-        try:
-            return msgspec.json.decode((self.path / name).read_bytes(), type=kind)
-        except (OSError, msgspec.MsgspecError):
-            return None
 
     async def start(self, job: runner.Job, own_variables: Mapping[str, str]) -> None:
         """Return once the program runs. Raises OSError and ValueError."""
@@ -169,3 +182,16 @@ class RunFolder:
             yield Attached(int(pid), reader, writer) if pid else None
         finally:
             writer.close()
+
+
+def _write(path: Path, record: Struct) -> None:
+    partial = path.with_name(f"{path.name}.part")
+    partial.write_bytes(msgspec.json.encode(record))
+    partial.replace(path)
+
+
+def _read(path: Path, kind: type[T]) -> T | None:
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=kind)
+    except (OSError, msgspec.MsgspecError):
+        return None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -12,12 +13,13 @@ import structlog
 
 from crewlet.agents.gateway.turn_gateway import check_fence
 from crewlet.agents.programs.run_folder import RunFolder
-from crewlet.agents.services import agents_of
+from crewlet.agents.services import AgentServices, agents_of
 from crewlet.company.sections.program import ProgramSpec
 from crewlet.turns.context import adopted_by, fence_of, node_context, now_of
 from crewlet.turns.contract.handler import allowed_s
 from crewlet.turns.contract.outcomes import Interrupted, reason_of
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.notes import Fates, NoteQueue
 from crewlet.turns.runs.programs import AGAIN_S, UNKNOWN, ProgramRuns
 from crewlet.turns.runs.state_machine import Process, Run
 from crewlet.turns.suspend import run_origin
@@ -76,6 +78,19 @@ class TurnRun:
         can_detach = agents.data is not None and agents.runs is not None and agents.runs.machines
         if self.row is not None or (self._spec.detach and self.shows_steps and can_detach):
             self._rows = agents.runs
+            self._keep_notes(agents)
+
+    def _keep_notes(self, agents: AgentServices) -> None:
+        """The notes stay with the run. The feature `runs` expires those that it leaves unread."""
+        turn, handle = self._turn, self._turn.seat.handle
+        if (context := node_context(turn)) is None:
+            return
+        if context.told is None:
+            seat = agents.company().seat(handle)
+            whose = handle, seat.agent_id if seat else "", turn.turn_id, context.trace
+            context.told = NoteQueue(Fates(agents.queue, agents.clock, *whose))
+        save = partial(self.folder.save_notes, turn.turn_id, turn.traceparent)
+        context.told.keep(self.folder.unread().notes, save)
 
     async def may_start(self) -> None:
         """Raises Left. The folder still has the last start then, from which the turn goes on."""

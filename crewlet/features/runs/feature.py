@@ -15,10 +15,12 @@ from actors.tasks import cancel_and_wait
 from crewlet import topics
 from crewlet.agents.programs.run_folder import LOSSES, RUNS, RunFolder
 from crewlet.errors import NodeRefused, SeatBlocked
+from crewlet.events import Trace
 from crewlet.features.feature import Host, Parts
 from crewlet.turns.context import adopted_by
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks
+from crewlet.turns.notes import Fates
 from crewlet.turns.runs.programs import UNKNOWN
 from crewlet.turns.runs.state_machine import Run
 
@@ -40,7 +42,7 @@ class Runners:
     def __init__(self, host: Host, data: Path) -> None:
         self._host = host
         self._data = data.resolve()
-        self._known = {path.name for path in (self._data / RUNS).glob("*")}
+        self._known = {path.name.partition(".")[0] for path in (self._data / RUNS).glob("*")}
         """The seats that may have a folder. The turns of the others cost nothing."""
         self._clearing = asyncio.Lock()
 
@@ -60,6 +62,7 @@ class Runners:
         else:
             try:
                 async with self._clearing:
+                    self._expire_notes(folder)
                     await folder.clear()
             except OSError as error:
                 fix = f"check the disk and the folder {folder.path}"
@@ -67,10 +70,20 @@ class Runners:
         yield
 
     async def clear(self, handle: str) -> None:
+        self._expire_notes(folder := RunFolder(self._data, handle))
         try:
-            await RunFolder(self._data, handle).clear()
+            await folder.clear()
         except OSError as error:
             log.warning("run_folder_not_deleted", seat=handle, error=str(error))
+
+    def _expire_notes(self, folder: RunFolder) -> None:
+        host, handle, left = self._host, folder.path.name, folder.unread()
+        if left.notes:
+            seat, trace = host.company().seat(handle), Trace.joined(left.traceparent)
+            whose = handle, seat.agent_id if seat else "", left.turn_id, trace
+            for note in left.notes:
+                Fates(host.queue, host.clock, *whose)(note, False, "", 0)
+            folder.save_notes("", "", ())
 
     async def is_serving(self, node: str) -> bool:
         return (await self._host.fleet.states()).get(node) == "serving"
@@ -97,7 +110,10 @@ class Runners:
     async def _sweep(self, folder: RunFolder, handle: str) -> None:
         """Look after a run that no turn attends, as after its seat has moved or was paused."""
         host = self._host
-        if host.turns.running(handle) is not None or not folder.path.exists():
+        if host.turns.running(handle) is not None:
+            return
+        if not folder.path.exists():
+            self._expire_notes(folder)
             return
         turns = host.turns.tally(handle).turns
         live = (run for run in await host.runs.all(handle) if run.process and not run.over)
