@@ -87,6 +87,7 @@ class ModelLoop:
         self._briefing = briefing
         self._calls = CallRunner(turn, session, briefing)
         self._compactor = Compactor(turn, session.log, chain, briefing)
+        self._resumed = bool(self._log.open_calls())
         earlier = progress_in(self._log.messages[self._log.turn_index :])
         self._progress = self._before = earlier or Progress(remind=briefing.expects_write)
 
@@ -133,7 +134,7 @@ class ModelLoop:
         messages, briefing = self._log.messages, self._briefing
         if (repeated := repeated_call(messages[self._log.turn_index :])) is not None:
             yield hint(prompt.REPEATING.format(call=cut(repeated[0].name), count=repeated[1]))
-        yield from news(messages, briefing.situation, briefing.now)
+        yield from news(messages, briefing.situation, briefing.now, resumed=self._resumed)
         for note in self._turn.notes(PHASE, self._progress.rounds + 1):
             yield user_message(prompt.note_text(note), Mark(kind="note"))
 

@@ -18,18 +18,27 @@ NOTES: Final = "notes"
 STALE_AFTER: Final = timedelta(hours=1)
 """Without new mail, a changed text is told only after this time, so retries add few messages."""
 
+BEFORE_CALLS: Final = "\nThat was the state before your latest calls ran; their results are newer."
 
-def news(messages: Sequence[Json], situation: Mapping[str, str], now: datetime) -> list[Json]:
-    """Return a message for each topic whose text in `messages` is missing or out of date."""
+
+def news(
+    messages: Sequence[Json], situation: Mapping[str, str], now: datetime, *, resumed: bool = False
+) -> list[Json]:
+    """Return a message for each topic whose text in `messages` is missing or out of date.
+
+    `resumed`: calls that had waited, such as an approved push, ran after `situation` was read.
+    """
     told, found = latest_by_topic(messages), []
     if told and not _is_due(messages[max(told.values()) :], now):
         return []
     for topic, text in situation.items():
         update = _update(topic, text) if topic in told else text
-        if topic in told and messages[told[topic]]["content"] in (text, update):
+        caveat = BEFORE_CALLS if resumed and text and topic != TIME else ""
+        same = (text, update, text + caveat, update + caveat)
+        if topic in told and messages[told[topic]]["content"] in same:
             continue
         if update:
-            found.append(user_message(update, Mark(kind="hint", topic=topic, at=now)))
+            found.append(user_message(update + caveat, Mark(kind="hint", topic=topic, at=now)))
     return found
 
 

@@ -15,7 +15,7 @@ from crewlet.agents import prompt
 from crewlet.agents.log_state import WHOLE_TURNS
 from crewlet.agents.log_store import LogStore
 from crewlet.agents.rows import Row
-from crewlet.agents.situation import news
+from crewlet.agents.situation import BEFORE_CALLS, news
 from crewlet.events import types
 from crewlet.turn import Ack
 from tests.agents.sessions import event, on_seat
@@ -192,3 +192,13 @@ def test_a_turn_of_the_last_release_goes_on_from_any_row(monkeypatch, rows: int)
     called, begun = logged.count("'name': 'comment'"), logged.count("Begun(")
     assert rig.names.count("comment") == called - begun
     assert all("first" in str(one.messages) for one in vendor.seen)
+
+
+def test_a_state_that_was_read_before_an_approved_call_says_so():
+    now, dirty = datetime(2026, 3, 2, tzinfo=UTC), {"workspace": "It has uncommitted changes."}
+    mail = {"role": "user", "content": "A comment"}
+    (told,) = news([], dirty, now, resumed=True)
+    assert told["content"] == dirty["workspace"] + BEFORE_CALLS
+    assert news([told, mail], dirty, now, resumed=True) == []
+    (current,) = news([told, mail], dirty, now)
+    assert current["content"].endswith(dirty["workspace"])
