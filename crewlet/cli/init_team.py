@@ -25,8 +25,6 @@ NONE: Final = "none"
 NEW_REPO: Final = "./app"
 GIT_TOKEN: Final = "GIT_TOKEN"  # noqa: S105 - the variable's name
 
-_IGNORED: Final = (env_file.NAME, ".crewlet/")
-
 
 def workers_found(variables: Mapping[str, str]) -> dict[str, str]:
     """Return each handler or provider that could work here, the readiest first, with the reason."""
@@ -92,7 +90,7 @@ def ask_for_key(name: str) -> str:
 def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool) -> Iterator[str]:
     """Write `.gitignore`, `.env` and a new repository. Yield what the user still has to do."""
     try:
-        _ignore(folder / ".gitignore", (*_IGNORED, *(["/app/"] * new_repo)))
+        env_file.ignore(folder, *(["/app/"] * new_repo))
         if not os.path.lexists(folder / env_file.NAME):
             (folder / env_file.NAME).touch(0o600)
         if any(keys.values()) and _git(folder, "ls-files", env_file.NAME):
@@ -118,13 +116,6 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
             is_confined("required")
         except SeatBlocked as error:
             yield f"{error}: {error.fix}"
-
-
-def _ignore(path: Path, entries: tuple[str, ...]) -> None:
-    old = path.read_bytes() if path.exists() else b""
-    if new := [one for one in entries if one.encode() not in map(bytes.strip, old.splitlines())]:
-        with path.open("ab") as file:
-            file.write(b"\n" * (old[-1:] not in (b"", b"\n")) + "\n".join([*new, ""]).encode())
 
 
 def _git(folder: Path, *words: str) -> str:

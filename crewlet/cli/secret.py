@@ -45,7 +45,8 @@ def set_(name: str, data: Path, out: Output) -> None:
         note = f"stored in {env_file.write(Path(), name, value).absolute()}"
     except ConfigError as error:
         raise Failed(str(error), FAILED) from None
-    note += f"; this shell sets {name} too, and that wins" if name in env_file.inherited() else ""
+    if env_file.inherited().get(name, value) != value:
+        note += f"; this shell has another value, which wins until you run `unset {name}`"
     out.rows([encode({"target": name, "node": "", "changed": changed, "note": note})], DONE)
 
 

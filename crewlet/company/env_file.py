@@ -11,6 +11,7 @@ import io
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -93,6 +94,9 @@ def write(folder: Path, name: str, value: str) -> Path:
     check(name, value)
     path = folder / NAME
     try:
+        if not os.path.lexists(path):
+            with suppress(OSError):  # `crewlet doctor` warns of a file that git does not ignore
+                ignore(folder)
         # In place: a running sandbox hides this inode, and would see a file that replaces it.
         with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b", buffering=0) as file:
             fcntl.flock(file, fcntl.LOCK_EX)
@@ -110,6 +114,15 @@ def write(folder: Path, name: str, value: str) -> Path:
     except OSError as error:
         raise ConfigError(f"{path} cannot be written: {error.strerror}") from None
     return path
+
+
+def ignore(folder: Path, *more: str) -> None:
+    """Add the file, the default data folder and `more` to `.gitignore`. Raises OSError."""
+    path, entries = folder / ".gitignore", (NAME, ".crewlet/", *more)
+    old = path.read_bytes() if path.exists() else b""
+    if new := [one for one in entries if one.encode() not in map(bytes.strip, old.splitlines())]:
+        with path.open("ab") as file:
+            file.write(b"\n" * (old[-1:] not in (b"", b"\n")) + "\n".join([*new, ""]).encode())
 
 
 def _with(text: str, name: str, value: str) -> str:

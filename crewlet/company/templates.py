@@ -74,7 +74,7 @@ class Team(Struct, frozen=True, kw_only=True):
             "space: docs                   # the pages",
             f"budget: {{day: {BUDGET}}}          # for all agents together",
             "iam: true                     # people act under their own names",
-            f"first_admin: {scalar(self._handles()[-1])}",
+            f"{'first_admin: ' + scalar(self._handles()[-1]):<29} # may add other people",
             "learning: {review: true}      # you review lessons from outside text",
             *self._handler(),
             "roles:",

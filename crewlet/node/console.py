@@ -77,7 +77,7 @@ class Progress:
         for seat in company.seats:
             line(f"  {seat.handle:<12} {seat.kind:<6} {seat.name}")
         for path in _webhook_paths(company) if node.url else ():
-            line(f"web edge     {node.url}/webhooks/{path}")
+            line(f"webhooks     {node.url}/webhooks/{path}")
         line(f"broker       {node.settings.stream.type}, data in {data.resolve()}")
         if secret:
             line(f"secret       {secret}")
@@ -137,8 +137,9 @@ class Progress:
             return
         self._shown.append(asked)
         data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
-        words = ["run", "answer", run.handle, run.run_id, "TEXT" if kind == "question" else "yes"]
-        other = "" if kind == "question" else " (or with no)"
+        words, other = ["approve", run.run_id], " (or with refuse)"
+        if kind == "question":
+            words, other = ["run", "answer", run.handle, run.run_id, "TEXT"], ""
         self._console.line(f"          To answer, run this in another terminal{other}:")
         self._console.line(f"            {shlex.join([_program(), *words, *data])}")
 

@@ -71,14 +71,14 @@ def test_the_story_waits_for_a_person_and_goes_on_after_a_no(tmp_path, monkeypat
         ask = Operated(node).ask
         await printed("triage +asks +writer: Do our docs")
         await printed(r"qa +waits +for boss to approve: board__merge .* tokens, 0\.\d+ USD\)")
-        run_id = (await printed(r"crewlet run answer qa (\S+) yes --data"))[1]
+        run_id = (await printed(r"crewlet approve (\S+) --data"))[1]
         await ask("send", handle="dev", text="Read the README")
         await printed('dev .* no rule for "Read the README". #12 is open; #13 waits for a person')
         await ask("run.answer", handle="qa", run_id=run_id, text="no")
         await printed("#13 stays open")
         assert actions(tmp_path) == UNTIL_THE_APPROVAL
         await ask("send", handle="qa", text="merge")
-        run_id = (await printed(r"crewlet run answer qa (\S+) yes"))[1]
+        run_id = (await printed(r"crewlet approve (\S+)"))[1]
         await ask("run.answer", handle="qa", run_id=run_id, text="yes")
         await printed(THE_END)
         await printed("writer +done +I finished ENG-1")
@@ -147,13 +147,13 @@ def test_up_continues_after_each_stop_and_repeats_nothing(tmp_path, stop):
         return process
 
     try:
-        for text in ("opened issue", "commented on #12", "requested changes", "run answer"):
+        for text in ("opened issue", "commented on #12", "requested changes", " approve approval-"):
             process = up(text)
             os.killpg(process.pid, stop)
             assert process.wait(60) == (0 if stop == signal.SIGINT else -stop)
         assert actions(data) == UNTIL_THE_APPROVAL
-        up("run answer")
-        line = until(lambda: re.search(r".*run answer.*\n", output.read_text()))[0]
+        up(" approve approval-")
+        line = until(lambda: re.search(r".* approve approval-.*\n", output.read_text()))[0]
         subprocess.run(shlex.split(line), cwd=tmp_path, check=True)
         until(lambda: THE_END in output.read_text(), 90)
     finally:
