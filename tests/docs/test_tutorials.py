@@ -2,6 +2,7 @@
 
 import pytest
 
+from crewlet.agents.situation import BEFORE_CALLS
 from crewlet.agents.workspaces.sandbox import is_confined
 from tests.docs.tutorial import Reader, missing
 from tests.doubles import Answer, Vendor
@@ -21,9 +22,13 @@ def results(vendor):
     return "\n".join(message["text"] for message in messages if message["role"] == "tool")
 
 
-def test_your_first_agent(tmp_path):
+@pytest.fixture
+def sandbox():
     if not is_confined("auto"):
-        pytest.skip("the company of `init` needs a sandbox")
+        pytest.skip("the tutorials' companies need a sandbox")
+
+
+def test_your_first_agent(tmp_path, sandbox):
     read = ("workspace_read", {"path": "calc.py"})
     with Vendor(*calls(read, EDIT, PUSH), FIXED).serving() as vendor:
         Reader(tmp_path, vendor).follow("first-agent.md")
@@ -32,7 +37,7 @@ def test_your_first_agent(tmp_path):
 
 
 @pytest.mark.long
-def test_your_first_team(tmp_path):
+def test_your_first_team(tmp_path, sandbox):
     assign = ("work_update", {"key": "ENG-1", "assignee": "dev"})
     rules = ("page_get", {"page": "eng/Rules"})
     page = ("page_write", {"title": "The calculator", "body": "It adds two numbers."})
@@ -50,6 +55,9 @@ def test_your_first_team(tmp_path):
     with Vendor(step).serving() as vendor:
         Reader(tmp_path, vendor).follow("first-team.md")
     assert not any(scripts.values())
+    assert ".env" in (tmp_path / "team/.gitignore").read_text().split()
+    told = {message["text"] for asked in vendor.seen for message in asked.messages}
+    assert all(BEFORE_CALLS in text for text in told if "uncommitted changes" in text)
     assert "Each fix comes with a test." in results(vendor)
     assert (tmp_path / "first-terminal.txt").read_text().count("for ada to approve") == 1
 
