@@ -29,6 +29,13 @@ MAX_VALUE_BYTES: Final = 16 * 1024
 
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 _PLAIN: Final = re.compile(r"[\w.:/@+=,-]+", re.ASCII)
+_ENTRY: Final = re.compile(
+    r"""(\s*(?:export[ \t]+)?) '?\w+'?
+    (?: [ \t]*=[ \t]* (?: '(?:\\.|[^'\\])*+' | "(?:\\.|[^"\\])*+" )
+      | [ \t]*= \S*+ (?: [^\S\r\n]++[^\s\#]\S*+ )*+ )?
+    (\s*(?:\#.*)?)""",
+    re.VERBOSE | re.DOTALL,
+)
 
 _exported: dict[str, str] = {}
 
@@ -127,18 +134,23 @@ def ignore(folder: Path, *more: str) -> None:
 
 def _with(text: str, name: str, value: str) -> str:
     escaped = value.replace("\\", "\\\\").replace("'", "\\'")
-    line = f"{name}={value}\n" if _PLAIN.fullmatch(value) else f"{name}='{escaped}'\n"
-    parts = []
-    for _, entry in _entries(text):
-        old = entry.original.string
-        if entry.key == name:
-            old, line = old[: len(old) - len(old.lstrip())] + line, ""
-        parts.append(old)
-    kept = "".join(parts)
-    new = kept + ("\n" if line and kept and not kept.endswith("\n") else "") + line
+    pair = f"{name}={value}" if _PLAIN.fullmatch(value) else f"{name}='{escaped}'"
+    entries = [(entry.key == name, entry.original.string) for _, entry in _entries(text)]
+    new = "".join(_replaced(old, pair) if is_it else old for is_it, old in entries)
+    if not any(is_it for is_it, _ in entries):
+        new += ("\n" if new and not new.endswith("\n") else "") + f"{pair}\n"
     if {entry.key: entry.value for _, entry in _entries(new)}.get(name) != value:
         raise ConfigError(f"{NAME} has a quote that is not closed; correct it first")
     return new
+
+
+def _replaced(entry: str, pair: str) -> str:
+    """Keep the entry's indentation, `export`, comment and line end."""
+    parts = _ENTRY.fullmatch(entry)
+    if parts is None:
+        return f"{pair}\n"
+    before, after = parts.groups()
+    return before + pair + " " * after.startswith("#") + after
 
 
 def _text(path: Path) -> str:

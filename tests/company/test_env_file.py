@@ -74,6 +74,23 @@ def test_any_value_is_read_back_and_other_lines_stay(tmp_path_factory, value):
 
 
 @pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("export A=old  # rotate in May\n", "export A=new  # rotate in May\n"),
+        ("  export\tA = 'x # y' # it's mine\r\nB=1\r\n", "  export\tA=new # it's mine\r\nB=1\r\n"),
+        ('A="x\\" # y\nz"# c', "A=new # c"),
+        ("A=x#y z\n", "A=new\n"),
+        ("A=#x\n", "A=new\n"),
+        ("export A= # fill in\n", "export A=new # fill in\n"),
+        ("export A\nB=1 # b\nA=2 # a\n", "export A=new\nB=1 # b\nA=new # a\n"),
+    ],
+)
+def test_only_the_value_of_a_line_is_replaced(tmp_path, old, new):
+    (tmp_path / ".env").write_bytes(old.encode())
+    assert env_file.write(tmp_path, "A", "new").read_bytes() == new.encode()
+
+
+@pytest.mark.parametrize(
     ("name", "value"), [("A=b", "x"), ("A", ""), ("A", "a\0"), ("A", "x" * 20_000)]
 )
 def test_a_bad_name_or_value_writes_nothing(tmp_path, name, value):
