@@ -7,13 +7,14 @@ import os
 import re
 
 import pytest
+from msgspec import Raw
 
 from actors.admin import Caller, Refused
 from crewlet.broker.coordination.upgrade import FleetUpgrade
 from crewlet.company import parse_company
 from crewlet.errors import ConfigError
 from crewlet.features.identity import domain, rules
-from crewlet.features.people import ROLES, includes
+from crewlet.features.people import ROLES, Visitor, includes
 from crewlet.node.verbs import dispatcher, operations_of
 from crewlet.node.verbs.operator_tools import assistant_tools
 from crewlet.web.api import tokens
@@ -35,6 +36,7 @@ from tests.loop.rig import Rig
 from tests.node.operated import on_nodes
 
 UNAUTHORIZED, FORBIDDEN, OK = (401, "unauthorized"), (403, "forbidden"), (200, None)
+ADDRESS = "ada@example.com"
 PAUSE = {"url": "/acts/seat.pause", "json": {"handle": "dev"}}
 
 
@@ -311,6 +313,46 @@ def test_the_sockets_user_acts_as_their_person_and_a_turn_changes_no_person(monk
         write = node.dispatcher.verbs()["state.write"]
         with pytest.raises(Refused, match="is for people"):
             write.run(write.args("iam.add"), Caller(1000, "ann", pid=os.getppid()))
+
+    on_nodes(test, company=COMPANY)
+
+
+@pytest.mark.parametrize("verb", ["iam.trail", "iam.ls", "iam.show"])
+def test_a_turn_reads_no_people_on_any_way(monkeypatch, verb):
+    async def test(node):
+        monkeypatch.setattr(dispatcher, "started_by_turn", lambda pid, turn_running: True)
+        verbs, turn = node.dispatcher.verbs(), Caller(1000, "ann", pid=os.getppid())
+        read, named = verbs["state.read"], f'{{"verb": "{verb}"}}'.encode()
+        for way, args in (
+            (read, read.args(verb)),
+            (verbs["on"], dispatcher.On("n2", "state.read", Raw(named))),
+        ):
+            with pytest.raises(Refused, match=f"`{verb.replace('.', ' ')}` is for people"):
+                await anext(way.run(args, turn))
+        assert [row["items"] async for row in read.run(read.args("work.ls"), turn)] == [[]]
+
+    on_nodes(test, company=COMPANY)
+
+
+def test_only_an_admin_and_the_person_see_an_address_and_an_account():
+    async def test(node):
+        await node.node.parts.bindings.people.sign_in(Visitor(email=ADDRESS, subject="idp 7"))
+        await iam(node, "add", login="root", role="admin")
+        for login, role, sees in (
+            ("bob", "viewer", False),
+            ("bob", "operator", False),
+            ("", "operator", False),
+            ("root", "viewer", False),
+            ("root", "admin", True),
+            ("ada", "viewer", True),
+        ):
+            http = await with_token(node, login, role, f"{role}-{login or 'ci'}")
+            listed = (await http.get("/iam/people")).json()["people"][0]
+            for ada in (listed, (await http.get("/iam/people/ada")).json()):
+                expected = ("ada", ADDRESS, "idp 7") if sees else ("ada", "", "")
+                assert (ada["login"], ada["email"], ada["subject"]) == expected, (login, role)
+            for path in ("/company", "/seats", "/events/details", "/company/revisions"):
+                assert ADDRESS not in (await http.get(path)).text.lower(), path
 
     on_nodes(test, company=COMPANY)
 

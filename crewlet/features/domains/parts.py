@@ -8,6 +8,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 from msgspec import Struct
 
+from actors.admin import Caller
 from actors.ports import Clock
 from crewlet.company import Company
 from crewlet.features.operation import Operation
@@ -35,6 +36,8 @@ class Access:
     op_id: str = ""
     turn: Turn | None = None
     """The turn that calls a seat's tool."""
+    caller: Caller | None = None
+    """The caller of a verb."""
     provided: Sequence[object] = ()
 
     def use(self, kind: type[R]) -> R:
@@ -88,5 +91,5 @@ class DomainParts:
 
     def __post_init__(self) -> None:
         for name, verb in self.verbs.items():
-            if verb.tool or verb.people_only or verb.follows or verb.where != "here":
-                raise ValueError(f"{name} cannot set `tool`, `people_only`, `follows` or `where`")
+            if verb.tool or verb.follows or verb.where != "here":
+                raise ValueError(f"{name} cannot set `tool`, `follows` or `where`")

@@ -13,7 +13,7 @@ from msgspec import Struct, field
 
 from actors.admin import Caller, Refused
 from crewlet.features.domains.calls import author_of, decoded, refusal_of, take_op_id
-from crewlet.features.domains.parts import Access
+from crewlet.features.domains.parts import Access, Run
 from crewlet.features.domains.register import Domains
 from crewlet.features.domains.replies import reply_of
 from crewlet.features.operation import AnyOperation, Operation, Rows
@@ -36,13 +36,16 @@ class DomainCall(Struct, frozen=True, forbid_unknown_fields=True):
 def state_verbs(domains: Domains) -> dict[str, AnyOperation]:
     """Each reply is one row. A refusal is raised as Refused, with its facts in `details`."""
 
+    def inner(call: DomainCall) -> Operation[Run] | None:
+        tables = (one.parts().verbs for one in domains.used_by(domains.company()))
+        return next((verbs[call.verb] for verbs in tables if call.verb in verbs), None)
+
     def title(call: DomainCall) -> str:
         """The name for the record, which takes no free text."""
-        known = any(call.verb in one.parts().verbs for one in domains.used_by(domains.company()))
-        return call.verb if known else WRITE
+        return call.verb if inner(call) else WRITE
 
     for_turns = "a turn uses its seat's tools through `crewlet mcp`"
-    operation = partial(Operation, DomainCall, title=title, for_turns=for_turns)
+    operation = partial(Operation, DomainCall, title=title, inner=inner, for_turns=for_turns)
     return {
         READ: operation(partial(_run, domains, False), people_only=domains.withholds_reads),
         WRITE: operation(partial(_run, domains, True), people_only=True, target=lambda call: ""),
@@ -61,6 +64,7 @@ async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller)
             company=company,
             provided=domains.provided,
             by=author_of(company, caller),
+            caller=caller,
             surface="rest" if caller.uid < 0 else "command_line",  # a token has no uid
             freshness=Freshness() if writes else _take_freshness(given),
             op_id=take_op_id(given) if writes else "",

@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from msgspec.structs import replace
+
+from actors.admin import Caller
 from crewlet.features.domains.parts import Access, DomainParts, Run
 from crewlet.features.identity import domain
-from crewlet.features.identity.arguments import AddPerson, Adopt, Find
+from crewlet.features.identity.arguments import AddPerson, Adopt, Find, PeoplePage
 from crewlet.features.operation import KNOWN, SHOWN, Operation
-from crewlet.features.people import Role
+from crewlet.features.people import Person, Role, is_admin
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Command, Question, Rejected
 from crewlet.storage.statelog.refusals import WriteRefused
@@ -49,10 +52,23 @@ def _check_seat(access: Access, handle: object) -> None:
 
 def _read(about: str, path: str, question: Question[Any, Any], role: Role) -> Operation[Run]:
     async def ask(access: Access, args: Any) -> Answer[Any]:
-        return await access.read(question, args)
+        answer = await access.read(question, args)
+        return replace(answer, value=_shown_to(access.caller, answer.value))
 
-    route = f"GET {path}"
-    return Operation(question.args, ask, route=route, about=about, row=question.result, role=role)
+    route, row = f"GET {path}", question.result
+    return Operation(
+        question.args, ask, route=route, about=about, row=row, role=role, people_only=True
+    )
+
+
+def _shown_to(caller: Caller | None, value: object) -> object:
+    """A person's address and account are for admins and for that person."""
+    if isinstance(value, PeoplePage):
+        return replace(value, people=[_shown_to(caller, one) for one in value.people])
+    if not isinstance(value, Person):
+        return value
+    may_see = caller is not None and (is_admin(caller) or caller.person == value.login)
+    return value if may_see else replace(value, email="", subject="")
 
 
 def _write(about: str, route: str, command: Command[Any]) -> Operation[Run]:

@@ -122,7 +122,8 @@ function People({ people, query, open, write }) {
     { title: "Login", cell: who },
     { title: "Role", cell: (one) => capital(one.role), width: "7rem" },
     { title: "Seat", cell: ({ seat }) => seat && html`<${Person} handle=${seat} />` },
-    { title: "E-mail address", cell: ({ email }) => html`<bdi>${email}</bdi>`, minor: true },
+    (role === "admin" || people.some((one) => one.email)) &&
+      { title: "E-mail address", cell: ({ email }) => html`<bdi>${email}</bdi>`, minor: true },
     role === "admin" && { title: html`<span class="unseen">Actions</span>`, cell: actions, width: "11rem" },
   ];
   const hasAdmin = people.some((one) => one.role === "admin");
