@@ -25,6 +25,7 @@ from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.audit import record_act
 from crewlet.node.verbs.dispatcher import VerbDispatcher
 from crewlet.turns.contract.tool import Tool, ToolResult
+from crewlet.web.api.redact import as_shown_to
 
 MAX_RESULT_BYTES: Final = 100_000
 
@@ -106,7 +107,7 @@ class OperatorTools:
         text, args = bytearray(), msgspec.Raw(msgspec.json.encode(arguments))
         async with aclosing(self._verbs[verb].start(args, self._caller)) as rows:
             async for row in rows:
-                text += msgspec.json.encode(_coverage_first(row)) + b"\n"
+                text += as_shown_to(self._caller, msgspec.json.encode(_coverage_first(row))) + b"\n"
                 if len(text) > MAX_RESULT_BYTES:
                     text[MAX_RESULT_BYTES:] = b"\n[cut: ask for fewer rows]"
                     break

@@ -6,13 +6,26 @@ itself uses, say that they did, and do not take the mask back.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
-from actors.admin import Refused
+from actors.admin import Caller, Refused
+from crewlet.features.people import includes, is_local
 from crewlet.redaction import HIDDEN, known_secrets, node_secrets, redacted
+
+_TRACEBACK: Final = re.compile(rb'(?<=[{,]"traceback":")(?:[^"\\]++|\\.)++')
+
+
+def as_shown_to(caller: Caller, body: bytes) -> bytes:
+    """Empty the tracebacks for a viewer, because they have the handler's code and paths.
+
+    Answers hold events as encoded JSON, in which a bare quote cannot be part of a text."""
+    if is_local(caller) or includes(caller.role, "operator"):
+        return body
+    return _TRACEBACK.sub(b"", body)
 
 
 def without_secrets(body: bytes) -> bytes:
