@@ -110,8 +110,8 @@ def _share(tables: Tables, record: records.Share, stored: Stored) -> Applied:
     if count >= names.MAX_SHARES:
         raise Rejected("too_many", f"an artifact has at most {names.MAX_SHARES} links; revoke them")
     expires = stored.at_us + record.valid_s * 10**6
-    row = (record.digest, record.id, by.seat or by.name, expires)
-    tables.execute("INSERT INTO share VALUES (?, ?, ?, ?)", row)
+    row = (record.digest, record.id, by.seat or by.name, expires, record.holder)
+    tables.execute("INSERT INTO share VALUES (?, ?, ?, ?, ?)", row)
     return Applied({"id": record.id, "expires": moment(expires)})
 
 

@@ -98,6 +98,7 @@ class NewShare(OfArtifact, frozen=True, kw_only=True):
 class SetShare(OfArtifact, frozen=True, kw_only=True):
     digest: str = ""
     valid_s: int = 0
+    holder: str = ""
 
 
 class Names(Arguments, frozen=True, kw_only=True):

@@ -96,7 +96,8 @@ def _share(tables: Tables, args: SetShare, deciding: Deciding) -> Draft:
     artifact = rows.require(tables, args.artifact)
     if artifact.trashed and args.digest:
         raise Rejected("trashed", f"{artifact.name} is in the trash; restore it first")
-    return _draft(records.SHARE, artifact, records.Share(artifact.id, args.digest, args.valid_s))
+    link = records.Share(artifact.id, args.digest, args.valid_s, args.holder)
+    return _draft(records.SHARE, artifact, link)
 
 
 def _draft(kind: str, artifact: Artifact, body: Struct, *also: str) -> Draft:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import secrets
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from msgspec import Struct
@@ -27,10 +28,11 @@ from crewlet.features.artifacts.arguments import (
 )
 from crewlet.features.artifacts.hosting import Hosting
 from crewlet.features.artifacts.records import Content
-from crewlet.features.artifacts.results import ArtifactDetail, ArtifactList, Located
+from crewlet.features.artifacts.results import ArtifactDetail, ArtifactList, Located, ShareView
 from crewlet.features.domains.parts import Access
 from crewlet.features.domains.seats import known_handle
-from crewlet.storage.statelog.answers import Answer, Freshness, Written
+from crewlet.features.people import includes
+from crewlet.storage.statelog.answers import Answer, Freshness, Level, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused
 
@@ -120,7 +122,9 @@ async def list_artifacts(access: Access, args: ListArtifacts) -> Answer[Artifact
 
 async def show(access: Access, args: ShowArtifact) -> Answer[ArtifactDetail]:
     answer = await access.read(questions.SHOW, args)
-    shares = [one for one in answer.value.shares if one.expires > access.clock.now()]
+    shares = answer.value.shares
+    with suppress(ReadRefused):  # the artifact is shown also while the identity log is not
+        shares = [one for one in shares if await _is_open(access, one, "stale")]
     return replace(answer, value=replace(answer.value, shares=shares))
 
 
@@ -142,7 +146,10 @@ async def share(access: Access, args: NewShare) -> Written:
         why = "this node shows no artifacts; use a node whose node file has `dashboard`"
         raise Rejected("no_listener", why)
     token, valid_s = secrets.token_urlsafe(24), max(1, round(args.days * 86_400))
-    asked = SetShare(artifact=args.artifact, digest=_digest(token), valid_s=valid_s)
+    login = access.caller.person if access.caller and access.company.iam else ""
+    if not (holder := login and await _holder(access, login, "linearizable")) and login:
+        raise Rejected("forbidden", f"a link lasts while its author may share, and {login} may not")
+    asked = SetShare(artifact=args.artifact, digest=_digest(token), valid_s=valid_s, holder=holder)
     written = await access.service.write(commands.SHARE, asked, by=access.by)
     return _with(written, url=f"{url}/s/{token}")
 
@@ -158,8 +165,31 @@ async def shared(access: Access, token: str) -> str:
     for freshness in (Freshness(level="stale"), Freshness(level="linearizable")):
         read = access.service.read(questions.SHARED, asked, surface="rest", freshness=freshness)
         if (found := (await read).value).expires <= access.clock.now():
-            raise Rejected("not_found", "this link has ended")
+            break
+    if not await _is_open(access, found, "linearizable"):
+        raise Rejected("not_found", "this link has ended")
     return found.artifact
+
+
+async def _is_open(access: Access, link: ShareView, level: Level) -> bool:
+    if link.expires <= access.clock.now():
+        return False
+    login = link.holder.partition("/")[0]
+    return not login or link.holder == await _holder(access, login, level)
+
+
+async def _holder(access: Access, login: str, level: Level) -> str:
+    """A text that changes when the person's logins end. Empty unless they may share."""
+    if not access.company.iam:
+        return ""
+    from crewlet.features.identity import arguments, domain
+
+    asked, freshness = arguments.Find(by="login", value=login), Freshness(level=level)
+    answer = await access.service.read(domain.FIND, asked, surface="rest", freshness=freshness)
+    person = answer.value.person
+    if person is None or person.state != "active" or not includes(person.role, "operator"):
+        return ""
+    return f"{login}/{person.id}/{person.epoch}"
 
 
 def holding(answer: Answer[Any], value: T) -> Answer[T]:

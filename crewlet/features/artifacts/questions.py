@@ -33,7 +33,7 @@ from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Rejected, Row, Tables, Value
 
 _VERSION: Final = "number, title, note, item, author, turn, at, files, size"
-_SHARES: Final = "SELECT artifact, author, expires FROM share"
+_SHARES: Final = "SELECT artifact, author, expires, holder FROM share"
 
 
 def _version_fields(row: Row) -> dict[str, Any]:
@@ -93,7 +93,7 @@ def _show(tables: Tables, args: ShowArtifact) -> ArtifactDetail:
             for path, sha256 in files.items()
         ],
         versions=[ArtifactVersion(**_version_fields(row)) for row in versions],
-        shares=[ShareView(id, by, moment(expires)) for id, by, expires in shares],
+        shares=[ShareView(id, by, moment(until), holder) for id, by, until, holder in shares],
     )
 
 
@@ -110,7 +110,7 @@ def _shared(tables: Tables, args: Names) -> ShareView:
     live = "JOIN artifact ON id = artifact WHERE digest = ? AND NOT trashed"
     if (row := tables.one(f"{_SHARES} {live}", args.names[:1])) is None:
         raise Rejected("not_found", "this link has ended")
-    return ShareView(row[0], row[1], moment(row[2]))
+    return ShareView(row[0], row[1], moment(row[2]), row[3])
 
 
 def _contents(tables: Tables, args: Names) -> Contents:

@@ -50,11 +50,14 @@ class Purge(Struct, frozen=True):
 
 
 class Share(Struct, frozen=True):
-    """Adds the link whose token has this SHA-256. An empty digest ends all of the artifact's."""
+    """Adds the link whose token has this SHA-256. An empty digest ends all of the artifact's.
+
+    `holder` is `LOGIN/ID/EPOCH` of the person who made it, if any."""
 
     id: str
     digest: str
     valid_s: int
+    holder: str = ""
 
 
 class Collect(Struct, frozen=True):

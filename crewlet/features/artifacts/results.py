@@ -49,6 +49,7 @@ class ShareView(Struct, frozen=True):
     artifact: str
     by: str
     expires: datetime
+    holder: str
 
 
 class ArtifactDetail(ArtifactSummary, frozen=True, kw_only=True):

@@ -30,4 +30,5 @@ SCHEMA: Final = (
     """CREATE TABLE share (digest TEXT PRIMARY KEY, artifact TEXT NOT NULL, author TEXT NOT NULL,
       expires INTEGER NOT NULL) WITHOUT ROWID""",
     "CREATE INDEX share_by_artifact ON share (artifact)",
+    "ALTER TABLE share ADD COLUMN holder TEXT NOT NULL DEFAULT ''",
 )

@@ -16,6 +16,7 @@ from crewlet.features.artifacts.folder import read_folder
 from crewlet.storage.statelog.operation_id import new_op_id
 from tests.api.served import OWN, bearer, browser, client, token
 from tests.domains.artifacts.served import COMPANY, FILES, as_seat, error, publish, start
+from tests.identity.people import iam, with_token
 from tests.statelog.served import on_fleet
 
 FRAMED = {"sec-fetch-dest": "iframe"}
@@ -175,6 +176,41 @@ def test_a_link_shows_the_latest_version_until_it_is_trashed_revoked_or_old():
             assert await opens(url) != trashed
         assert (await node.http.delete("/artifacts/k/shares")).json()["revoked"] == 1
         assert not await opens(url)
+
+    on_fleet(test)
+
+
+@pytest.mark.parametrize(
+    ("verb", "args"),
+    [("set", {"disabled": True}), ("rm", {}), ("end_all", {}), ("set", {"role": "viewer"})],
+)
+def test_a_link_ends_with_its_authors_right_to_share(verb, args):
+    async def test(fleet):
+        company = f"{COMPANY}iam: true\n"
+        node, other = await start(fleet, "n1", company), await start(fleet, "n2", company)
+        await publish(node, {"index.html": "x"}, key="k")
+
+        async def share(login, name):
+            http = await with_token(node, login, name=name)
+            return (await http.post("/artifacts/k/shares", json={})).json()["url"]
+
+        async def opened(*urls):
+            return [(await other.files.get(url)).status_code for url in urls]
+
+        for login in ("kim", "lee"):
+            await iam(node, "add", login=login, role="operator")
+        kims, lees, machines = [await share(one, f"t{one}") for one in ("kim", "lee", "")]
+        assert await opened(kims, f"{kims}/index.html") == [200, 200]
+        await iam(node, verb, login="kim", **args)
+        assert await opened(kims, f"{kims}/index.html", lees, machines) == [404, 404, 200, 200]
+        listed = (await node.read("/artifacts/k")).json()["shares"]
+        assert sorted(one["by"] for one in listed) == ["lee", "t"]
+        if verb == "rm":
+            await iam(node, "add", login="kim", role="operator")
+        await iam(node, "set", login="kim", disabled=False)
+        assert await opened(kims) == [404]
+        await other.one("apply", text=COMPANY)
+        assert await opened(kims, machines) == [404, 200]
 
     on_fleet(test)
 
