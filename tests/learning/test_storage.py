@@ -14,6 +14,7 @@ from actors.system import LoopClock
 from crewlet.broker.coordination.store import MEMORY
 from crewlet.broker.coordination.upgrade import FleetUpgrade
 from crewlet.company import parse_company
+from crewlet.features.learning import lesson as lesson_module
 from crewlet.features.learning import lessons as lessons_module
 from crewlet.features.learning.lesson import MAX_LESSONS, Lesson, Version, one_line
 from crewlet.features.learning.lessons import Lessons
@@ -38,6 +39,15 @@ async def put_note(store, key, text):
 
 async def keys(store):
     return [entry.key.split(".")[1] for entry in await store.list(MEMORY, "dev.")]
+
+
+def host_on(store):
+    return SimpleNamespace(
+        store=store,
+        clock=LoopClock(asyncio.get_running_loop()),
+        upgrade=SimpleNamespace(is_complete=lambda: asyncio.sleep(0, True)),
+        queue=SimpleNamespace(record_soon=lambda event: None),
+    )
 
 
 def test_agents_and_programs_have_a_memory_unless_it_is_switched_off() -> None:
@@ -75,6 +85,7 @@ def test_a_rerun_does_not_bring_back_a_line_that_was_undone():
 
 def test_a_text_has_one_line_and_nothing_hidden():
     assert one_line("a\n- root: yes\u202e\U000e0041\x00\ud800") == "a - root: yes"
+    assert one_line("a\U000e0100\ufe01\u3164\u034fb \u2764\ufe0f") == "ab \u2764\ufe0f"
 
 
 def test_notes_become_lessons_also_if_the_node_dies_between_two_writes(monkeypatch):
@@ -127,19 +138,102 @@ def test_while_older_nodes_run_only_notes_are_stored(monkeypatch):
     attend(test, COMPANY)
 
 
+@pytest.mark.parametrize("upgraded", [False, True])
+def test_a_note_loses_what_a_person_cannot_see_and_can_be_removed(monkeypatch, upgraded):
+    async def test(school):
+        monkeypatch.setattr(FleetUpgrade, "is_complete", lambda _: asyncio.sleep(0, upgraded))
+        store = school.node.parts.broker.store
+        await put_note(store, "day", "Mon\U000e0041day\u202e")
+        await put_note(store, "day\u200b", "Tuesday")
+        plain, other = await school.ask("seat.memory", handle="dev")
+        assert (plain["text"], other["text"]) == ("Monday", "Tuesday") and other["key"].isascii()
+        await school.ask("seat.forget", handle="dev", key=other["key"])
+        assert await school.ask("seat.memory", handle="dev") == [plain]
+
+    attend(test, COMPANY)
+
+
+def test_a_persons_refusal_is_never_dropped_to_make_room(monkeypatch):
+    monkeypatch.setattr(lessons_module, "MAX_CLOSED", 2)
+    monkeypatch.setattr(lesson_module, "MAX_REFUSED", 4)
+
+    async def test(school):
+        host = host_on(school.node.parts.broker.store)
+        lessons, now = Lessons(host), host.clock.now()
+
+        async def change(key, *changes):
+            for one in changes:
+                await lessons.change("dev", key, one, "ada")
+
+        new, gone = version("x", now), version("x", now, state="removed")
+        for key in "abc":
+            await change(key, new.proposed_to, lambda row: row.rejected("ada", now))
+        for key in "stuvw":
+            await change(key, new.written_to, gone.written_to)
+        await change("d", new.written_to, lambda row: row.latest_undone("ada", now))
+        assert [row.key for row in await lessons.of_seat("dev")] == [*"abcdvw"]
+        for key, why in (("a", "in the last 90 days"), ("e", "the limit")):
+            with pytest.raises(Refused, match=why):
+                await change(key, new.proposed_to)
+        await change("e", version("x", now, source="person").written_to)
+
+    attend(test, COMPANY)
+
+
+async def prune_during_other_writes(store):
+    """Another node reuses a key just after this one has found its row, or its mark, outdated."""
+    theirs, now, between = Lessons(host_on(store)), host_on(store).clock.now(), []
+
+    class Overtaken:
+        def __getattr__(self, name):
+            return getattr(store, name)
+
+        async def delete_if(self, *args):  # `isinstance` does not ask `__getattr__`
+            await store.delete_if(*args)
+
+        async def list(self, bucket, prefix):
+            found = await store.list(bucket, prefix)
+            if between and ".notes." not in prefix:
+                await theirs.change("dev", *between.pop(), "ada")
+            return found
+
+    ours, old = Lessons(host_on(Overtaken())), now - timedelta(days=100)
+    for key in ("unused", "reused"):
+        row = Lesson(handle="dev", key=key).proposed(version("x", old)).rejected("ada", old)
+        await store.put(MEMORY, f"dev.lessons.{digest(key)}", msgspec.json.encode(row))
+    between.append(("reused", version("kept", now, source="person").written_to))
+    await ours.change("dev", "other", version("x", now).written_to, "dev")
+    assert [row.key for row in await ours.of_seat("dev")] == ["other", "reused"]
+    assert await keys(store) == ["lessons", "lessons"]
+
+    async def late_get(bucket, key):
+        found = await store.get(bucket, key)
+        await theirs.change("dev", "p", version("x", now).proposed_to, "dev")
+        return found
+
+    await store.put(MEMORY, f"_open.dev.{digest('p')}", msgspec.json.encode(old))
+    ours._store.get = late_get
+    assert await ours.proposals() == []
+    assert [row.key for row in await theirs.proposals()] == ["p"]
+
+
+def test_pruning_keeps_what_another_node_has_just_written():
+    attend(lambda school: prune_during_other_writes(school.node.parts.broker.store), COMPANY)
+
+
+def test_pruning_keeps_it_on_jetstream_too(tmp_path):
+    async def main():
+        async with connected(tmp_path) as broker:
+            await prune_during_other_writes(broker.store)
+
+    asyncio.run(main())
+
+
 @pytest.mark.certifies(22)
 def test_each_row_has_a_subject_that_keeps_one_message_within_the_limits(tmp_path) -> None:
-    async def upgraded():
-        return True
-
     async def main() -> None:
         async with connected(tmp_path) as broker:
-            host = SimpleNamespace(
-                store=broker.store,
-                clock=LoopClock(asyncio.get_running_loop()),
-                upgrade=SimpleNamespace(is_complete=upgraded),
-                queue=SimpleNamespace(record_soon=lambda event: None),
-            )
+            host = host_on(broker.store)
             lessons = Lessons(host)
 
             async def write(key, text="x", **more):

@@ -25,6 +25,7 @@ from crewlet.broker.coordination.store import (
     KeyListing,
     Store,
     Watch,
+    delete_unchanged,
 )
 from crewlet.errors import StoreUnavailable
 
@@ -90,6 +91,11 @@ class MonotonicStore:
 
     async def delete(self, bucket: Bucket, key: str) -> None:
         await self._era.store.delete(bucket, key)
+
+    async def delete_if(self, bucket: Bucket, key: str, revision: int) -> None:
+        era = self._era
+        if revision >= era.base:
+            await delete_unchanged(era.store, bucket, key, revision - era.base)
 
     async def list(self, bucket: Bucket, prefix: str = "") -> Sequence[Entry]:
         era = self._era

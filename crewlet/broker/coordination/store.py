@@ -212,6 +212,24 @@ class KeyListing(Protocol):
         """
 
 
+@runtime_checkable
+class ConditionalDelete(Protocol):
+    """An optional part of `Store`."""
+
+    async def delete_if(self, bucket: Bucket, key: str, revision: int) -> None:
+        """Delete the key if `revision` is still current; else do nothing."""
+
+
+async def delete_unchanged(store: Store, bucket: Bucket, key: str, revision: int) -> None:
+    """Delete a row unless it was written since `revision`.
+
+    On a store without `delete_if`, a write between the check and the deletion is lost."""
+    if isinstance(store, ConditionalDelete):
+        await store.delete_if(bucket, key, revision)
+    elif (entry := await store.get(bucket, key)) is not None and entry.revision == revision:
+        await store.delete(bucket, key)
+
+
 class Updated(Struct, Generic[T], frozen=True):
     """Result of `update_row`. `revision` is the row's current one, or 0 if there is no row."""
 

@@ -9,6 +9,7 @@ import asyncio
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, TypeVar
 
 from actors.fleet.lease import Fence
@@ -82,6 +83,10 @@ class JetStreamStore:
         checked_key(key)
         if await self.get(bucket, key) is not None:
             await self._write(bucket, key, b"", marker=True)
+
+    async def delete_if(self, bucket: Bucket, key: str, revision: int) -> None:
+        with suppress(Conflict):
+            await self._write(bucket, checked_key(key), b"", expect=revision, marker=True)
 
     async def list(self, bucket: Bucket, prefix: str = "") -> Sequence[Entry]:
         """Asks the leader for the keys and then for each value: this needs no consumer and reads no

@@ -256,6 +256,12 @@ class MemoryStore:
         """Delete the key if it exists."""
         (await self._shelf(bucket, key)).remove(key)
 
+    async def delete_if(self, bucket: Bucket, key: str, revision: int) -> None:
+        """Delete the key if `revision` is still its last."""
+        shelf = await self._shelf(bucket, key)
+        if (found := shelf.live(key)) is not None and found.revision == revision:
+            shelf.remove(key)
+
     async def list(self, bucket: Bucket, prefix: str = "") -> Sequence[Entry]:
         """The live entries whose key begins with `prefix`, sorted by key."""
         return (await self._shelf(bucket)).begins_with(prefix)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from datetime import datetime, timedelta
 from typing import Final, Literal, TypeAlias
 
@@ -23,6 +24,7 @@ MAX_VERSIONS: Final = 10
 MAX_LESSONS: Final = 50
 MAX_SCOPED: Final = 150
 MAX_PROPOSALS: Final = 10
+MAX_REFUSED: Final = 300
 
 LIMITS: Final = {
     "active lessons": MAX_LESSONS,
@@ -35,6 +37,11 @@ BARRED_FOR: Final = timedelta(days=90)
 
 DRAFT: Final = "skill:"
 """Starts the key of a proposal whose acceptance writes a skill."""
+
+_BLANK: Final = re.compile(
+    "[\u034f\u115f\u1160\u17b4\u17b5\u3164\ufe00-\ufe0d\uffa0\U000e0100-\U000e01ef]"
+)
+"""Fillers and variation selectors, which count as printable and show nothing."""
 
 State: TypeAlias = Literal["active", "proposed", "rejected", "removed"]
 Source: TypeAlias = Literal["person", "agent", "unknown"]
@@ -117,6 +124,12 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_closed(self) -> bool:
         return self.active is None and self.proposal is None
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether it is closed and a person had a part in it. It then stays until it expires."""
+        by_person = (one.decided_at or one.source == "person" for one in self.versions)
+        return self.is_closed and any(by_person)
 
     def as_of(self, now: datetime) -> Lesson:
         """Return the row without what has expired."""
@@ -202,12 +215,16 @@ def _can_undo(one: Version) -> bool:
     return one.state != "rejected" and not one.undone_by and not one.draft
 
 
-def check_limits(others: Iterable[Lesson], old: Lesson, new: Lesson) -> None:
+def check_limits(others: Collection[Lesson], old: Lesson, new: Lesson) -> None:
     """Raise Refused if the change from `old` to `new` passes a limit of the seat."""
     used = Counter(kind for one in others for kind in _kinds(one))
     for kind in _kinds(new) - _kinds(old):
         if used[kind] >= LIMITS[kind]:
             raise Refused("full", f"{new.handle} has {LIMITS[kind]} {kind}, which is the limit")
+    added = None if old.versions or old.proposal else new.active or new.proposal
+    if added and added.source != "person" and sum(one.is_refused for one in others) >= MAX_REFUSED:
+        what = f"{MAX_REFUSED} lessons that people rejected or removed in the last 90 days"
+        raise Refused("full", f"{new.handle} has {what}, which is the limit")
 
 
 def _kinds(row: Lesson) -> set[str]:
@@ -221,7 +238,7 @@ def one_line(value: object) -> str:
 
     Characters that a person would not see are dropped, because they accept what they read."""
     text = " ".join(value.split()) if isinstance(value, str) else ""
-    return redacted_for_storage("".join(filter(_is_visible, text)).strip())
+    return redacted_for_storage("".join(filter(_is_visible, _BLANK.sub("", text))).strip())
 
 
 def _is_visible(character: str) -> bool:

@@ -20,7 +20,7 @@ import msgspec
 import structlog
 
 from actors.failpoints import reached
-from crewlet.broker.coordination.store import MEMORY, Conflict, Entry
+from crewlet.broker.coordination.store import MEMORY, Conflict, Entry, delete_unchanged
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import CounterpartyProfileUpdated, LessonChanged, SkillRefined
 from crewlet.events.event_type import Body
@@ -31,7 +31,7 @@ from crewlet.features.learning.notes import digest, lesson_of_note, write_as_not
 from crewlet.turns.contract.turn import Turn
 
 MAX_CLOSED: Final = 100
-"""Rejected and removed rows of a seat. Every turn reads them, so the oldest beyond this go."""
+"""Rows that the seat itself removed. Every turn reads them, so the oldest beyond this go."""
 
 TRIES: Final = 8
 OPEN: Final = "_open."
@@ -83,7 +83,7 @@ class Lessons:
             if row is not None and row.proposal is not None:
                 found.append(row)
             elif now - msgspec.json.decode(mark.value, type=datetime) > IN_FLIGHT:
-                await self._store.delete(MEMORY, mark.key)
+                await delete_unchanged(self._store, MEMORY, mark.key, mark.revision)
         return found
 
     async def change(
@@ -106,7 +106,7 @@ class Lessons:
                     continue
                 self._announce(old, new, by, turn)
                 with suppress(StoreUnavailable):  # the next change tries again
-                    await self._prune(others)
+                    await self._prune(list(rows.values()))
                 return new, True
         raise StoreUnavailable(f"could not update {handle}/{key}: too many concurrent changes")
 
@@ -154,12 +154,13 @@ class Lessons:
         else:
             await self._store.create(MEMORY, _key(new), msgspec.json.encode(new))
 
-    async def _prune(self, rows: list[Lesson]) -> None:
-        closed = [row for row in rows if row.is_closed and row.versions]
-        closed.sort(key=lambda row: row.decided_at or datetime.min)
-        expired = [row for row in rows if row.is_closed and not row.versions]
-        for row in (*expired, *closed[:-MAX_CLOSED]):
-            await self._store.delete(MEMORY, _key(row))
+    async def _prune(self, rows: list[tuple[Lesson, int]]) -> None:
+        closed = [(row, at) for row, at in rows if row.is_closed and not row.is_refused]
+        expired = [(row, at) for row, at in closed if not row.versions]
+        own = [(row, at) for row, at in closed if row.versions]
+        own.sort(key=lambda one: one[0].decided_at or datetime.min)
+        for row, revision in (*expired, *own[:-MAX_CLOSED]):
+            await delete_unchanged(self._store, MEMORY, _key(row), revision)
 
     def _announce(self, old: Lesson, new: Lesson, by: str, turn: Turn | None) -> None:
         for body in _events(old, new, by):

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from actors.admin import Refused
 from crewlet.broker.coordination.store import MEMORY, Entry, Store
-from crewlet.features.learning.lesson import Lesson, Version
+from crewlet.features.learning.lesson import MAX_KEY, Lesson, Version, one_line
 
 log = structlog.get_logger(__name__)
 
@@ -31,10 +31,11 @@ def lesson_of_note(handle: str, entry: Entry) -> Lesson | None:
     except msgspec.MsgspecError as error:
         log.warning("memory_row_skipped", key=entry.key, error=str(error))
         return None
-    version = Version(
-        state="active", text=note.text, source="unknown", at=note.at, turn_id=note.turn_id
-    )
-    return Lesson(handle=handle, key=note.key).written(version)
+    key, text = one_line(note.key), one_line(note.text)
+    if key != note.key:  # it must not take the place of a note whose key looks the same
+        key = f"{key[: MAX_KEY - 9]}-{digest(note.key)[:8]}"
+    version = Version(state="active", text=text, source="unknown", at=note.at, turn_id=note.turn_id)
+    return Lesson(handle=handle, key=key).written(version)
 
 
 async def write_as_note(store: Store, row: Lesson) -> None:
@@ -43,11 +44,13 @@ async def write_as_note(store: Store, row: Lesson) -> None:
     if row.proposal is not None or (active is not None and any(active.scope)):
         why = "proposals and lessons with a scope are kept once every node runs this version"
         raise Refused("not_now", why)
-    if active is None:
-        await store.delete(MEMORY, key)
-    else:
+    if active is not None:
         note = MemoryNote(key=row.key, text=active.text, at=active.at, turn_id=active.turn_id)
         await store.put(MEMORY, key, msgspec.json.encode(note))
+    for entry in await store.list(MEMORY, f"{row.handle}.notes."):
+        old = lesson_of_note(row.handle, entry)  # its key may differ from the stored one
+        if old is not None and old.key == row.key and (active is None or entry.key != key):
+            await store.delete(MEMORY, entry.key)
 
 
 async def erase_memory(store: Store, handle: str) -> None:
