@@ -77,6 +77,7 @@ class Team(Struct, frozen=True, kw_only=True):
             f"{'first_admin: ' + scalar(self._handles()[-1]):<29} # may add other people",
             "learning: {review: true}      # you review lessons from outside text",
             *self._handler(),
+            *([f"workspace: {self._workspace()}"] if self.repo else []),
             "roles:",
             *self._roles(),
         ]
@@ -104,13 +105,12 @@ class Team(Struct, frozen=True, kw_only=True):
         yield f"  - {_table(_named(self.person, person) | human)}"
         manages = f"[{', '.join(map(_inline, workers))}]"
         leads = {"goal": "Split work into items and assign them", "manages": manages}
-        yield f"  - {_table(_named('Lead', lead) | leads)}"
+        leads |= {"workspace": "{repo: none}"} if self.repo else {}
+        yield from _block(_named("Lead", lead) | leads)
         for name, handle in zip(self.workers, workers, strict=True):
             keys = _named(name, handle)
             keys |= {"goal": scalar(self.template.goal)} if name == self.template.worker else {}
-            keys |= {"workspace": self._workspace()} if self.repo else {}
-            for number, (key, value) in enumerate(keys.items()):
-                yield f"  {' ' if number else '-'} {key}: {value}"
+            yield from _block(keys)
 
     def _workspace(self) -> str:
         keys = {"repo": _inline(self.repo), "network": "[registries]", "read": "[]"}
@@ -131,6 +131,11 @@ def _inline(text: str) -> str:
     if re.fullmatch(r"[\w./][\w./-]*", text) and text.startswith((".", "/")):
         return text
     return f'"{text}"' if ":" in text and scalar(text) == text else scalar(text)
+
+
+def _block(keys: dict[str, str]) -> Iterator[str]:
+    for number, (key, value) in enumerate(keys.items()):
+        yield f"  {' ' if number else '-'} {key}: {value}"
 
 
 def _table(keys: dict[str, str]) -> str:

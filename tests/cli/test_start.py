@@ -12,7 +12,9 @@ import pytest
 from actors import syscalls
 from crewlet.cli import init as init_module
 from crewlet.cli import init_team
-from crewlet.company import env_file, load_company
+from crewlet.company import env_file, load_company, parse_company
+from crewlet.features.team.changes import Change, changed
+from crewlet.features.team.rules import violations
 from tests.cli.test_check import crewlet  # noqa: F401 - a fixture
 from tests.doubles import Failure, Vendor
 
@@ -57,6 +59,20 @@ def test_init_writes_a_person_a_tracker_pages_a_budget_and_a_closed_sandbox(
     assert Path("acme/.env").stat().st_mode & 0o777 == 0o600
     assert {".env", ".crewlet/"} <= set(Path("acme/.gitignore").read_text().split())
     assert git("-C", "acme/app", "log", "--format=%s") == "Start\n"
+
+
+@pytest.mark.parametrize("handler", ["agent", "claude"])
+@pytest.mark.parametrize("repo", ["new", "https://example.org/app"])
+def test_a_hire_gets_the_repository_in_the_same_sandbox(crewlet, monkeypatch, handler, repo):
+    for name in ("ANTHROPIC_API_KEY", "GIT_TOKEN"):
+        monkeypatch.setenv(name, KEY)
+    assert crewlet("init", "--handler", handler, "--repo", repo)[0] == 0
+    old = company()
+    new = parse_company(changed(old.source_text, Change(op="hire", set={"name": "Qa"})))
+    assert violations(old, new) == []
+    assert new.workspaces["qa"] == new.workspaces["dev"] and new.workspaces["qa"].repo
+    lead = new.workspaces.get("lead")
+    assert lead is None or (lead.repo, lead.token) == ("", None)
 
 
 def test_init_asks_three_questions_and_for_a_key_that_it_does_not_find(crewlet, monkeypatch):
