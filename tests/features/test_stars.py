@@ -92,6 +92,6 @@ def test_an_action_cannot_be_declared_for_viewers_or_assistants(options):
 
 
 def test_a_verb_of_a_log_cannot_state_a_rule_that_would_be_ignored():
-    verb = Operation(stars.Star, stars.show, people_only=True)
+    verb = Operation(stars.Star, stars.show, follows=True)
     with pytest.raises(ValueError, match="cannot set"):
         DomainParts(domain=stars.DOMAIN, verbs={"star.show": verb})
