@@ -23,6 +23,8 @@ def test_from_an_empty_folder_to_a_commit_with_the_key_in_the_env_file(crewlet, 
         assert "failed" not in crewlet("doctor")
         with crewlet.up():
             assert "Pushed." in crewlet("send", "dev", "Add a README", "--wait", "--timeout", "90")
+            model.script = ["Planned."]  # the lead has the same sandbox, without a repository
+            assert "Planned." in crewlet("send", "lead", "Plan", "--wait", "--timeout", "90")
     log = ["git", "-C", "app", "log", "--branches=crewlet/dev/*", "-1", "--format=%an: %s"]
     assert subprocess.check_output(log, **crewlet.how) == "Dev: Add a README\n"
     assert model.keys == {RIGHT}
