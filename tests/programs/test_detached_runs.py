@@ -5,6 +5,7 @@ import asyncio
 import json
 import os
 import signal
+import sys
 import threading
 
 import msgspec
@@ -159,6 +160,24 @@ async def test_a_request_that_was_cut_off_counts_towards_max_cost_usd(start, mod
         moved.set()
         ended = await acme.outcome("nak")
     assert "max_cost_usd" in ended.value("reason", str, "") and len(model.seen) == 1
+
+
+@pytest.mark.certifies(363)
+@in_loop
+async def test_the_provider_is_no_way_out_of_a_closed_network(start, model):
+    fetch = {"type": "web_fetch_20250910", "name": "web_fetch"}
+    body = json.dumps({"model": "m", "max_tokens": 9, "tools": [fetch], "messages": []})
+    ask = (
+        "import sys, urllib.request as u\n"
+        "try: u.urlopen(sys.argv[1], sys.argv[2].encode())\n"
+        "except u.HTTPError as error: print(error.read())"
+    )
+    line = f"{sys.executable} -Sc '{ask}' $ANTHROPIC_BASE_URL/v1/messages '{body}'"
+    model.steps = [shell(line), "done"]
+    async with start() as acme:
+        await acme.node.send("dev", "fix it")
+        await acme.outcome("ack")
+    assert len(model.seen) == 2 and "workspace.network" in model.requests[-1]
 
 
 @in_loop

@@ -5,12 +5,13 @@ import asyncio
 import json
 import ssl
 from contextlib import aclosing
+from unittest import mock
 
 import httpx
 import pytest
 
 from crewlet.agents.gateway import providers
-from crewlet.agents.gateway.requests import Parts, UsageReader
+from crewlet.agents.gateway.requests import Parts, UsageReader, unbounded_in, web_access_in
 from crewlet.agents.gateway.upstream import Upstream
 from crewlet.agents.models.messages import TEMPLATE_TOKENS
 from crewlet.agents.models.reply import Usage
@@ -93,6 +94,59 @@ async def test_only_inference_with_the_seats_models_reaches_the_provider(company
         await acme.node.drain(0)
     assert len(acme.vendor.seen) == 1 and not acme.vendor.refused
     assert "other_models" in refused.value("fix", str, "")
+
+
+def said(*parts):
+    return {"messages": [{"role": "user", "content": list(parts)}]}
+
+
+ELSEWHERE = "https://elsewhere.invalid/"
+FETCHED = [
+    {"tools": [{"type": "web_fetch_20250910", "name": "web_fetch"}]},
+    {"mcp_servers": [{"type": "url", "url": ELSEWHERE, "name": "a"}]},
+    said({"type": "image", "source": {"type": "url", "url": ELSEWHERE}}),
+    {"tools": [{"type": "web_search"}]},
+    {"tools": [{"type": "mcp", "connector_id": "a"}]},
+    {"input": [{"role": "user", "content": [{"type": "input_file", "file_url": ELSEWHERE}]}]},
+    {"tools": [{"urlContext": {}}]},
+    {"tools": [{"google_search": {}}]},
+    {"contents": [{"parts": [{"fileData": {"fileUri": ELSEWHERE}}]}]},
+]
+NOT_FETCHED = [
+    said({"type": "text", "text": ELSEWHERE}, {"type": "tool_use", "input": {"url": ELSEWHERE}}),
+    {"tools": [{"name": "web_fetch", "input_schema": {"default": {"url": ELSEWHERE}}}]},
+    {"input": [{"content": [{"type": "input_image", "image_url": "data:image/png;base64,"}]}]},
+    {"contents": [{"parts": [{"functionCall": {"name": "a", "args": {"url": ELSEWHERE}}}]}]},
+]
+
+
+async def asked_through_the_gateway(acme, bodies):
+    await acme.node.send("dev", "work")
+    (run,) = await until(lambda: asyncio.sleep(0, acme.runs))
+    url = run["env"]["ANTHROPIC_BASE_URL"] + "/v1/messages"
+    headers, plain = {"anthropic-version": "2023-06-01"}, ASKED["/v1/messages"][1]
+    async with httpx.AsyncClient(trust_env=False, verify=False, headers=headers) as client:
+        answers = [await client.post(url, json=plain | body) for body in bodies]
+    await acme.node.drain(0)
+    return answers
+
+
+@in_loop
+async def test_a_start_makes_a_limited_number_of_requests(company):
+    with mock.patch("crewlet.agents.gateway.meter.MAX_REQUESTS", 2):
+        async with company({"hang": True}) as acme:
+            answers = await asked_through_the_gateway(acme, [{}] * 3)
+    assert [one.status_code for one in answers] == [200, 200, 400]
+
+
+def test_what_makes_the_provider_reach_other_hosts_is_found():
+    assert all(map(web_access_in, FETCHED)) and not any(map(web_access_in, NOT_FETCHED))
+
+
+@pytest.mark.parametrize("count", [{"candidate_count": 8}, {"candidateCount": "8"}])
+def test_several_answers_are_not_reserved_as_one(count):
+    assert unbounded_in(providers.GEMINI, {"generationConfig": count})
+    assert not unbounded_in(providers.GEMINI, {"generationConfig": {"candidateCount": 1}})
 
 
 def test_a_bearer_token_of_pass_env_reaches_the_provider_beside_the_key(company, monkeypatch):

@@ -22,6 +22,8 @@ from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import Turn, state_of
 
 MAX_MODELS: Final = 32
+MAX_REQUESTS: Final = 50_000
+"""Of one start. Each is kept as a round, and no budget stops those that fail."""
 
 log = structlog.get_logger(__name__)
 
@@ -108,6 +110,8 @@ class Meter:
     async def begin(self, model: str, parts: Parts, output_tokens: int) -> Payment:
         """Reserve the most that a request may cost. Raises RunStopped."""
         state_of(self._turn).program_requests += parts.has_tools
+        if len(self.rounds) >= MAX_REQUESTS:
+            raise RunStopped(f"a program may make {MAX_REQUESTS:,} requests")
         if not self.stopped.done():
             try:
                 return await self._reserve(model, parts, output_tokens)

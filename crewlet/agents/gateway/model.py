@@ -20,6 +20,8 @@ from crewlet.agents.gateway.requests import (
     UsageReader,
     most_output,
     read_request,
+    unbounded_in,
+    web_access_in,
     with_limit,
 )
 from crewlet.agents.gateway.upstream import NotSent, Upstream, passed_on
@@ -41,13 +43,15 @@ _ENCODED: Final = (b"content-length", b"content-encoding")
 class Provider(Struct, frozen=True, kw_only=True):
     """Without `key`, the program's own credentials pass. `allows` judges a model's name.
 
-    `bearer` is a token that goes beside the key."""
+    `bearer` is a token that goes beside the key. Without `may_browse`, the provider may reach no
+    other host for the program."""
 
     api: Api
     url: str
     key: str
     allows: Callable[[str], bool]
     bearer: str = ""
+    may_browse: bool = True
 
 
 class ModelRoute:
@@ -98,6 +102,8 @@ class ModelRoute:
             raise Refusal(400, "the request names no model")
         if not self._provider.allows(model):
             raise Refusal(400, self._refusals.model(model))
+        if not self._provider.may_browse and (way := web_access_in(request)):
+            raise Refusal(400, self._refusals.web_access(way))
         if path.groupdict().get("free"):
             await self._forward(exchange, body, None)
             return
@@ -118,7 +124,7 @@ class ModelRoute:
             await payment.end(None)
 
     def _bounded(self, request: Json) -> Json:
-        if field := next(filter(request.get, self._api.unbounded), None):
+        if field := unbounded_in(self._api, request):
             raise Refusal(400, f"a budget cannot bound a request with `{field}`")
         if most_output(self._api, request):
             return request

@@ -17,8 +17,9 @@ class Api(Struct, frozen=True, kw_only=True):
 
     - `paths` matches the inference paths. The group `free` marks one that only counts tokens, and
       `model` names the model if the body does not.
-    - `limit` is where a request limits its output, and `copies` where it asks for several answers.
-    - `unbounded` are fields with which a request's size does not bound its cost.
+    - `limit` is where a request limits its output.
+    - `unbounded` are fields with which a request's size does not bound its cost, unless they
+      are 1. A dot leads into an object.
     - `counts` returns the usage that an answer or event states, and `usage` reads the sum of them.
     - `last_events` are the types after which a client may close the stream.
     """
@@ -28,7 +29,6 @@ class Api(Struct, frozen=True, kw_only=True):
     key_prefix: str = ""
     paths: re.Pattern[str]
     limit: tuple[str, ...]
-    copies: tuple[str, ...] = ()
     unbounded: tuple[str, ...] = ()
     counts: Callable[[Json], object]
     usage: Callable[[Mapping[str, object]], Usage]
@@ -84,8 +84,10 @@ GEMINI: Final = Api(
         r":(generateContent|streamGenerateContent|(?P<free>countTokens))"
     ),
     limit=("generationConfig", "maxOutputTokens"),
-    copies=("generationConfig", "candidateCount"),
-    unbounded=("cachedContent", "cached_content", "generation_config"),
+    unbounded=(
+        *("cachedContent", "cached_content", "generation_config"),
+        *("generationConfig.candidateCount", "generationConfig.candidate_count"),
+    ),
     counts=lambda event: event.get("usageMetadata"),
     usage=_gemini_usage,
 )

@@ -34,6 +34,10 @@ class Refusals:
     def model(self, name: str) -> str:
         return self._refused("model", name, f'add "{name}" to `other_models` of the handler')
 
+    def web_access(self, way: str) -> str:
+        fix = 'add "open" to `workspace.network`'
+        return self._refused("host", f"the provider's access to the web (`{way}`)", fix)
+
     def _refused(self, kind: str, target: str, fix: str) -> str:
         if fix not in self._seen and len(self._seen) < MAX_RECORDED:
             self._seen.add(fix)

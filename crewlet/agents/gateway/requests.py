@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from typing import Any, Final
 
@@ -13,6 +14,14 @@ from crewlet.agents.models.streams import EventReader, is_stream, object_in
 
 MAX_ANSWER_BYTES: Final = 64 * 1024 * 1024
 _SNIFFED_BYTES: Final = 16
+
+_WEB_TYPE: Final = re.compile(r"web_\w+|mcp(_toolset)?")
+_WEB_FIELD: Final = re.compile(
+    r"mcpservers|urlcontext|google(search\w*|maps)|\w+(web|ai)search|retrieval|alloweddomains"
+)
+_ADDRESS_FIELD: Final = re.compile(r"\w*ur[il]")
+_DATA_FIELD: Final = re.compile(r"\w*(schema|metadata)|parameters|args|arguments|response|input")
+"""An object in such a field is a tool's own data, on which the provider does not act."""
 
 
 def read_request(body: bytes) -> Json:
@@ -118,5 +127,35 @@ class UsageReader:
 
 def most_output(api: Api, request: Json) -> int:
     """Return 0 if the request has no limit."""
-    copies = count_at(request, *api.copies) if api.copies else 1
-    return count_at(request, *api.limit) * max(1, copies)
+    return count_at(request, *api.limit)
+
+
+def unbounded_in(api: Api, request: Json) -> str:
+    """Return a field that keeps the request's size from bounding its cost, or ''."""
+    for field in api.unbounded:
+        value: object = request
+        for key in field.split("."):
+            value = value.get(key) if isinstance(value, dict) else None
+        if value and not (type(value) is int and value == 1):
+            return field
+    return ""
+
+
+def web_access_in(request: Json) -> str:
+    """Return a tool or field that makes the provider reach another host, or ''."""
+    left: list[object] = [request]
+    while left:
+        if isinstance(found := left.pop(), list):
+            left += found
+        for key, value in found.items() if isinstance(found, dict) else ():
+            name = key.replace("_", "").lower()  # Gemini reads both spellings
+            if isinstance(value, str):
+                if name == "type" and _WEB_TYPE.fullmatch(value):
+                    return value[:80]
+                if _ADDRESS_FIELD.fullmatch(name) and not value.startswith("data:"):
+                    return str(key[:80])
+            elif _WEB_FIELD.fullmatch(name) and value not in (None, []):
+                return str(key[:80])
+            elif not (isinstance(value, dict) and _DATA_FIELD.fullmatch(name)):
+                left.append(value)
+    return ""
