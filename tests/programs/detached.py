@@ -218,7 +218,7 @@ def survives(program, model, workspace, origin, folder, fault, moment):
         hook = origin / "hooks/pre-receive"
         hook.write_text("#!/bin/sh\ntouch pushing; while [ ! -e go ]; do sleep 0.05; done\n")
         hook.chmod(0o755)
-    handler, board = program.handler(model.url), folder / "board"
+    handler, board, followed = program.handler(model.url), folder / "board", folder / "followed"
     with process_company(folder, handler, workspace, 3 * (moment == "call")) as company:
         command = [sys.executable, "-m", "crewlet", "send", "dev", "fix it", "--wait"]
         where, follower = ["--data", str(company.data)], None
@@ -227,7 +227,8 @@ def survives(program, model, workspace, origin, folder, fault, moment):
             try:
                 advice = sender.stderr.readline().split("`")[1].split()
                 if moment == "command":  # what `send` advises, through the same fault
-                    follower = subprocess.Popen([*command[:2], *advice, *where], **pipes)
+                    with followed.open("w") as file:
+                        follower = subprocess.Popen([*command[:2], *advice, *where], stdout=file)
                 is_there = {
                     "command": lambda: waiting(company.data),
                     "request": reached.is_set,
@@ -235,6 +236,8 @@ def survives(program, model, workspace, origin, folder, fault, moment):
                     "push": (origin / "pushing").exists,
                 }
                 harness.until(is_there[moment], WITHIN_S)
+                if follower is not None:  # it can follow only a run that it has found
+                    harness.until(lambda: "echo waited" in followed.read_text(), WITHIN_S)
                 strike(
                     company,
                     fault,
@@ -242,7 +245,8 @@ def survives(program, model, workspace, origin, folder, fault, moment):
                 )
                 answer, said = sender.communicate(timeout=WITHIN_S)
                 if follower is not None:
-                    shown = follower.communicate(timeout=WITHIN_S)[0]
+                    assert follower.wait(WITHIN_S) == 0
+                    shown = followed.read_text()
                     assert shown.count("echo waited") == 1 and shown.endswith("answer\n    done\n")
             finally:
                 for process in filter(None, (sender, follower)):
