@@ -144,6 +144,18 @@ def test_the_same_holds_for_a_repository_on_this_machine(tmp_path, origin) -> No
     assert not (origin / "refs/heads/x").exists()
 
 
+@needs_bwrap
+def test_a_local_repository_with_a_working_tree_runs_its_hooks(tmp_path, origin) -> None:
+    hook = tmp_path / "seed/.git/hooks/update"
+    hook.parent.mkdir(exist_ok=True)
+    hook.write_text('#!/bin/sh\necho "judging $1"; [ "$1" != refs/heads/crewlet/dev/no ]\n')
+    hook.chmod(0o755)
+    script = "git push origin HEAD:crewlet/dev/yes HEAD:crewlet/dev/no"
+    turns = Turns(tmp_path, script, repo="seed", network=[])
+    assert "judging refs/heads/crewlet/dev/no" in turns.said and "hook declined" in turns.said
+    assert sh(tmp_path / "seed", "git branch --list 'crewlet/*'") == "crewlet/dev/yes"
+
+
 def test_the_token_is_added_for_one_repository(tmp_path, origin, site) -> None:
     sh(tmp_path, "cp -r origin.git origin-2.git")
     climb = "$(git ls-remote --get-url)/%2e%2e/origin-2.git"
