@@ -60,6 +60,7 @@ class Copies:
             if start is None:
                 start = await self._topology.last_sequence(names.AGENT) + 1
             await self._create_source(source, inbox, mailbox.topic, start)
+        await self._store_start(source)
         await self._topology.ensure(self._topology.copy(names.copy_stream(digest), source, inbox))
         return await self._durables.create(mailbox)
 
@@ -142,6 +143,17 @@ class Copies:
         except ApiError as error:
             if error.code != MAILBOX_EXISTS:
                 raise
+
+    async def _store_start(self, source: str) -> None:
+        """Make the start of a new source consumer its ack floor.
+
+        A copy that restarts resets its source to the floor. On a cluster that is 0 until the first
+        ack, so nats-server 2.15.1 would copy the messages before the start."""
+        info = await self._durables.info_of(names.AGENT, source)
+        if info is None or info["ack_floor"]["stream_seq"] or info["delivered"]["consumer_seq"]:
+            return
+        if (start := info["config"].get("opt_start_seq", 1)) > 1:
+            await self._api.call(f"CONSUMER.RESET.{names.AGENT}.{source}", {"seq": start})
 
     async def _deleted(self, verb: str) -> bool:
         try:
