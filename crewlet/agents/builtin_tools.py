@@ -41,13 +41,14 @@ class Question(Struct, frozen=True, forbid_unknown_fields=True):
     question: str
 
 
-def tools_for(colleagues: Sequence[SeatView]) -> list[Json]:
+def tools_for(colleagues: Sequence[SeatView], *, may_be_silent: bool = False) -> list[Json]:
     """Return the tool definitions; `a2a_ask` only if there are colleagues.
 
     With more colleagues than the prompt lists, the schema allows any handle, and an unknown one is
     refused when it is asked.
     """
-    reply = _tool(REPLY, "Answer what came in, and end the turn.", text=_TEXT)
+    silence = " Empty text if none is needed." if may_be_silent else ""
+    reply = _tool(REPLY, f"Answer what came in, and end the turn.{silence}", text=_TEXT)
     if not colleagues:
         return [reply]
     handle: Json = dict(_TEXT)

@@ -36,7 +36,12 @@ class LoopHandler:
             return Ack(answer or None)
         settings = self._settings
         briefing = await briefing_for(
-            turn, session, settings.system, tools=settings.tools, asks_people=settings.asks_people
+            turn,
+            session,
+            settings.system,
+            tools=settings.tools,
+            asks_people=settings.asks_people,
+            may_be_silent=settings.may_be_silent,
         )
         async with self._chain.connected(), turn.phase(PHASE):
             return await ModelLoop(turn, session, self._chain, settings, briefing).run()
@@ -65,6 +70,7 @@ class Agent(LoopHandler):
             system=spec.system,
             limits=Limits(rounds=rounds, tokens=spec.max_tokens, usd=spec.max_cost_usd),
             tools=self._models[0].endpoint.tools,
+            may_be_silent=True,
             asks_people=True,
         )
         super().__init__(chain, settings)

@@ -59,13 +59,15 @@ CUT_OFF: Final = (
 
 class LoopSettings(Struct, frozen=True, kw_only=True):
     """`tools`: the model can call tools. `asks_people`: it gets `ask_person`. `retry_at_limit`: a
-    turn that ends at a limit without a write is retried, and is no dead letter at once."""
+    turn that ends at a limit without a write is retried, and is no dead letter at once.
+    `may_be_silent`: an empty `reply` also ends a turn whose answer is not posted."""
 
     system: str
     limits: Limits
     tools: bool = True
     asks_people: bool = False
     retry_at_limit: bool = False
+    may_be_silent: bool = False
 
 
 class ModelLoop:

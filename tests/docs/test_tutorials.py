@@ -59,7 +59,8 @@ def test_your_first_team(tmp_path, sandbox):
     told = {message["text"] for asked in vendor.seen for message in asked.messages}
     assert all(BEFORE_CALLS in text for text in told if "uncommitted changes" in text)
     assert "Each fix comes with a test." in results(vendor)
-    assert (tmp_path / "first-terminal.txt").read_text().count("for ada to approve") == 1
+    shown = (tmp_path / "first-terminal.txt").read_text()
+    assert shown.count("for ada to approve") == 1 and "failed" not in shown
 
 
 def test_other_figures_match_and_other_words_do_not():

@@ -337,6 +337,12 @@ def test_the_seats_memory_is_data_in_a_user_message(monkeypatch) -> None:
     assert rig.models.seen[0]["messages"][0] == rig.models.seen[1]["messages"][0]
 
 
+def test_an_agent_may_also_be_silent_where_nothing_is_posted(monkeypatch) -> None:
+    rig = Rig(monkeypatch, calls(("reply", {"text": " "})))
+    assert rig.run() == Ack() and len(rig.models.seen) == 1
+    assert "Empty text" in rig.models.seen[0]["tools"][0]["function"]["description"]
+
+
 def test_a_seat_that_posts_its_answers_gets_no_reminder_and_may_be_silent(monkeypatch) -> None:
     monkeypatch.setattr(Company, "posts_answers", lambda company, handle: True)
     rig = Rig(monkeypatch, calls(("reply", {"text": ""})))
