@@ -160,14 +160,15 @@ chaos-logs: $(STAMP)
 	$(BIN)/python -m tests.chaos.state_logs.identity --seed $(SEED)
 	$(BIN)/python -m tests.chaos.state_logs.artifacts --seed $(SEED)
 
-# All benchmarks take about half an hour. The extra `bench` installs the systems to compare with.
-# BENCH selects benchmarks; QUICK=--quick only checks that they run.
-BENCH ?= learning search derived actors machine pull publish turns slow_disk agents statelog catch_up completion boot trips \
-	handoff simulate idle aged fleet
+# All benchmarks take about 45 minutes. The extra `bench` installs the systems to compare with.
+# BENCH selects benchmarks; QUICK=--quick only checks that they run. SAVE=1 rewrites the tables of
+# docs/benchmarks.md.
+BENCH ?= $$($(BIN)/python -m benchmarks --list | cut -d ' ' -f 1)
 QUICK ?=
 bench: $(STAMP)
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[bench]'
-	for name in $(BENCH); do $(BIN)/python -m benchmarks $$name $(QUICK) || exit 1; done
+	for name in $(BENCH); do \
+		$(BIN)/python -m benchmarks $$name $(QUICK) $(if $(SAVE),--save) || exit 1; done
 
 screenshot: $(STAMP)
 	$(BIN)/python -m tests.dashboard.screenshot

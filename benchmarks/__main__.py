@@ -9,6 +9,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from benchmarks import page
 from benchmarks.report import Report
 from crewlet import logs
 
@@ -48,6 +49,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("name", choices=NAMES, nargs="?", help="the benchmark to run (see --list)")
     parser.add_argument("--json", action="store_true", help="print one object")
     parser.add_argument("--quick", action="store_true", help="fewer rounds, smaller sizes")
+    parser.add_argument("--save", action="store_true", help="keep the result, for the docs")
     parser.add_argument("--list", action="store_true", help="list the benchmarks")
     parser.add_argument("--model", default="", help="for `learning`: the name of a model")
     parser.add_argument("--base-url", default="", help="for `learning`: an OpenAI-compatible URL")
@@ -57,12 +59,16 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 0
     if args.name is None:
         parser.error("name a benchmark: " + ", ".join(NAMES))
+    if args.save and args.quick:
+        parser.error("the figures of a --quick run mean nothing, so they cannot be saved")
     options = {"model": args.model, "base_url": args.base_url} if args.model else {}
     if options and args.name != "learning":
         parser.error("only the benchmark `learning` takes --model")
     logs.configure()  # logs go to standard error; standard output is the report
     module = importlib.import_module(f"benchmarks.{args.name}")
     report: Report = module.run(quick=args.quick, **options)
+    if args.save:
+        page.save(report.as_object())
     if args.json:
         print(json.dumps(report.as_object()))
     else:

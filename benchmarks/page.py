@@ -1,6 +1,6 @@
 """Write the tables of docs/benchmarks.md from the stored results: `python -m benchmarks.page`.
 
-A result is what `python -m benchmarks NAME --json` printed, kept as benchmarks/results/NAME.json.
+A result is what `python -m benchmarks NAME --save` has kept as benchmarks/results/NAME.json.
 In the page a table stands between two comments, and only what is between them is rewritten:
 
     <!-- results: NAME[, subjects across][, as list][, only WORD][, without WORD] -->
@@ -146,6 +146,12 @@ def shown(value: float) -> str:
         return "0"
     rounded = float(f"{value:.{DIGITS}g}")
     return f"{rounded:,.0f}" if abs(rounded) >= 100 else f"{rounded:g}"
+
+
+def save(result: Mapping[str, Any]) -> None:
+    """Store a run's result, and rewrite its tables."""
+    (RESULTS / f"{result['name']}.json").write_text(json.dumps(result) + "\n")
+    PAGE.write_text(rewritten(PAGE.read_text(), stored()))
 
 
 def main() -> int:

@@ -70,12 +70,15 @@ class Report:
 
 def commit() -> str:
     """The current commit, with `+` if there are uncommitted changes; empty outside a checkout."""
+    # What `--save` writes does not change the code that the next benchmark measures.
+    code = (":/", ":!results", ":!../docs")
+    changed = _git("status", "--porcelain", "--untracked-files=no", "--", *code)
+    return _git("describe", "--always", "--exclude=*") + ("+" if changed else "")
+
+
+def _git(*arguments: str) -> str:
     done = subprocess.run(
-        ["git", "describe", "--always", "--exclude=*", "--dirty=+"],
-        cwd=Path(__file__).parent,
-        capture_output=True,
-        text=True,
-        check=False,
+        ["git", *arguments], cwd=Path(__file__).parent, capture_output=True, text=True, check=False
     )
     return done.stdout.strip()
 
