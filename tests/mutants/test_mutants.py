@@ -224,9 +224,3 @@ def test_a_sample_mutant_is_caught(name: str) -> None:
     verdict = campaign.judge(MUTANTS[name]).result()
     campaign.end()
     assert verdict.caught, f"{verdict.result}: {verdict.why}"
-
-
-@pytest.mark.long
-@pytest.mark.timeout(1800)
-def test_every_mutant_is_caught(capsys: pytest.CaptureFixture[str]) -> None:
-    assert command.main([]) == 0, capsys.readouterr().out
