@@ -28,7 +28,11 @@ roles:
     contact: {github_login: dev}
     handler: {openai: {base_url: "URL", model: scripted}}
     tools:
-      board: {command: [PYTHON, -S, SERVER, comments], write: [comment], approve: [comment]}
+      board:
+        command: [PYTHON, -S, SERVER, comments]
+        cwd: company
+        write: [comment]
+        approve: [comment]
   - {name: Ops, handler: {command: [PYTHON, ops.py]}}
 """
 
