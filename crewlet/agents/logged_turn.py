@@ -9,6 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.agents.log_store import Numbered
+from crewlet.agents.origins import log_of_event
 from crewlet.agents.transcripts.listing import logs_page, turns_back
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.turn_steps import Step, steps_of
@@ -42,10 +43,12 @@ async def steps_at(logs: Transcripts, turn: Position, turn_id: str) -> list[Step
 
 async def _logs(logs: Transcripts, turn: Position) -> AsyncIterator[str]:
     """The logs that may have the turn, the likeliest first."""
-    yield turn.conversation
+    named = [turn.conversation] if turn.conversation else [*map(log_of_event, turn.events)]
+    for conversation in named:
+        yield conversation
     recent, _ = await logs_page(logs, turn.seat, OTHER_LOGS)
     for log in recent:
-        if log.last_turn >= turn.started_at - SKEW and log.conversation != turn.conversation:
+        if log.conversation not in named:
             yield log.conversation
 
 

@@ -39,7 +39,12 @@ async def origin_of(store: Store, turn: Turn) -> Origin:
     entry = await store.get(CONVERSATIONS, _key(turn.seat.handle, cause)) if cause else None
     if entry is not None:
         return msgspec.json.decode(entry.value, type=Origin)
-    return Origin(conversation or f"event:{turn.events[0].id}")
+    return Origin(conversation or log_of_event(turn.events[0].id))
+
+
+def log_of_event(id: str) -> str:
+    """The log of a turn that is in no conversation, by its first event."""
+    return f"event:{id}"
 
 
 def _key(handle: str, cause: str) -> str:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 
 from crewlet import redaction
 from crewlet.agents import posting
+from crewlet.agents.logged_turn import OTHER_LOGS
 from crewlet.agents.rows import Begun, End, Events, Result
 from crewlet.agents.turn_steps import Step, page_of, steps_of
 from tests.api.served import client, token
@@ -69,6 +71,49 @@ def test_the_steps_of_a_running_turn_are_read_on_every_node(monkeypatch):
         assert (await client(node, secret).get("/turns/none/transcript")).status_code == 404
 
     on_nodes(test, "n1", "n2", turn=rig._turn, company=rig.text)
+
+
+async def steps(node, turn):
+    found = await node.one("turn.transcript", id=turn["id"])
+    return [one["kind"] for one in found["steps"]]
+
+
+def test_a_sent_task_keeps_its_steps_when_many_later_ones_follow(monkeypatch):
+    rig = Rig(monkeypatch, Vendor(lambda asked: "Done."))
+
+    async def test(node):
+        await node.node.send("dev", "first")
+        await asyncio.sleep(1)
+        first = await only_turn(node)
+        for number in range(OTHER_LOGS + 1):
+            await node.node.send("dev", f"task {number}")
+            await asyncio.sleep(1)
+        assert await steps(node, first) == ["input", "answer"]
+
+    on_nodes(test, "n1", turn=rig._turn, company=rig.text)
+
+
+def test_a_later_attempt_shows_the_steps_that_it_continues(monkeypatch):
+    look = Answer("", calls=[("look", {})])
+    rig = Rig(monkeypatch, Vendor(look, "Done."))
+
+    async def fails_once(turn):
+        if turn.attempt > 1:
+            return await rig._turn(turn)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(rig._turn(turn), 0.5)
+        await asyncio.sleep(60)
+        raise RuntimeError("lost")
+
+    async def test(node):
+        await node.node.send("dev", "work")
+        while len(turns := (await node.one("history.turns"))["rows"]) < 2:
+            await asyncio.sleep(0.1)
+        assert (await steps(node, turns[0]))[:2] == ["input", "call"]
+        await asyncio.sleep(30)
+        assert await steps(node, turns[0]) == ["input", "call", "result", "answer"]
+
+    on_nodes(test, "n1", turn=fails_once, company=rig.text)
 
 
 def test_a_turn_has_its_own_rows_and_the_writes_of_a_program():

@@ -88,12 +88,10 @@ def _running_here(node: NodeParts, args: OfTurn) -> Position | None:
     if turn is None or turn.turn_id != args.turn_id:
         return None
     session = context.state.session if isinstance(context, NodeTurnContext) else None
-    return Position(
-        seat=turn.seat,
-        conversation=turn.conversation,
-        started_at=turn.started_at,
-        last=session.log.last if isinstance(session, AgentSession) else 0,
-    )
+    found = Position(seat=turn.seat, conversation=turn.conversation, started_at=turn.started_at)
+    if not isinstance(session, AgentSession):
+        return found
+    return replace(found, last=session.log.last, events=session.event_ids)
 
 
 async def _running(node: NodeParts, seat: str, turn_id: str, caller: Caller) -> Position | None:
