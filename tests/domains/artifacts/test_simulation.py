@@ -62,6 +62,8 @@ def test_counters_claims_and_versions_are_linearizable(seed):
         async def caller():
             for _ in range(STEPS):
                 await work.step()
+            while not work.has_met_all():
+                await work.step()
 
         work = Workload(call, random, nodes[0].node.parts.clock.now)
         await work.start()

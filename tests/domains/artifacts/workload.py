@@ -47,7 +47,11 @@ class Workload:
         for version in range(max(2, head - KEPT_VERSIONS + 1), head + 1):
             reply = await self._send("read", "artifact.read", artifact="k", version=version)
             assert b64decode(reply["base64"]).decode() == self._published[version]
-        assert all(self.counts[name] for name in ("repeats", "add", "claims")) and head > 1
+        assert self.has_met_all()
+
+    def has_met_all(self):
+        """Whether each kind of write has been made, and a fault has hit one call."""
+        return all(self.counts[name] for name in ("repeats", "add", "claims", "version add"))
 
     async def _write(self, verb, **args):
         return await self._send("write", verb, op_id=new_op_id(self._clock(), self._random), **args)
