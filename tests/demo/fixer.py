@@ -1,8 +1,10 @@
 """A stand-in for Claude Code that commits in its checkout and uses the seat's tools."""
 
+import http.client
 import json
 import subprocess
 import sys
+from pathlib import Path
 
 
 def sh(script):
@@ -10,22 +12,14 @@ def sh(script):
 
 
 def call(tool, **arguments):
-    server = json.loads(sys.argv[sys.argv.index("--mcp-config") + 1])["mcpServers"]["crewlet"]
-    argv, pipes = (
-        [server["command"], *server["args"]],
-        {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE},
-    )
-    with subprocess.Popen(argv, env=server["env"], text=True, **pipes) as mcp:
-
-        def ask(method, **params):
-            request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
-            print(json.dumps(request), file=mcp.stdin, flush=True)
-            return json.loads(mcp.stdout.readline())["result"]
-
-        client = {"name": "fixer", "version": "1"}
-        ask("initialize", protocolVersion="2025-06-18", capabilities={}, clientInfo=client)
-        result = ask("tools/call", name=f"github__{tool}", arguments=arguments)
-        assert not result.get("isError"), result
+    config = json.loads(Path(sys.argv[sys.argv.index("--mcp-config") + 1]).read_text())
+    host, _, path = config["mcpServers"]["crewlet"]["url"].removeprefix("http://").partition("/")
+    params = {"name": f"github__{tool}", "arguments": arguments}
+    request = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}
+    client = http.client.HTTPConnection(host)
+    client.request("POST", f"/{path}", json.dumps(request))
+    result = json.loads(client.getresponse().read().decode().rpartition("data: ")[2])["result"]
+    assert not result.get("isError"), result
 
 
 if "Please add a test" in sys.stdin.read():

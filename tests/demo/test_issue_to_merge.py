@@ -91,7 +91,7 @@ def play(company, node, repository):
     turns(4)
     comment(2, "acme-fixer", made()[-1]["body"])
     turns(5)
-    (run,) = node.call("run.ls")
+    (run,) = [one for one in node.call("run.ls") if one["waits_for"]]
     assert sh(repository, "git log --format=%s trunk") == "first"
     comment(3, "ada", f"yes {run['run_id']}")
     until(lambda: len(made()) >= 6, 90, why="the merge")
