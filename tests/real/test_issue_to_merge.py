@@ -57,12 +57,15 @@ class Models(Vendor):
         self.fixer = fixer
         self.before_fixed = lambda: None
         self.answered = {}
+        self._fixer_began = threading.Event()
 
     def next_step(self, asked):
         if not asked.tools:
             return "a side request"
         whole = json.dumps(asked.body)
         seat = re.search(r"\(handle (\w+)\)", whole)[1]
+        if seat == "fixer":
+            self._fixer_began.set()
         plan, done, is_working = [], 0, False
         for message in asked.messages:
             if message["role"] == "user" and "Conversation gitea:" in message["text"]:
@@ -76,6 +79,8 @@ class Models(Vendor):
         *steps, answer = plan or [""]
         if done < len(steps):
             return steps[done]
+        if answer == "triage":  # in one digest with the assignment, it would supersede its text
+            self._fixer_began.wait(WITHIN_S)
         if answer == "fixed":
             self.before_fixed()
         self.answered[answer] = asked
