@@ -32,6 +32,9 @@ TITLE_WEIGHT: Final = 4.0
 SEARCH_CPU_S: Final = 5.0
 """A search that takes longer is given up, because others wait for the index."""
 
+CACHE_KIB: Final = 4096
+"""The index is written in whole segments, so a larger cache only repeats the system's."""
+
 _TABLES: Final = """
 CREATE TABLE format (name TEXT NOT NULL);
 CREATE TABLE document (no INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, digest BLOB NOT NULL,
@@ -268,6 +271,7 @@ class SearchIndex:
         db = apsw.Connection(":memory:") if self._path is None else sqlite.open_writer(self._path)
         try:
             db.pragma("secure_delete", True)
+            db.pragma("cache_size", -CACHE_KIB)
             if not db.table_exists("main", "format"):
                 with db:
                     db.execute(_TABLES)
