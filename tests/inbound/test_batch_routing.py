@@ -161,6 +161,13 @@ def test_an_addressed_seat_follows_later_deliveries_of_the_same_batch() -> None:
         first, second = batch_of(
             delivery("@octo-dev look", id="d1"), delivery("and this", id="d2")
         ).letters
+        started = rig.router._followers.started
+
+        async def slowly(*args, **named):
+            await asyncio.sleep(1)
+            return await started(*args, **named)
+
+        rig.router._followers.started = slowly
         # Mailbox position decides the order, not the order in the partition.
         assert await rig.router.run(Partition("drained", (second, first))) == Ack()
         assert await rig.waiting() == {"dev": 2, "triage": 2}
