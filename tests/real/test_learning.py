@@ -39,7 +39,8 @@ class Turns:
 
 @in_loop
 async def test_a_person_teaches_a_program_and_undoes_it(start, model):
-    async with start(workspace={"repo": "none"}, **REVIEW) as acme:
+    """Under review the program's own lessons would wait, because a comment repeats a title."""
+    async with start(workspace={"repo": "none"}, learning={"review": False}) as acme:
         turns = Turns(acme, model)
         await turns.run(1, f"remember: {MARK}", by="stranger")
         await turns.run(
