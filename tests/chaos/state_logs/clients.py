@@ -38,6 +38,8 @@ PAUSE_S = 0.3
 SETTLE_S = 240.0
 
 REJECTIONS = ("version_mismatch", "taken")
+USED = "op_used"
+"""An earlier attempt was rejected, and its answer was lost."""
 NOT_RUN = ("not_sent", "too_many", "store_unavailable")
 """Answers of the listener to a request that it did not pass on."""
 
@@ -217,7 +219,7 @@ class Client:
             if call is not None:
                 attempt = replace(call, began=began, op_id=op_id, node=node.name)
                 self._seen.calls.append(_ended(attempt, word))
-            if word in ("unchanged", *REJECTIONS) or (word == "applied" and not again):
+            if word in ("unchanged", USED, *REJECTIONS) or (word == "applied" and not again):
                 break
             if word in (*WRITE_REFUSALS, *NOT_RUN) and not unsure:
                 break
@@ -242,7 +244,7 @@ class Client:
             write.marks.append(position.mark)
             latest = self._clients.latest
             latest[write.log] = max(position, latest.get(write.log, position))
-        elif word not in (*_OPEN, "unchanged", *REJECTIONS, *WRITE_REFUSALS, *NOT_RUN):
+        elif word not in (*_OPEN, "unchanged", USED, *REJECTIONS, *WRITE_REFUSALS, *NOT_RUN):
             self._seen.surprises.append(f"{write.tag} on {node.name} got {answer}")
 
     async def _send(
@@ -267,7 +269,7 @@ def _ended(call: Call, word: str) -> Call:
         outcome = "done"
     elif word in ("unchanged", *REJECTIONS):
         outcome = "rejected"
-    elif word in (*WRITE_REFUSALS, *NOT_RUN):
+    elif word in (USED, *WRITE_REFUSALS, *NOT_RUN):
         outcome = "refused"
     else:
         return replace(call, outcome="unknown", ended=math.inf)
