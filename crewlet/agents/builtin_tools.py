@@ -48,7 +48,7 @@ def tools_for(colleagues: Sequence[SeatView], *, may_be_silent: bool = False) ->
     refused when it is asked.
     """
     silence = " Empty text if none is needed." if may_be_silent else ""
-    reply = _tool(REPLY, f"Answer what came in, and end the turn.{silence}", text=_TEXT)
+    reply = _tool(REPLY, f"Answer, and end the turn.{silence}", text=_TEXT)
     if not colleagues:
         return [reply]
     handle: Json = dict(_TEXT)
