@@ -14,6 +14,7 @@ from actors.delivery import Mailbox
 
 _HANDLE: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 _SEGMENT: Final = re.compile(r"[^\s.*>\x00-\x20\x7f-\x9f\ud800-\udfff]+")
+_SUBJECT: Final = re.compile(rf"{_SEGMENT.pattern}(?:\.{_SEGMENT.pattern})*")
 _REWRITTEN: Final = re.compile(r"[\s*>\x00-\x20\x7f-\x9f\ud800-\udfff]")
 _BOXES: Final = ("inbox", "control", "reflect")
 _PLAIN_ID: Final = re.compile(r"[A-Za-z0-9_:/-]{1,128}")
@@ -55,8 +56,7 @@ def is_subject(text: str) -> bool:
 
     It must have no empty segment, white space, wildcard or control character.
     """
-    segments = all(_SEGMENT.fullmatch(segment) is not None for segment in text.split("."))
-    return segments and len(text.encode()) <= MAX_SUBJECT_BYTES
+    return _SUBJECT.fullmatch(text) is not None and len(text.encode()) <= MAX_SUBJECT_BYTES
 
 
 def inbox(handle: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
@@ -157,17 +158,15 @@ class Applier:
         await self._waiters.until(lambda: self.reached >= mark or self._is_blocked(), within_s)
         return self.reached >= mark
 
+    def has_own_writes(self, last: float = math.inf) -> bool:
+        """Whether the copy follows a checked log and holds this node's writes up to `last`."""
+        return self.progress.following and self.reached[1] >= min(last, self.own_last)
+
     async def wait_for_own_writes(self, within_s: float) -> bool:
-        """Whether the copy follows a checked log and holds what this node has written so far."""
+        """Whether the copy gets what this node has written so far."""
         last = self.own_last
-
-        def ready() -> bool:
-            return self.progress.following and self.reached[1] >= min(last, self.own_last)
-
-        if ready():
-            return True
-        await self._waiters.until(lambda: ready() or self._is_blocked(), within_s)
-        return ready()
+        await self._waiters.until(lambda: self.has_own_writes(last) or self._is_blocked(), within_s)
+        return self.has_own_writes(last)
 
     @contextlib.contextmanager
     def watching(self, op_id: str) -> Iterator[list[Outcome]]:

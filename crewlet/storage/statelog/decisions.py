@@ -68,6 +68,9 @@ class NoChange(Struct, frozen=True):
     position: Position
 
 
+Decision = Proposal | NoChange | Written
+
+
 def operation(command: Command[Any], args: Any, by: Author, op_id: str) -> Operation:
     # Defaults are left out, so that a build that adds an argument computes the same digest.
     names, defaults = args.__struct_fields__, args.__struct_defaults__
@@ -80,29 +83,37 @@ def operation(command: Command[Any], args: Any, by: Author, op_id: str) -> Opera
     return Operation(command, args, by, op_id, digest.hexdigest())
 
 
-def lock_of(tables: Tables, op: Operation) -> str:
-    """The path whose writers take turns on this node."""
+def scope_of(tables: Tables, op: Operation) -> tuple[str, ...] | None:
+    """The paths that a decision is about to read; None if the command rejects its arguments."""
     try:
-        return next(iter(op.command.scope(tables, op.args)), scope.EVERYTHING)
+        return op.command.scope(tables, op.args)
     except Rejected:
+        return None
+
+
+def lock_of(tables: Tables, op: Operation, paths: tuple[str, ...] | None = None) -> str:
+    """The path whose writers take turns on this node. `paths` is as for `decide`."""
+    if (paths := paths or scope_of(tables, op)) is None:
         return scope.operation_path(op.id)
+    return next(iter(paths), scope.EVERYTHING)
 
 
 def decide(
-    tables: Tables, domain: Domain, node: str, op: Operation
-) -> Proposal | NoChange | Written:
-    """Answer a repeat from the ledger, or ask the command. Raises Rejected and WriteRefused."""
+    tables: Tables, domain: Domain, node: str, op: Operation, paths: tuple[str, ...] | None = None
+) -> Decision:
+    """Answer a repeat from the ledger, or ask the command. Raises Rejected and WriteRefused.
+
+    `paths` is the command's scope, if this transaction has read it."""
     if (known := recall(tables, domain.stream, op)) is not None:
         return known
     generation, seq, retained = schema.head(tables)
-    paths: tuple[str, ...] = ()
     draft: Draft | Unchanged | Rejected
     try:
-        paths = op.command.scope(tables, op.args)
+        paths = paths or op.command.scope(tables, op.args)
         draft = op.command.decide(tables, op.args, Deciding(op.id, op.by))
     except Rejected as no:
         draft = no
-    if retained and (found := schema.incomplete(tables, domain.stream, paths)):
+    if retained and (found := schema.incomplete(tables, domain.stream, paths or ())):
         raise WriteRefused("deferred", f"the first one is {found.start}")
     if not isinstance(draft, Draft):
         return NoChange(draft, Position(domain.stream, generation, seq))

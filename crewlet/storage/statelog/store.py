@@ -27,6 +27,8 @@ READ_S: Final = 2.0
 
 WAL_PAGES: Final = 1000
 """The WAL is moved into the file at this length, and then cut back to it."""
+SYNC_PAGES: Final = 850
+"""At this length the WAL is synced beside the writer, which then waits less for that move."""
 
 READERS: Final = 3
 READER_CACHE_KIB: Final = 2048
@@ -106,7 +108,10 @@ class Store:
         It runs on the event loop unless the thread is busy or the commit may sync the disk, as the
         first one in a WAL and the one that ends a long WAL do."""
         if self._writer_job is None and 0 < self._wal_pages < WAL_PAGES:
-            return job(self._connection())
+            before, result = self._wal_pages, job(self._connection())
+            if self._readers is not None and before < SYNC_PAGES <= self._wal_pages:
+                self._readers.submit(self._sync_wal)  # if it fails, so does the checkpoint
+            return result
         return await self.write(job)
 
     async def _in_writer(self, job: Callable[[], T]) -> T:
@@ -151,17 +156,14 @@ class Store:
         return size
 
     async def flush(self) -> None:
-        """Write the WAL to the disk; commits do not. SQLite holds no lock on that file."""
-
-        def sync() -> None:
-            with (
-                contextlib.suppress(FileNotFoundError),
-                Path(f"{self._place}-wal").open("rb") as wal,
-            ):
-                flush_to_disk(wal.fileno())
-
+        """Write the WAL to the disk; commits do not."""
         if isinstance(self._place, Path):
-            await self._in_writer(sync)
+            await self._in_writer(self._sync_wal)
+
+    def _sync_wal(self) -> None:
+        """SQLite holds no lock on that file, so closing it releases none."""
+        with contextlib.suppress(FileNotFoundError), Path(f"{self._place}-wal").open("rb") as wal:
+            flush_to_disk(wal.fileno())
 
     async def snapshot(self, path: Path) -> Checkpoint:
         """Copy the database into one private file. Return the checkpoint inside that file."""

@@ -15,7 +15,7 @@ from crewlet.storage.statelog import decisions, operation_id, reads, writes
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.appender import Appender
 from crewlet.storage.statelog.applier import Applier
-from crewlet.storage.statelog.decisions import NoChange, Operation, Proposal
+from crewlet.storage.statelog.decisions import Decision, NoChange, Operation, Proposal
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.fold import FAULTS, Outcome
 from crewlet.storage.statelog.position import Position
@@ -44,6 +44,10 @@ class _Locks:
     def __init__(self) -> None:
         self._locks: dict[str, asyncio.Lock] = {}
         self._users: dict[str, int] = {}
+
+    def is_free(self, path: str) -> bool:
+        """Whether `hold` would return at once."""
+        return path not in self._locks
 
     async def hold(self, path: str, stack: contextlib.ExitStack, within_s: float) -> None:
         """Take a lock until the stack is closed. Raises TimeoutError."""
@@ -119,8 +123,11 @@ class Writer:
 
     async def _wait_until_ready(self) -> None:
         self._check_fit()
-        if not await self._applier.wait_for_own_writes(reads.WAIT_S):
-            self._check_fit()
+        if self._applier.has_own_writes():
+            return
+        is_ready = await self._applier.wait_for_own_writes(reads.WAIT_S)
+        self._check_fit()
+        if not is_ready:
             health = self._applier.health()
             mine = f"its own write, record {self._applier.own_last}, is not applied yet"
             apart = f"it does not follow the log: {health.problem or 'not connected'}"
@@ -128,12 +135,11 @@ class Writer:
 
     async def _contend(self, call: _Call, lock: contextlib.ExitStack) -> Written:
         op, deadline = call.op, self._clock.monotonic() + CONTEND_S
-        path = self._read(lambda tables: decisions.lock_of(tables, op))
+        path, first = self._read(lambda tables: self._begin(tables, call))
         with contextlib.suppress(TimeoutError):
             await self._locks.hold(path, lock, CONTEND_S)
         while self._clock.monotonic() < deadline or call.confirmed:
-            self._check_fit()
-            decision = self._read(lambda tables: self._decide(tables, call))
+            decision, first = first or self._decide_anew(call), None
             if isinstance(decision, Written):
                 return decision
             if operation_id.age(op.id, self._clock.now()) > _MAX_AGE:
@@ -154,9 +160,19 @@ class Writer:
                 return written
         raise WriteRefused("behind", f"other writes kept this one waiting for {CONTEND_S:g} s")
 
-    def _decide(self, tables: Reading, call: _Call) -> Proposal | NoChange | Written:
+    def _begin(self, tables: Reading, call: _Call) -> tuple[str, Decision | None]:
+        """Return the path to lock. If it is free, the same transaction also decides."""
+        paths = decisions.scope_of(tables, call.op)
+        path = decisions.lock_of(tables, call.op, paths)
+        return path, self._decide(tables, call, paths) if self._locks.is_free(path) else None
+
+    def _decide_anew(self, call: _Call) -> Decision:
+        self._check_fit()
+        return self._read(lambda tables: self._decide(tables, call, None))
+
+    def _decide(self, tables: Reading, call: _Call, paths: tuple[str, ...] | None) -> Decision:
         """After another call's void the id is used up: a late request must not undo newer work."""
-        decision = decisions.decide(tables, self._domain, self._node_id, call.op)
+        decision = decisions.decide(tables, self._domain, self._node_id, call.op, paths)
         if not (call.own_voids or call.used_up or isinstance(decision, Written)):
             call.used_up = decisions.is_voided(tables, call.op)
         if call.used_up and isinstance(decision, Proposal):
