@@ -48,7 +48,10 @@ class Place:
 
     async def emptied(self, mailbox: Mailbox) -> None:
         """Wait until the server has no unsettled message of the mailbox."""
-        while await self._unsettled(mailbox):  # noqa: ASYNC110 - polls the server
+        while await self._unsettled(mailbox):
+            # An inbox is purged once a second. That wait is no work, and would be most of a round.
+            if (box := self.broker._leased.get(mailbox)) is not None:
+                await box.flush()
             await asyncio.sleep(POLL_S)
 
     async def _unsettled(self, mailbox: Mailbox) -> int:
