@@ -101,3 +101,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     stats = terminalreporter.stats
     keys = ("passed", "failed", "error", "skipped")
     write_counts("ended", {key: len(stats.get(key, ())) for key in keys})
+
+
+@pytest.fixture(autouse=True)
+def threads_have_time_to_end(request: pytest.FixtureRequest) -> None:
+    """Ten actors that sleep share one loop and need 7 s. A wait of 5 s for each thread would miss
+    the first one whenever it ends last."""
+    if hasattr(request.module, "THREAD_WAIT_TIME"):
+        request.module.THREAD_WAIT_TIME = 30
