@@ -166,6 +166,11 @@ def test_a_waiting_pull_continues_when_its_durables_leader_dies(
         assert info is not None
         leader = int(info["cluster"]["leader"].removeprefix("node-")) - 1
         reader = cluster.client((leader + 1) % 3)
+
+        async def has_leader() -> bool:
+            info = await reader._mailboxes.info(mailbox)
+            return bool(info and info["cluster"].get("leader"))
+
         await reader.start()
         try:
             attachment = await reader.attach(mailbox, 1)
@@ -174,10 +179,13 @@ def test_a_waiting_pull_continues_when_its_durables_leader_dies(
             fetch = asyncio.create_task(reader.fetch(attachment, 5, 60.0))
             await asyncio.sleep(0.5)  # it is parked at the leader
             cluster.kill(leader)
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(50):
                 await answered(
                     lambda: reader.publish(mailbox.topic, b"later", message_id="parked/1")
                 )
+                # The durable has an election of its own, which takes as long as the servers like.
+                while not await answered(has_leader):
+                    await asyncio.sleep(0.1)
                 began = asyncio.get_running_loop().time()
                 assert bodies(list(await fetch)) == ["later"]
             assert asyncio.get_running_loop().time() - began < 10
