@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import dataclasses
+from datetime import timedelta
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -267,6 +269,15 @@ async def test_a_write_that_a_silent_holder_may_still_run_is_unknown_and_later_e
     assert (await leaf.write(SWAP, Swap("a", 1, 50), written.op_id)).outcome == "unknown"
     with pytest.raises(Rejected, match="use a new id"):
         await second.write(SWAP, Swap("a", 1, 50), written.op_id)
+
+
+@in_fleet
+async def test_a_node_whose_clock_is_days_behind_can_write(fleet):
+    _, second, leaf = await fleet.three()
+    slow = Mock(wraps=fleet.clock, now=lambda: fleet.clock.now() - timedelta(days=3))
+    leaf.service.holders._clock = slow
+    assert (await leaf.write()).outcome == "applied"
+    assert (await second.read()).value == 1
 
 
 @in_fleet

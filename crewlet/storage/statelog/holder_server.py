@@ -84,8 +84,9 @@ class HolderServer:
         command = _named(slot.domain.commands, request.name)
         args = _understood(wire.read_strictly, request.args, command.args)
         by = _understood(wire.read_strictly, request.by, Author)
-        if (late_s := self._clock.now().timestamp() - request.expires) > 0:
-            return wire.NotRun(f"the write expired {late_s:.0f} s ago; compare the nodes' clocks")
+        if (now := self._clock.now().timestamp()) > request.expires:
+            late = f"the write expired {now - request.expires:.0f} s ago; compare the nodes' clocks"
+            return wire.NotRun(late, now=now)
         if request.floor is not None:
             await _reach(slot, request.floor)
         if slot.replica is None:

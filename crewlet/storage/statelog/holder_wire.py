@@ -84,10 +84,13 @@ class Invalid(Struct, frozen=True, tag="invalid"):
 
 
 class NotRun(Struct, frozen=True, tag="not_run"):
-    """The holder did not begin. `unsupported`: its version does not understand the request."""
+    """The holder did not begin. `unsupported`: its version does not understand the request.
+
+    `now` is its Unix time, if by that the request has expired."""
 
     message: str
     unsupported: bool = False
+    now: float | None = None
 
 
 class Failed(Struct, frozen=True, tag="failed"):

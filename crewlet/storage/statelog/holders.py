@@ -182,6 +182,10 @@ class Holders:
         unsure = False
         misses: list[tuple[str, wire.Reply]] = []
         async for node, reply in self._replies(command.domain, data, WRITE_S):
+            if isinstance(reply, wire.NotRun) and reply.now is not None:
+                # The reply came in time, so the request was not late: the clocks differ.
+                again = msgspec.structs.replace(request, expires=reply.now + EXPIRES_S)
+                reply = await self._ask(node, msgspec.json.encode(again), WRITE_S)
             if isinstance(reply, wire.Wrote):
                 outcome = reply.written.outcome
                 if outcome in ("applied", "pending") or (outcome == "unchanged" and not unsure):
