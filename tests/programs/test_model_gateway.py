@@ -111,8 +111,17 @@ FETCHED = [
     {"tools": [{"urlContext": {}}]},
     {"tools": [{"google_search": {}}]},
     {"contents": [{"parts": [{"fileData": {"fileUri": ELSEWHERE}}]}]},
+    {"tools": [{"type": "function", "name": "a"}, {"type": "browse_20990101", "name": "b"}]},
+    {"tools": [{"type": "shell", "environment": {"type": "container_auto"}}]},
+    {"tools": [{"type": "namespace", "name": "a", "tools": [{"type": "not_invented_yet"}]}]},
+    {"input": [{"type": "additional_tools", "tools": [{"type": "not_invented_yet"}]}]},
+    {"tools": [{"functionDeclarations": [], "notInventedYet": {}}]},
+    {"tools": {"notInventedYet": {}}},
 ]
 NOT_FETCHED = [
+    {"tools": [{"type": "bash_20250124", "name": "bash"}, {"type": "custom", "name": "a"}]},
+    {"tools": [{"type": "namespace", "name": "a", "tools": [{"type": "function", "name": "b"}]}]},
+    {"tools": [{"function_declarations": [{"name": "a", "parameters": {"tools": ["x"]}}]}]},
     said({"type": "text", "text": ELSEWHERE}, {"type": "tool_use", "input": {"url": ELSEWHERE}}),
     {"tools": [{"name": "web_fetch", "input_schema": {"default": {"url": ELSEWHERE}}}]},
     {"input": [{"content": [{"type": "input_image", "image_url": "data:image/png;base64,"}]}]},

@@ -15,6 +15,11 @@ from crewlet.agents.models.streams import EventReader, is_stream, object_in
 MAX_ANSWER_BYTES: Final = 64 * 1024 * 1024
 _SNIFFED_BYTES: Final = 16
 
+_LOCAL_TOOL: Final = re.compile(
+    r"function|custom|namespace|apply_patch|local_shell|computer(_use_preview)?|image_generation"
+    r"|tool_search(_tool_\w+)?|(bash|text_editor|computer|memory)_\d{8}"
+)
+"""The types of tools that the program runs, or for which the provider reaches no other host."""
 _WEB_TYPE: Final = re.compile(r"web_\w+|mcp(_toolset)?")
 _WEB_FIELD: Final = re.compile(
     r"mcpservers|urlcontext|google(search\w*|maps)|\w+(web|ai)search|retrieval|alloweddomains"
@@ -142,13 +147,17 @@ def unbounded_in(api: Api, request: Json) -> str:
 
 
 def web_access_in(request: Json) -> str:
-    """Return a tool or field that makes the provider reach another host, or ''."""
+    """Return a tool or field that may make the provider reach another host, or ''."""
     left: list[object] = [request]
     while left:
         if isinstance(found := left.pop(), list):
             left += found
         for key, value in found.items() if isinstance(found, dict) else ():
-            name = key.replace("_", "").lower()  # Gemini reads both spellings
+            name = _plain(key)
+            if name == "tools" and value:
+                tools = value if isinstance(value, list) else [value]
+                if unknown := next(filter(None, map(_unknown_tool, tools)), ""):
+                    return unknown[:80]
             if isinstance(value, str):
                 if name == "type" and _WEB_TYPE.fullmatch(value):
                     return value[:80]
@@ -159,3 +168,18 @@ def web_access_in(request: Json) -> str:
             elif not (isinstance(value, dict) and _DATA_FIELD.fullmatch(name)):
                 left.append(value)
     return ""
+
+
+def _unknown_tool(tool: object) -> str:
+    """Return the kind of a tool that is not known to be local, or ''."""
+    if not isinstance(tool, dict):
+        return "tools"
+    if (kind := tool.get("type")) is not None:
+        return "" if _LOCAL_TOOL.fullmatch(str(kind)) else str(kind) or "tools"
+    if "input_schema" in tool:  # Anthropic's `custom`, whose type may be left out
+        return ""
+    return next((str(key) for key in tool if _plain(key) != "functiondeclarations"), "")
+
+
+def _plain(key: str) -> str:
+    return key.replace("_", "").lower()  # Gemini reads both spellings
