@@ -92,7 +92,6 @@ class Meter:
         self.phase = phase
         self._turn = turn
         self.allowance = allowance
-        self._max_usd = allowance.max_usd
         self._prices: dict[str, PriceList] = {}
         self._counted: dict[str, tuple[Parts, int]] = {}
         self._learning = asyncio.Lock()
@@ -140,7 +139,7 @@ class Meter:
         most = parts.most_tokens(self._counted.get(model)), output_tokens or REASONING_OUTPUT_TOKENS
         usd, reservation = prices.most_usd(*most) or 0.0, None
         if not await self.allowance.take(usd):
-            self._stop(f"the run was stopped at {self._max_usd:g} USD")
+            self._stop(f"the run was stopped at {self.allowance.max_usd:g} USD")
             raise RunStopped(self.stopped.result())
         try:
             if self.budgets is not None:
@@ -169,9 +168,9 @@ class Meter:
     async def room_usd(self, tokens: int) -> float:
         """Return how much of `max_usd` the budgets have. Raises BudgetExhausted if one is full."""
         if self.budgets is None:
-            return self._max_usd
+            return self.allowance.max_usd
         room = await self.budgets.reserve(
-            self._turn, tokens=tokens, usd=self._max_usd, at_most=True
+            self._turn, tokens=tokens, usd=self.allowance.max_usd, at_most=True
         )
         await self.budgets.settle(room, tokens=0, usd=0.0)
         return room.usd
@@ -179,7 +178,7 @@ class Meter:
     async def hold_money(self) -> None:
         """Reserve `max_usd` once, for requests that the gateway cannot price or does not see."""
         if self.budgets is not None and self._held is None:
-            turn, usd = self._turn, self._max_usd
+            turn, usd = self._turn, self.allowance.max_usd
             self._held = await self.budgets.reserve(turn, tokens=0, usd=usd, at_most=True)
 
     async def close(self, reported: Round | None) -> None:

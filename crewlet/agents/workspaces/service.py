@@ -21,6 +21,7 @@ import structlog
 from msgspec import Struct, structs
 
 from actors.ports import Clock
+from crewlet.agents.origins import log_of_event
 from crewlet.agents.workspaces.checkout import Checkout, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
@@ -338,7 +339,7 @@ def conversation_of(turn: Turn) -> str:
         return str(asked_in)
     resumes = first.type in (types.RUN_COMPLETED, types.RUN_FAILED)
     triggers = first.metadata.get("triggers") if resumes else None
-    return f"event:{triggers[0] if triggers else first.id}"
+    return log_of_event(triggers[0] if triggers else first.id)
 
 
 def branch_of(handle: str, conversation: str) -> str:
