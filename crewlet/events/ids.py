@@ -48,6 +48,7 @@ _uuids: Final = IdPool(16, _as_uuid)
 
 
 _spans: Final = IdPool(8)
+_tokens: Final = IdPool(16)
 
 
 def new_id() -> str:
@@ -58,6 +59,11 @@ def new_id() -> str:
 def new_span() -> str:
     """Return a random span id of 16 hex digits."""
     return _spans.draw()
+
+
+def new_token() -> str:
+    """Return 32 random hex digits. Unlike `secrets`, this rarely gives up the interpreter lock."""
+    return _tokens.draw()
 
 
 def derived_id(*parts: object) -> str:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable
 
 from msgspec import Struct
 from opentelemetry import trace as otel
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from crewlet.events.ids import new_span
+from crewlet.events.ids import new_span, new_token
 
 _propagator = TraceContextTextMapPropagator()
 
@@ -36,7 +35,7 @@ class Trace(Struct, frozen=True):
     @staticmethod
     def root() -> Trace:
         """Start a new trace, so that an event without an open span can still be traced."""
-        trace_id = secrets.token_hex(16)
+        trace_id = new_token()
         return Trace(trace_id, new_span(), "", is_sampled(trace_id))
 
     @staticmethod

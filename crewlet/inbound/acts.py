@@ -47,12 +47,13 @@ class Act(Struct, frozen=True, kw_only=True):
     operator: str = ""
 
 
-def act_of(event: Event, company: Company) -> Act | None:
-    """Return the act behind a notification; None for any other event."""
+def act_of(event: Event, company: Company, *, if_said: bool = False) -> Act | None:
+    """Return the act behind a notification; None for any other event, and with `if_said` also
+    for an act without `said`."""
     if event.type != types.EXTERNAL_NOTIFICATION:
         return None
     found = event.value("notification", Notification, None)
-    if found is None:
+    if found is None or (if_said and not _said(found)):
         return None
     return act_in(found, company, event.value("delivery", str, "") or event.id)
 
@@ -71,7 +72,7 @@ def act_in(found: Notification, company: Company, delivery: str = "") -> Act:
         person=seat.handle if seat is not None and seat.kind == "human" and verified else "",
         is_bot=is_bot,
         is_talk=_is_talk(found),
-        said=found.body if _is_new_message(found) else "",
+        said=_said(found),
     )
 
 
@@ -94,9 +95,15 @@ def _native_act(found: Notification, seat: SeatLike | None) -> Act:
         person=seat.handle if seat and seat.kind == "human" and role == "operator" else "",
         is_bot=role == "system",
         is_talk=not (found.metadata.get("progress") is True or unblocked),
-        said=native.comment_of(found),
+        said=_said(found),
         operator=found.sender.removeprefix("operator:") if has_no_seat else "",
     )
+
+
+def _said(found: Notification) -> str:
+    if native.is_native(found.source):
+        return native.comment_of(found)
+    return found.body if _is_new_message(found) else ""
 
 
 def _is_bot(found: Notification) -> bool:

@@ -168,7 +168,6 @@ def _thread_facts(event: str, payload: Payload) -> dict[str, Any]:
 
 def _change_facts(payload: Payload) -> dict[str, Any]:
     """Return what this event changed or added."""
-    comment = fields.obj(payload, "comment")
     return {
         "label": fields.short(payload, "label", "name"),
         "assignee": fields.name(payload, "assignee", "login"),
@@ -181,11 +180,23 @@ def _change_facts(payload: Payload) -> dict[str, Any]:
         ),
         "member": fields.name(payload, "member", "login"),
         "review_state": fields.short(payload, "review", "state"),
+        **(_comment_facts(fields.obj(payload, "comment")) if "comment" in payload else {}),
+        **(_earlier_facts(payload) if "changes" in payload else {}),
+    }
+
+
+def _comment_facts(comment: Payload) -> dict[str, Any]:
+    return {
         "comment_id": fields.number(comment, "id"),
         "in_reply_to": fields.number(comment, "in_reply_to_id"),
         "path": fields.short(comment, "path"),
         "line": fields.number(comment, "line") or fields.number(comment, "original_line"),
         "commit": fields.short(comment, "commit_id"),
+    }
+
+
+def _earlier_facts(payload: Payload) -> dict[str, Any]:
+    return {
         "old_title": fields.short(payload, "changes", "title", "from"),
         "old_base": fields.short(payload, "changes", "base", "ref", "from"),
         "moved_to": _key(payload, "new_issue", "new_discussion", repository="new_repository"),
@@ -201,11 +212,17 @@ def _planning_facts(payload: Payload) -> dict[str, Any]:
         "related": fields.short(payload, "related"),
         "content_type": fields.short(payload, "projects_v2_item", "content_type"),
         "content_id": fields.short(payload, "projects_v2_item", "content_node_id"),
+        **(_field_facts(changed) if changed else {}),
+        "environment": fields.short(payload, "environment"),
+        "alert": fields.number(payload, "alert", "number"),
+    }
+
+
+def _field_facts(changed: Payload) -> dict[str, Any]:
+    return {
         "field": fields.short(changed, "field_name"),
         "old_value": fields.short(changed, "from", "name") or fields.short(changed, "from"),
         "new_value": fields.short(changed, "to", "name") or fields.short(changed, "to"),
-        "environment": fields.short(payload, "environment"),
-        "alert": fields.number(payload, "alert", "number"),
     }
 
 
@@ -241,8 +258,6 @@ def _git_facts(event: str, payload: Payload) -> dict[str, Any]:
 
 def _key(payload: Payload, *objects: str, repository: str) -> str:
     """Return the other conversation key of a thread that moved between repositories."""
-    if "changes" not in payload:
-        return ""
     base = rules.repository(payload, "changes", repository)
     for name in objects:
         number = fields.number(payload, "changes", name, "number")
@@ -253,8 +268,6 @@ def _key(payload: Payload, *objects: str, repository: str) -> str:
 
 def _renamed_from(payload: Payload) -> str:
     """Return the repository's full name before a rename or transfer. Old keys start with it."""
-    if "changes" not in payload:
-        return ""
     now = rules.repository(payload)
     owner, _, name = now.partition("/")
     old_name = fields.name(payload, "changes", "repository", "name", "from")

@@ -16,7 +16,6 @@ from __future__ import annotations
 import asyncio
 import math
 import random
-import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
@@ -28,6 +27,7 @@ from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.api import MEETS_ANOTHER, WRONG_SEQUENCE, Api, ApiError, Stored
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.errors import StoreUnavailable
+from crewlet.events.ids import new_token
 
 EXPECT: Final = "Nats-Expected-Last-Subject-Sequence"
 EXPECT_OF: Final = "Nats-Expected-Last-Subject-Sequence-Subject"
@@ -74,7 +74,7 @@ class FencedBatchWrite:
         self._rows = rows
         self._fence = fence
         self._lease = lease_key(fence.resource)
-        self._id = secrets.token_hex(16)
+        self._id = new_token()
         self._free = dict.fromkeys(rows, 0)
         """The expected sequence of each key: 0, or that of its tombstone."""
 
@@ -157,7 +157,7 @@ class FencedBatchWrite:
             self._row(key, value, {EXPECT: str(self._free[key])})
             for key, value in self._rows.items()
         ]
-        messages, batch = [fence, *rows], secrets.token_hex(8)
+        messages, batch = [fence, *rows], new_token()
         for at, (_, _, headers) in enumerate(messages, 1):
             headers |= {BATCH: batch, AT: str(at)}
         messages[-1][2][COMMIT] = "1"

@@ -6,7 +6,6 @@ is unknown it is repeated under one id, so that it does not conflict with its ow
 from __future__ import annotations
 
 import asyncio
-import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -39,6 +38,7 @@ from crewlet.broker.jetstream.batch_write import EXPECT, TTL, FencedBatchWrite, 
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.watch import JetStreamWatch
 from crewlet.errors import StoreUnavailable
+from crewlet.events.ids import new_token
 
 T = TypeVar("T")
 
@@ -205,7 +205,7 @@ class JetStreamStore:
         marker: bool = False,
     ) -> int:
         """Returns the revision; Conflict if `expect` is not the last one. Repeats until decided."""
-        headers = {ID_HEADER: secrets.token_hex(16), **age_headers(bucket)}
+        headers = {ID_HEADER: new_token(), **age_headers(bucket)}
         if expect is not None:
             headers[EXPECT] = str(expect)
         if marker:

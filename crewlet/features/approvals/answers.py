@@ -58,8 +58,7 @@ class TakeVerdicts:
         handle = work.seat.handle
         for message in work.messages:
             event = event_of(message)
-            act = act_of(event, self._company())
-            if act is None or not act.said:
+            if (act := act_of(event, self._company(), if_said=True)) is None:
                 continue
             try:
                 if await self._take(handle, event, act) or await self._skip(handle, event, act):
