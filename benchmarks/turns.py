@@ -55,9 +55,9 @@ class Size:
 
 FULL: Final = Size(
     subjects=(*NODES, *workflows.PEERS),
-    rounds=3,
+    rounds=5,
     seats=60,
-    load=Load(callers=32, warm_s=1.0, saturated_s=3.0, singles=50, steady_s=1.5),
+    load=Load(callers=32, warm_s=1.0, saturated_s=5.0, singles=50, steady_s=1.5),
 )
 QUICK: Final = Size(
     subjects=(ONE_NODE, *workflows.PEERS),
