@@ -64,6 +64,7 @@ async def test_a_restore_sets_the_file_of_a_killed_node_aside_with_its_wal(fleet
     await a.add(2)
     entry = await backed_up(fleet, a, folder)
     await a.add(3)
+    await a.replica.flush()
     state.mkdir()
     for suffix in ("", "-wal"):  # as a kill leaves them
         (state / f"{NAME}.db{suffix}").write_bytes((tmp_path / f"live.db{suffix}").read_bytes())

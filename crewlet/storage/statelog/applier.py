@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import math
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -90,6 +90,9 @@ class Applier:
         self._domain, self._logs, self._store, self._spec = domain, logs, store, spec
         self._node_id, self._clock = node_id, clock
         self._position = self.checkpoint.position
+        self._end: fold.End | None = None
+        self._before_group = self.checkpoint
+        store.on_undone = self._step_back
         self._waiters = Waiters()
         self._watched: dict[str, list[list[Outcome]]] = {}
         self._work = asyncio.Event()
@@ -168,16 +171,15 @@ class Applier:
         await self._waiters.until(lambda: self.has_own_writes(last) or self._is_blocked(), within_s)
         return self.has_own_writes(last)
 
-    @contextlib.contextmanager
-    def watching(self, op_id: str) -> Iterator[list[Outcome]]:
+    def watch(self, op_id: str) -> list[Outcome]:
         """Collect the verdicts on an operation's records, which may precede the broker's answer."""
         outcomes: list[Outcome] = []
         self._watched.setdefault(op_id, []).append(outcomes)
-        try:
-            yield outcomes
-        finally:
-            if others := [one for one in self._watched.pop(op_id) if one is not outcomes]:
-                self._watched[op_id] = others
+        return outcomes
+
+    def unwatch(self, op_id: str, outcomes: list[Outcome]) -> None:
+        if len(watchers := self._watched.pop(op_id)) > 1:
+            self._watched[op_id] = [one for one in watchers if one is not outcomes]
 
     # -- what they, and the heartbeat, report ---------------------------------------------
 
@@ -448,10 +450,12 @@ class Applier:
             write, limit_s = self._store.write, BATCH_S
             if len(entries) <= SMALL_RECORDS and self.progress.waiting_bytes <= SMALL_BYTES:
                 write, limit_s = self._store.write_small, SMALL_S
+            if not self._store.group.is_open:
+                self._before_group = self.checkpoint
             try:
                 batch = await write(
                     lambda db: fold.apply_batch(
-                        db, self._domain, entries, lambda: monotonic() - began > limit_s
+                        db, self._domain, entries, lambda: monotonic() - began > limit_s, self._end
                     )
                 )
             finally:
@@ -465,9 +469,16 @@ class Applier:
                 self._work.set()
             self._publish(batch)
 
+    def _step_back(self, error: Exception) -> None:
+        """The rows of the open group are lost. The next follower brings their records again."""
+        self._failed(error)
+        self.progress.restart(self._before_group.seq)
+        self._publish(Batch(checkpoint=self._before_group))
+        self._work.set()
+
     def _publish(self, batch: Batch) -> None:
         before, self.checkpoint = self.checkpoint, batch.checkpoint
-        self._position = batch.checkpoint.position
+        self._position, self._end = batch.checkpoint.position, batch.end
         self._halted, self._foreign = batch.halted, batch.foreign
         self._report(batch, before)
         if self._watched:

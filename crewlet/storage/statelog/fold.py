@@ -39,6 +39,9 @@ FAULTS: Final = (
 )
 """Errors of the machine. Any other error of a domain's function is blamed on the record."""
 
+_ALONE: Final = ("BEGIN IMMEDIATE", "COMMIT", "ROLLBACK")
+_NESTED: Final = ("SAVEPOINT batch", "RELEASE batch", "ROLLBACK TO batch; RELEASE batch")
+
 _RAISE_MARK: Final = (
     " VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET generation = excluded.generation,"
     " seq = excluded.seq WHERE (excluded.generation, excluded.seq) > (generation, seq)"
@@ -54,6 +57,14 @@ class Outcome(Struct, frozen=True):
     entry: LedgerEntry | None = None
 
 
+class End(Struct, frozen=True):
+    """The state that a transaction left. It holds while the connection has made `changes`."""
+
+    changes: int
+    checkpoint: schema.Checkpoint
+    evictions: list[tuple[Mark, str, bool]]
+
+
 class Batch(Struct, kw_only=True):
     """What a transaction did. It took the first `records` entries.
 
@@ -67,6 +78,7 @@ class Batch(Struct, kw_only=True):
     strays: list[Mark] = field(default_factory=list)
     halted: str = ""
     foreign: str = ""
+    end: End | None = None
 
 
 class _RolledBack(Exception):
@@ -78,8 +90,11 @@ def apply_batch(
     domain: Domain,
     entries: Sequence[LogEntry],
     is_late: Callable[[], bool] = lambda: False,
+    last: End | None = None,
 ) -> Batch:
-    """Apply the records after the checkpoint, until MAX_ROWS have changed or `is_late`."""
+    """Apply the records after the checkpoint, until MAX_ROWS have changed or `is_late`.
+
+    `last` is the end of an earlier batch on this connection, which may spare two reads."""
 
     def run(fold: Fold) -> None:
         limit = db.total_changes() + MAX_ROWS
@@ -87,31 +102,45 @@ def apply_batch(
             if not fold.take(entry) or db.total_changes() >= limit or is_late():
                 break
 
-    return _transaction(db, domain, run)
+    return _transaction(db, domain, run, last)
 
 
 def apply_retained(db: apsw.Connection, domain: Domain) -> Batch:
     """Judge all retained records again, and apply those that this build can."""
-    return _transaction(db, domain, Fold.retry_retained)
+    return _transaction(db, domain, Fold.retry_retained, None)
 
 
-def _transaction(db: apsw.Connection, domain: Domain, run: Callable[[Fold], None]) -> Batch:
+def _transaction(
+    db: apsw.Connection, domain: Domain, run: Callable[[Fold], None], last: End | None
+) -> Batch:
+    """Within a transaction of the caller, this is a savepoint."""
+    begin, commit, rollback = _NESTED if db.in_transaction else _ALONE
     failures: dict[Mark, Exception] = {}
     savepoints = False  # they cost a seventh of a batch, and few records need to be undone
     while True:
-        db.execute("BEGIN IMMEDIATE")
+        db.execute(begin)
         try:
-            fold = Fold(db, domain, failures, savepoints=savepoints)
+            fold = Fold(db, domain, failures, last, savepoints=savepoints)
             run(fold)
             batch = fold.finish()
-            db.execute("COMMIT")
+            db.execute(commit)
             return batch
-        except _RolledBack:
+        except BaseException as error:
+            _undo(db, rollback)
+            # Without the caller's transaction, the records before these are missing.
+            if not isinstance(error, _RolledBack) or (
+                begin == _NESTED[0] and not db.in_transaction
+            ):
+                raise
             savepoints = True  # a record that raised is in `failures`, and is not run again
-        finally:
-            if db.in_transaction:
-                with contextlib.suppress(apsw.Error):  # keep the error that led here
-                    db.execute("ROLLBACK")
+
+
+def _undo(db: apsw.Connection, rollback: str) -> None:
+    """No part of a batch may stay, so if its savepoint fails the whole transaction is undone."""
+    for sql in (rollback, "ROLLBACK"):
+        with contextlib.suppress(apsw.Error):  # keep the error that led here
+            db.execute(sql)
+            return
 
 
 class Fold:
@@ -122,6 +151,7 @@ class Fold:
         db: apsw.Connection,
         domain: Domain,
         failures: dict[Mark, Exception],
+        last: End | None,
         *,
         savepoints: bool,
     ) -> None:
@@ -129,8 +159,11 @@ class Fold:
         self._savepoints = savepoints
         self._tables = schema.Writing(db)
         self._domain = domain
-        self._evictions = schema.evictions(self._tables)
-        start = schema.checkpoint(self._tables, self._evictions)
+        if last is not None and last.changes == db.total_changes():
+            start, self._evictions = last.checkpoint, last.evictions
+        else:
+            self._evictions = schema.evictions(self._tables)
+            start = schema.checkpoint(self._tables, self._evictions)
         self._batch = Batch(checkpoint=start, failures=failures)
         self._mark: Mark = (start.generation, start.seq)
         self._at_us = start.at_us
@@ -182,6 +215,7 @@ class Fold:
             self._batch.checkpoint = schema.checkpoint(self._tables)
         else:
             self._batch.checkpoint = replace(start, seq=self._mark[1], at_us=self._at_us)
+        self._batch.end = End(self._db.total_changes(), self._batch.checkpoint, self._evictions)
         return self._batch
 
     def _judge(self, entry: LogEntry, mark: Mark, *, again: bool) -> Mark | None:

@@ -17,6 +17,7 @@ from actors.syscalls import flush_to_disk
 from crewlet.storage import sqlite
 from crewlet.storage.statelog import schema
 from crewlet.storage.statelog.domain import Domain, Rejected
+from crewlet.storage.statelog.group_commit import GroupCommit
 from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
 from crewlet.storage.statelog.writer_thread import WriterThread
 
@@ -27,8 +28,6 @@ READ_S: Final = 2.0
 
 WAL_PAGES: Final = 1000
 """The WAL is moved into the file at this length, and then cut back to it."""
-SYNC_PAGES: Final = 850
-"""At this length the WAL is synced beside the writer, which then waits less for that move."""
 
 READERS: Final = 3
 READER_CACHE_KIB: Final = 2048
@@ -57,12 +56,15 @@ class MemoryFile:
 class Store:
     """One writer and any number of readers. Call it from one event loop.
 
-    In memory, or with `threads=False`, all work runs in the caller."""
+    In memory, or with `threads=False`, all work runs in the caller. `on_undone` is called if the
+    small writes since the last commit are lost."""
 
     def __init__(
         self, domain: Domain, place: Path | MemoryFile, clock: Clock, *, threads: bool = True
     ) -> None:
         self.is_open = False
+        self.on_undone: Callable[[Exception], None] = lambda error: None
+        self.group = GroupCommit(self._undone)
         self._domain = domain
         self._place = place
         self._clock = clock
@@ -85,6 +87,7 @@ class Store:
 
     async def close(self) -> None:
         """Wait for the running transactions and end the threads."""
+        self.group.try_commit()
         self._refuse_reads()
         try:
             await self._in_writer(self._close)
@@ -95,6 +98,7 @@ class Store:
 
     async def set_aside(self) -> None:
         """Rename a corrupt file to `.broken`, so that `open` starts an empty one."""
+        self.group.try_commit()
         self._refuse_reads()
         await self._in_writer(self._set_aside)
 
@@ -105,16 +109,22 @@ class Store:
     async def write_small(self, job: Callable[[apsw.Connection], T]) -> T:
         """`write` for a job that takes less time than a switch to the thread and back.
 
-        It runs on the event loop unless the thread is busy or the commit may sync the disk, as the
-        first one in a WAL and the one that ends a long WAL do."""
-        if self._writer_job is None and 0 < self._wal_pages < WAL_PAGES:
-            before, result = self._wal_pages, job(self._connection())
-            if self._readers is not None and before < SYNC_PAGES <= self._wal_pages:
-                self._readers.submit(self._sync_wal)  # if it fails, so does the checkpoint
-            return result
+        It may join the open `group`. `read_now` sees it at once, and all else commits it first."""
+        if self._may_group():
+            return self.group.run(self._connection(), job)
         return await self.write(job)
 
+    def _may_group(self) -> bool:
+        """Not if the thread is busy or the commit may sync the disk, as the first one in a WAL and
+        the one that ends a long WAL do."""
+        return self._writer_job is None and 0 < self._wal_pages < WAL_PAGES
+
+    def _undone(self, error: Exception) -> None:
+        self._wal_pages = 0  # no group until a commit has succeeded
+        self.on_undone(error)
+
     async def _in_writer(self, job: Callable[[], T]) -> T:
+        self.group.commit()
         self._writer_job = job
         result = await _run(self._writer, job)
         if self._writer_job is job:
@@ -131,6 +141,8 @@ class Store:
 
     def read_now(self, job: Callable[[Reading], T]) -> T:
         """Run a job in one read transaction on the event loop."""
+        if self.group.is_open:
+            return self.group.run(self._connection(), lambda db: job(Reading(db)))
         if self.is_open and self._writer_job is None and self._db and not self._db.in_transaction:
             # A commit empties the cache of every other connection.
             return _in_transaction(Reading(self._db), job)
@@ -141,6 +153,7 @@ class Store:
 
     async def read(self, job: Callable[[Reading], T], *, within_s: float | None = READ_S) -> T:
         """Run a job in one read transaction in a thread. Raises Rejected if it takes too long."""
+        self.group.commit()
         if self._readers is None:
             return self.read_now(job)
         self._check_open()
@@ -157,6 +170,7 @@ class Store:
 
     async def flush(self) -> None:
         """Write the WAL to the disk; commits do not."""
+        self.group.commit()
         if isinstance(self._place, Path):
             await self._in_writer(self._sync_wal)
 

@@ -11,13 +11,14 @@ from typing import Final, NoReturn, TypeVar
 from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
 from crewlet.broker.logs import LogError, StateLogs, WrongSequence
-from crewlet.storage.statelog import decisions, operation_id, reads, writes
+from crewlet.storage.statelog import decisions, operation_id, reads, schema, writes
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.appender import Appender
 from crewlet.storage.statelog.applier import Applier
 from crewlet.storage.statelog.decisions import Decision, NoChange, Operation, Proposal
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.fold import FAULTS, Outcome
+from crewlet.storage.statelog.path_locks import PathLocks
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.reads import Refuse
 from crewlet.storage.statelog.refusals import TWINS, BadParams, WriteRefused
@@ -38,35 +39,6 @@ APPLY_S: Final = 5.0
 _MAX_AGE: Final = timedelta(microseconds=operation_id.MAX_AGE_US)
 
 
-class _Locks:
-    """A lock for each path that has a writer. Without them, writers of one object race."""
-
-    def __init__(self) -> None:
-        self._locks: dict[str, asyncio.Lock] = {}
-        self._users: dict[str, int] = {}
-
-    def is_free(self, path: str) -> bool:
-        """Whether `hold` would return at once."""
-        return path not in self._locks
-
-    async def hold(self, path: str, stack: contextlib.ExitStack, within_s: float) -> None:
-        """Take a lock until the stack is closed. Raises TimeoutError."""
-        lock = self._locks.get(path) or self._locks.setdefault(path, asyncio.Lock())
-        self._users[path] = self._users.get(path, 0) + 1
-        stack.callback(self._leave, path)
-        if self._users[path] == 1:
-            await lock.acquire()
-        else:
-            async with asyncio.timeout(within_s):
-                await lock.acquire()
-        stack.callback(lock.release)
-
-    def _leave(self, path: str) -> None:
-        self._users[path] -= 1
-        if not self._users[path]:
-            del self._users[path], self._locks[path]
-
-
 class _Call:
     """One call of `write`.
 
@@ -77,6 +49,7 @@ class _Call:
         self.op = op
         self.outcomes = outcomes
         self.fresh = fresh
+        self.locked: str | None = None
         self.unsure: set[str] = set()
         self.confirmed = False
         self.caught_up = self.used_up = False
@@ -107,24 +80,30 @@ class Writer:
     ) -> None:
         self._domain, self._logs, self._node_id, self._clock = domain, logs, node_id, clock
         self._store, self._applier, self._appender = store, applier, appender
-        self._locks = _Locks()
+        self._locks = PathLocks()
 
     async def write(self, op: Operation, *, fresh: bool) -> Written:
         """`fresh`: the operation id has never been sent, through any node."""
-        with self._applier.watching(op.id) as outcomes, contextlib.ExitStack() as lock:
-            await self._wait_until_ready()
-            call = _Call(op, outcomes, fresh=fresh)
-            try:
-                return await self._contend(call, lock)
-            except WriteRefused as refusal:
-                if call.unsure and refusal.reason not in ("op_reused", "superseded"):
-                    return call.unknown
-                raise
+        call = _Call(op, self._applier.watch(op.id), fresh=fresh)
+        try:
+            self._check_fit()
+            if not self._applier.has_own_writes():
+                await self._wait_for_own_writes()
+            return await self._contend(call)
+        except WriteRefused as refusal:
+            if call.unsure and refusal.reason not in ("op_reused", "superseded"):
+                return call.unknown
+            raise
+        finally:
+            self._unlock(call)
+            self._applier.unwatch(op.id, call.outcomes)
 
-    async def _wait_until_ready(self) -> None:
-        self._check_fit()
-        if self._applier.has_own_writes():
-            return
+    def _unlock(self, call: _Call) -> None:
+        if call.locked is not None:
+            self._locks.release(call.locked)
+            call.locked = None
+
+    async def _wait_for_own_writes(self) -> None:
         is_ready = await self._applier.wait_for_own_writes(reads.WAIT_S)
         self._check_fit()
         if not is_ready:
@@ -133,11 +112,11 @@ class Writer:
             apart = f"it does not follow the log: {health.problem or 'not connected'}"
             self._refuse(Refuse("behind", mine if health.following else apart))
 
-    async def _contend(self, call: _Call, lock: contextlib.ExitStack) -> Written:
+    async def _contend(self, call: _Call) -> Written:
         op, deadline = call.op, self._clock.monotonic() + CONTEND_S
         path, first = self._read(lambda tables: self._begin(tables, call))
-        with contextlib.suppress(TimeoutError):
-            await self._locks.hold(path, lock, CONTEND_S)
+        if first is None and await self._locks.wait(path, CONTEND_S):
+            call.locked = path
         while self._clock.monotonic() < deadline or call.confirmed:
             decision, first = first or self._decide_anew(call), None
             if isinstance(decision, Written):
@@ -147,7 +126,7 @@ class Writer:
             if isinstance(decision, NoChange) and call.confirmed:
                 return decisions.answer_unchanged(decision, op)
             if isinstance(decision, NoChange) or decision.expect is None:
-                lock.close()  # it cannot race
+                self._unlock(call)  # it cannot race
             if isinstance(decision, NoChange):
                 written = await self._confirm(call)
             elif call.is_closed:
@@ -161,10 +140,13 @@ class Writer:
         raise WriteRefused("behind", f"other writes kept this one waiting for {CONTEND_S:g} s")
 
     def _begin(self, tables: Reading, call: _Call) -> tuple[str, Decision | None]:
-        """Return the path to lock. If it is free, the same transaction also decides."""
+        """Return the path to lock. If it is free, take it and decide in the same transaction."""
         paths = decisions.scope_of(tables, call.op)
         path = decisions.lock_of(tables, call.op, paths)
-        return path, self._decide(tables, call, paths) if self._locks.is_free(path) else None
+        if not self._locks.take(path):
+            return path, None
+        call.locked = path
+        return path, self._decide(tables, call, paths)
 
     def _decide_anew(self, call: _Call) -> Decision:
         self._check_fit()
@@ -172,9 +154,10 @@ class Writer:
 
     def _decide(self, tables: Reading, call: _Call, paths: tuple[str, ...] | None) -> Decision:
         """After another call's void the id is used up: a late request must not undo newer work."""
-        decision = decisions.decide(tables, self._domain, self._node_id, call.op, paths)
-        if not (call.own_voids or call.used_up or isinstance(decision, Written)):
-            call.used_up = decisions.is_voided(tables, call.op)
+        entry = schema.ledger(tables, call.op.id)
+        decision = decisions.decide(tables, self._domain, self._node_id, call.op, entry, paths)
+        if entry is not None and entry.verdict == "void" and not call.own_voids:
+            call.used_up = True
         if call.used_up and isinstance(decision, Proposal):
             return decisions.used_up(decision, self._domain.stream)
         return decision
@@ -231,7 +214,8 @@ class Writer:
         if outcome.entry is not None and outcome.verdict == "apply":
             return decisions.answer_of(outcome.entry, stream, op)
         # An earlier attempt may have taken effect before a gate dropped this one.
-        if (known := self._read(lambda tables: decisions.recall(tables, stream, op))) is not None:
+        known = self._read(lambda t: decisions.recall(t, stream, op, schema.ledger(t, op.id)))
+        if known is not None:
             return known
         if outcome.verdict == "expired":
             raise BadParams(_too_old(op))

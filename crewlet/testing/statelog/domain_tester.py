@@ -54,7 +54,9 @@ class DomainTester:
     ) -> Written:
         """Decide and apply. Raises Rejected and WriteRefused."""
         op = self._operation(command, args, by, op_id)
-        decision = decisions.decide(self.tables, self.domain, "tester", op)
+        decision = decisions.decide(
+            self.tables, self.domain, "tester", op, schema.ledger(self.tables, op.id)
+        )
         if isinstance(decision, Written):
             return decision
         if isinstance(decision, NoChange):
@@ -69,7 +71,9 @@ class DomainTester:
     ) -> Envelope:
         """Return the record that a command would append now."""
         op = self._operation(command, args, by, op_id)
-        decision = decisions.decide(self.tables, self.domain, "tester", op)
+        decision = decisions.decide(
+            self.tables, self.domain, "tester", op, schema.ledger(self.tables, op.id)
+        )
         if isinstance(decision, NoChange):
             decisions.answer_unchanged(decision, op)
         if not isinstance(decision, Proposal):

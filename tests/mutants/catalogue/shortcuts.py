@@ -11,6 +11,7 @@ from crewlet.inbound.direct import QueuedKeys
 from crewlet.inbound.followers import Followers
 from crewlet.inbound.recent_deliveries import RecentDeliveries
 from crewlet.storage.record import backlog
+from crewlet.storage.statelog.applier import Applier
 from crewlet.storage.statelog.store import Store
 from crewlet.turns.ledger_keys import LedgerKeys
 from tests.mutants.catalogue.cases import node
@@ -120,10 +121,11 @@ def every_commit_waits_long(patch: Patches) -> None:
     patch.set(backlog, "BUSY_RATE", 0)
 
 
-@TIER.fault(
-    "tests/statelog/test_small_writes.py::test_the_loop_makes_no_checkpoint_and_the_wal_stays_short",
-    lines=(690,),
-)
+def small(name: str) -> str:
+    return f"tests/statelog/test_small_writes.py::test_{name}"
+
+
+@TIER.fault(small("the_loop_makes_no_checkpoint_and_the_wal_stays_short"), lines=(690,))
 def every_small_write_is_on_the_loop(patch: Patches) -> None:
     """Small commits never go to the thread, so no checkpoint ends the WAL."""
 
@@ -131,3 +133,9 @@ def every_small_write_is_on_the_loop(patch: Patches) -> None:
         return job(store._connection())
 
     patch.set(Store, "write_small", at_once)
+
+
+@TIER.fault(small("after_a_failed_commit_the_copy_steps_back_and_applies_again"), lines=(690,))
+def a_lost_group_goes_unnoticed(patch: Patches) -> None:
+    """The applier keeps its position after a failed commit, so the copy skips those records."""
+    patch.set(Applier, "_step_back", lambda applier, error: None)

@@ -92,7 +92,7 @@ def the_checkpoint_commits_alone(patch: Patches) -> None:
 
     def in_a_second_transaction(self):
         # SQLite reports an error of the first commit, so it does not count as one of the patch.
-        apsw.Connection.execute(self._db, "COMMIT; BEGIN IMMEDIATE")
+        apsw.Connection.execute(self._db, "COMMIT; BEGIN IMMEDIATE; SAVEPOINT batch")
         return finish(self)
 
     patch.set(Fold, "finish", in_a_second_transaction)

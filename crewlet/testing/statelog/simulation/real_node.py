@@ -59,13 +59,18 @@ class SlowReplica(Replica):
         return checkpoint
 
     def imitate_threads(
-        self, pause: Callable[[], Awaitable[None]], fails: Callable[[], bool]
+        self,
+        pause: Callable[[], Awaitable[None]],
+        fails: Callable[[], bool],
+        groups: Callable[[], bool],
     ) -> None:
-        """If `fails`, a job reports an error although it has committed."""
+        """If `fails`, a job reports an error although it has committed. If `groups`, a small one
+        shares its commit, as it does in a file."""
         store: Any = self._store
         write, read, snapshot, in_order = store.write, store.read, store.snapshot, asyncio.Lock()
 
         async def slowly(job: Callable[[], Awaitable[Any]]) -> Any:
+            store.group.commit()
             await pause()
             result = await job()
             await pause()
@@ -84,6 +89,7 @@ class SlowReplica(Replica):
             return checkpoint
 
         store.write, store.snapshot = write_in_order, long_snapshot
+        store._may_group = lambda: not in_order.locked() and groups()
         store.read = lambda job, **limits: slowly(lambda: read(job, **limits))
 
 
@@ -181,6 +187,7 @@ class RealNode(Machine):
         replica.imitate_threads(
             lambda: asyncio.sleep(link.delay_s()),
             lambda: self.world.random.random() < 0.5 and self.world.disk_fails(self.name),
+            lambda: self.world.random.random() < 0.5,
         )
         replica.add_listener(lambda: self._committed(replica, file) if life.alive else None)
         return replica

@@ -1,0 +1,47 @@
+"""A lock for each path that has a writer. Without them, writers of one object race."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+
+
+class PathLocks:
+    """Writers get a path in the order in which they asked for it."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[str, deque[asyncio.Future[None]]] = {}
+        """Has exactly the paths that are held."""
+
+    def take(self, path: str) -> bool:
+        """Take the path if it is free."""
+        if path in self._waiting:
+            return False
+        self._waiting[path] = deque()
+        return True
+
+    async def wait(self, path: str, within_s: float) -> bool:
+        """Take the path, unless others keep it for `within_s`."""
+        if self.take(path):
+            return True
+        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting[path].append(turn)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(within_s):
+                try:
+                    await turn
+                except asyncio.CancelledError:
+                    if not turn.cancelled():
+                        self.release(path)
+                    raise
+                return True
+        return False
+
+    def release(self, path: str) -> None:
+        waiting = self._waiting[path]
+        while waiting:
+            if not (turn := waiting.popleft()).cancelled():
+                turn.set_result(None)
+                return
+        del self._waiting[path]
