@@ -24,7 +24,7 @@ class Size:
     wakes: int
 
 
-FULL: Final = Size(servers=(1, 3), rounds=Rounds(count=7, span_s=0.3), wakes=60)
+FULL: Final = Size(servers=(1, 3), rounds=Rounds(count=15, span_s=0.3), wakes=60)
 QUICK: Final = Size(servers=(1,), rounds=Rounds(count=1, span_s=0.005), wakes=2)
 
 
