@@ -58,6 +58,8 @@ WINDOW: Final = 2000
 """Messages that are sent before the server's answer is awaited. It drops them beyond 10,000."""
 
 SETTLE_S: Final = 5.0
+COLLECTED: Final = 28
+"""After this many times SETTLE_S, the server has collected its garbage: Go does every 2 minutes."""
 
 Message = tuple[str, bytes, dict[str, str] | None]
 
@@ -73,7 +75,7 @@ def run(*, quick: bool) -> Report:
 async def measure(report: Report, sizes: tuple[int, ...], settle_s: float) -> None:
     segments = [await _segment(random.Random(seed)) for seed in range(SAMPLES)]
     with tempfile.TemporaryDirectory() as name:
-        folder, stored = Path(name), 0
+        folder, stored, held = Path(name), 0, []
         async with _running(folder) as (server, broker):
             await broker.upgrade_format()
         for turns in sizes:
@@ -81,23 +83,25 @@ async def measure(report: Report, sizes: tuple[int, ...], settle_s: float) -> No
             async with _running(folder) as (server, _):
                 await _send(server, _messages(range(stored, turns), segments))
             stored = turns
-            await _measure(report, folder, turns, segments, settle_s)
+            held.append(await _measure(report, folder, turns, segments, settle_s))
     # The difference leaves out what does not grow, such as the buffers of each stream.
-    for metric in ("memory after a start", "memory after a kill"):
-        least, *_, most = (row.value or 0 for row in report.rows if row.metric == metric)
-        each = max(0, most - least) * MIB / (sizes[-1] - sizes[0])
+    for metric, most in held[-1].items():
+        each = max(0, most - held[0][metric]) / (sizes[-1] - sizes[0])
         report.add("each further turn", metric, "bytes", each)
 
 
 async def _measure(
     report: Report, folder: Path, turns: int, segments: list[bytes], settle_s: float
-) -> None:
-    subject = f"{turns:,} turns"
+) -> dict[str, int]:
+    """Return the bytes of each figure of memory without the pages of the server's program, of which
+    14 to 28 MiB are resident whatever it stores."""
+    subject, held = f"{turns:,} turns", {}
 
-    async def add_memory(when: str, server: EmbeddedServer) -> None:
-        await asyncio.sleep(settle_s)
-        used = _process(server).memory_info().rss
-        report.add(subject, f"memory {when}", "MiB", used / MIB)
+    async def add_memory(when: str, server: EmbeddedServer, waits: int = 1) -> None:
+        await asyncio.sleep(waits * settle_s)
+        used = _process(server).memory_info()
+        report.add(subject, f"memory {when}", "MiB", used.rss / MIB)
+        held[f"memory {when}"] = used.rss - getattr(used, "shared", 0)
 
     report.add(subject, "disk", "MiB", _bytes_in(folder) / MIB)
     began = time.monotonic()
@@ -118,8 +122,10 @@ async def _measure(
         report.add(subject, "ready after a kill", "s", took_s, took_s / Timing().ttl_s)
         report.add(subject, "CPU until ready after a kill", "s", cpu_s, cpu_s / Timing().ttl_s)
         await add_memory("after a kill", server)
+        await add_memory("140 s later", server, COLLECTED)
         began = time.monotonic()
     report.add(subject, "stop", "s", time.monotonic() - began)
+    return held
 
 
 def _bytes_in(folder: Path) -> int:
