@@ -26,6 +26,7 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from crewlet import logs, redaction
+from crewlet.node.garbage import YOUNG
 from tests.certified import plugin
 from tests.doubles import UNEXPECTED
 
@@ -52,6 +53,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     plugin.configure(config)
     logs.use_standard_logging()
+    gc.set_threshold(YOUNG[0])  # as in a node; the default collects 30 times as often
     if config.getoption("markexpr") != "long":
         os.environ.setdefault("PYTHONHASHSEED", "0")  # for the workers and other child processes
 

@@ -24,8 +24,8 @@ LOOPS = "tests/approvals/test_loop_guard.py::test_"
 def a_strangers_yes_approves(patch: Patches) -> None:
     """The sender of a "yes" is not checked."""
 
-    def by_ada(event: Any, company: Any) -> Any:
-        act = act_of(event, company)
+    def by_ada(event: Any, company: Any, *, if_said: bool = False) -> Any:
+        act = act_of(event, company, if_said=if_said)
         return act and replace(act, person="ada")
 
     patch.set(answers, "act_of", by_ada)
