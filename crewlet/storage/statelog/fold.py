@@ -114,7 +114,8 @@ def _transaction(
     db: apsw.Connection, domain: Domain, run: Callable[[Fold], None], last: End | None
 ) -> Batch:
     """Within a transaction of the caller, this is a savepoint."""
-    begin, commit, rollback = _NESTED if db.in_transaction else _ALONE
+    is_nested = db.in_transaction
+    begin, commit, rollback = _NESTED if is_nested else _ALONE
     failures: dict[Mark, Exception] = {}
     savepoints = False  # they cost a seventh of a batch, and few records need to be undone
     while True:
@@ -128,9 +129,7 @@ def _transaction(
         except BaseException as error:
             _undo(db, rollback)
             # Without the caller's transaction, the records before these are missing.
-            if not isinstance(error, _RolledBack) or (
-                begin == _NESTED[0] and not db.in_transaction
-            ):
+            if not isinstance(error, _RolledBack) or (is_nested and not db.in_transaction):
                 raise
             savepoints = True  # a record that raised is in `failures`, and is not run again
 
