@@ -1,4 +1,4 @@
-"""A path goes from writer to writer in order, whoever gives up meanwhile."""
+"""PathLocks gives a lock to its waiters in order, and skips timed-out and cancelled ones."""
 
 import asyncio
 

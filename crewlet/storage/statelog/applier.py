@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import math
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -171,15 +171,16 @@ class Applier:
         await self._waiters.until(lambda: self.has_own_writes(last) or self._is_blocked(), within_s)
         return self.has_own_writes(last)
 
-    def watch(self, op_id: str) -> list[Outcome]:
+    @contextlib.contextmanager
+    def watching(self, op_id: str) -> Iterator[list[Outcome]]:
         """Collect the verdicts on an operation's records, which may precede the broker's answer."""
         outcomes: list[Outcome] = []
         self._watched.setdefault(op_id, []).append(outcomes)
-        return outcomes
-
-    def unwatch(self, op_id: str, outcomes: list[Outcome]) -> None:
-        if len(watchers := self._watched.pop(op_id)) > 1:
-            self._watched[op_id] = [one for one in watchers if one is not outcomes]
+        try:
+            yield outcomes
+        finally:
+            if others := [one for one in self._watched.pop(op_id) if one is not outcomes]:
+                self._watched[op_id] = others
 
     # -- what they, and the heartbeat, report ---------------------------------------------
 

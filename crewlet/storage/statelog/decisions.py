@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import hashlib
 from typing import Any, Final, NoReturn
 
@@ -74,20 +73,14 @@ Decision = Proposal | NoChange | Written
 
 def operation(command: Command[Any], args: Any, by: Author, op_id: str) -> Operation:
     # Defaults are left out, so that a build that adds an argument computes the same digest.
+    names, defaults = args.__struct_fields__, args.__struct_defaults__
+    required = (UNSET,) * (len(names) - len(defaults))
+    fields = zip(names, msgspec.structs.astuple(args), required + defaults, strict=True)
     given = {
-        name: value
-        for name, default in _defaults(args.__class__)
-        if (value := getattr(args, name)) is not UNSET and value != default
+        name: value for name, value, default in fields if value != default and value is not UNSET
     }
     digest = hashlib.blake2b(_ENCODER.encode((command.name, given)), digest_size=8)
     return Operation(command, args, by, op_id, digest.hexdigest())
-
-
-@functools.cache
-def _defaults(arguments: type[Struct]) -> tuple[tuple[str, object], ...]:
-    names, defaults = arguments.__struct_fields__, arguments.__struct_defaults__
-    required = (UNSET,) * (len(names) - len(defaults))
-    return tuple(zip(names, required + defaults, strict=True))
 
 
 def scope_of(tables: Tables, op: Operation) -> tuple[str, ...] | None:
@@ -106,20 +99,14 @@ def lock_of(tables: Tables, op: Operation, paths: tuple[str, ...] | None = None)
 
 
 def decide(
-    tables: Tables,
-    domain: Domain,
-    node: str,
-    op: Operation,
-    entry: LedgerEntry | None,
-    paths: tuple[str, ...] | None = None,
+    tables: Tables, domain: Domain, node: str, op: Operation, paths: tuple[str, ...] | None = None
 ) -> Decision:
     """Answer a repeat from the ledger, or ask the command. Raises Rejected and WriteRefused.
 
-    `entry` is the operation's in the ledger. `paths` is the command's scope, if this transaction
-    has read it."""
-    generation, seq, retained = schema.head(tables)
-    if (entry or retained) and (known := recall(tables, domain.stream, op, entry)) is not None:
+    `paths` is the command's scope, if this transaction has read it."""
+    if (known := recall(tables, domain.stream, op)) is not None:
         return known
+    generation, seq, retained = schema.head(tables)
     draft: Draft | Unchanged | Rejected
     try:
         paths = paths or op.command.scope(tables, op.args)
@@ -138,14 +125,20 @@ def decide(
     return proposal
 
 
-def recall(tables: Tables, stream: str, op: Operation, entry: LedgerEntry | None) -> Written | None:
+def recall(tables: Tables, stream: str, op: Operation) -> Written | None:
     """The answer to an operation whose record this copy has applied or retained."""
+    entry = schema.ledger(tables, op.id)
     if entry is not None and entry.verdict != "void":
         _check_not_superseded(tables, op, entry)
         return answer_of(entry, stream, op)
     if (mark := schema.retained_at(tables, scope.operation_path(op.id))) is not None:
         return Written(outcome="pending", position=Position(stream, *mark), op_id=op.id)
     return None
+
+
+def is_voided(tables: Tables, op: Operation) -> bool:
+    entry = schema.ledger(tables, op.id)
+    return entry is not None and entry.verdict == "void"
 
 
 def used_up(proposal: Proposal, stream: str) -> NoChange:

@@ -61,8 +61,7 @@ def time_of(op_id: str) -> int | None:
 
 
 def age(op_id: str, now: datetime) -> timedelta:
-    """The id must be valid."""
-    return now - _1970 - timedelta(microseconds=_time(op_id))
+    return now - _1970 - timedelta(microseconds=parse(op_id).at_us)
 
 
 def lowest_since(at_us: int) -> str:

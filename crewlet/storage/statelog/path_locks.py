@@ -8,7 +8,7 @@ from collections import deque
 
 
 class PathLocks:
-    """Writers get a path in the order in which they asked for it."""
+    """Gives the lock of a path to its waiters, first in, first out."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, deque[asyncio.Future[None]]] = {}

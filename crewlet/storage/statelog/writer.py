@@ -11,7 +11,7 @@ from typing import Final, NoReturn, TypeVar
 from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
 from crewlet.broker.logs import LogError, StateLogs, WrongSequence
-from crewlet.storage.statelog import decisions, operation_id, reads, schema, writes
+from crewlet.storage.statelog import decisions, operation_id, reads, writes
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.appender import Appender
 from crewlet.storage.statelog.applier import Applier
@@ -84,19 +84,19 @@ class Writer:
 
     async def write(self, op: Operation, *, fresh: bool) -> Written:
         """`fresh`: the operation id has never been sent, through any node."""
-        call = _Call(op, self._applier.watch(op.id), fresh=fresh)
-        try:
-            self._check_fit()
-            if not self._applier.has_own_writes():
-                await self._wait_for_own_writes()
-            return await self._contend(call)
-        except WriteRefused as refusal:
-            if call.unsure and refusal.reason not in ("op_reused", "superseded"):
-                return call.unknown
-            raise
-        finally:
-            self._unlock(call)
-            self._applier.unwatch(op.id, call.outcomes)
+        with self._applier.watching(op.id) as outcomes:
+            call = _Call(op, outcomes, fresh=fresh)
+            try:
+                self._check_fit()
+                if not self._applier.has_own_writes():
+                    await self._wait_for_own_writes()
+                return await self._contend(call)
+            except WriteRefused as refusal:
+                if call.unsure and refusal.reason not in ("op_reused", "superseded"):
+                    return call.unknown
+                raise
+            finally:
+                self._unlock(call)
 
     def _unlock(self, call: _Call) -> None:
         if call.locked is not None:
@@ -154,10 +154,9 @@ class Writer:
 
     def _decide(self, tables: Reading, call: _Call, paths: tuple[str, ...] | None) -> Decision:
         """After another call's void the id is used up: a late request must not undo newer work."""
-        entry = schema.ledger(tables, call.op.id)
-        decision = decisions.decide(tables, self._domain, self._node_id, call.op, entry, paths)
-        if entry is not None and entry.verdict == "void" and not call.own_voids:
-            call.used_up = True
+        decision = decisions.decide(tables, self._domain, self._node_id, call.op, paths)
+        if not (call.own_voids or call.used_up or isinstance(decision, Written)):
+            call.used_up = decisions.is_voided(tables, call.op)
         if call.used_up and isinstance(decision, Proposal):
             return decisions.used_up(decision, self._domain.stream)
         return decision
@@ -214,8 +213,7 @@ class Writer:
         if outcome.entry is not None and outcome.verdict == "apply":
             return decisions.answer_of(outcome.entry, stream, op)
         # An earlier attempt may have taken effect before a gate dropped this one.
-        known = self._read(lambda t: decisions.recall(t, stream, op, schema.ledger(t, op.id)))
-        if known is not None:
+        if (known := self._read(lambda tables: decisions.recall(tables, stream, op))) is not None:
             return known
         if outcome.verdict == "expired":
             raise BadParams(_too_old(op))

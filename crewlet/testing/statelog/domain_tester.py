@@ -54,9 +54,7 @@ class DomainTester:
     ) -> Written:
         """Decide and apply. Raises Rejected and WriteRefused."""
         op = self._operation(command, args, by, op_id)
-        decision = decisions.decide(
-            self.tables, self.domain, "tester", op, schema.ledger(self.tables, op.id)
-        )
+        decision = decisions.decide(self.tables, self.domain, "tester", op)
         if isinstance(decision, Written):
             return decision
         if isinstance(decision, NoChange):
@@ -71,9 +69,7 @@ class DomainTester:
     ) -> Envelope:
         """Return the record that a command would append now."""
         op = self._operation(command, args, by, op_id)
-        decision = decisions.decide(
-            self.tables, self.domain, "tester", op, schema.ledger(self.tables, op.id)
-        )
+        decision = decisions.decide(self.tables, self.domain, "tester", op)
         if isinstance(decision, NoChange):
             decisions.answer_unchanged(decision, op)
         if not isinstance(decision, Proposal):

@@ -62,7 +62,7 @@ class SlowReplica(Replica):
         self,
         pause: Callable[[], Awaitable[None]],
         fails: Callable[[], bool],
-        groups: Callable[[], bool],
+        groups: Callable[[], bool] = lambda: False,
     ) -> None:
         """If `fails`, a job reports an error although it has committed. If `groups`, a small one
         shares its commit, as it does in a file."""
