@@ -84,14 +84,15 @@ class CompanyBroker(Broker, Protocol):
         """Every message published from now on to a matching topic, on every node.
 
         The pattern lies in one namespace (`crewlet.events.>`); one that spans them all
-        (`>`, `crewlet.>`, `*.x`) is refused with ValueError.
+        (`>`, `crewlet.>`, `*.x`) is refused with ValueError. The other servers of a cluster and
+        their leaves learn of the subscription a moment after this returns.
         """
 
     async def serve(self, subject: str, answer: Answer) -> Subscription:
         """Answer requests on `subject`, up to 64 at a time, alongside other servers of it.
 
         Nothing is stored, and a slow reply delays no other. Closing the subscription waits for the
-        replies under way."""
+        replies under way. Other servers learn of it a moment later, as with `subscribe`."""
 
     async def ask(
         self, subject: str, body: bytes, *, wanted: int, within_s: float

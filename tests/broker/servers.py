@@ -58,11 +58,11 @@ def time_out_late_probes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class Proxy:
-    """A loopback proxy that a test can hold, cut or limit to `bytes_per_s` in each direction."""
+    """A loopback proxy that a test can hold, cut, delay or limit to `bytes_per_s` each way."""
 
-    def __init__(self, target: str, bytes_per_s: float = 0.0) -> None:
+    def __init__(self, target: str, bytes_per_s: float = 0.0, delay_s: float = 0.0) -> None:
         self.target = target
-        self._bytes_per_s = bytes_per_s
+        self._bytes_per_s, self._delay_s = bytes_per_s, delay_s
         self._server: asyncio.Server | None = None
         self._writers: list[asyncio.StreamWriter] = []
         self._tasks: set[asyncio.Task[None]] = set()
@@ -119,6 +119,8 @@ class Proxy:
         loop, free_at = asyncio.get_running_loop(), 0.0
         with contextlib.suppress(OSError):
             while data := await source.read(65536):
+                if self._delay_s:
+                    await asyncio.sleep(self._delay_s)
                 await self._open.wait()
                 sink.write(data)
                 self.passed += len(data)

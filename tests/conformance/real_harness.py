@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
 import pytest
 
-from crewlet.broker.port import CompanyBroker
+from crewlet import topics
+from crewlet.broker.port import CompanyBroker, Subscription
+from crewlet.testing.conformance.harness import SOON_S
 
 _numbers = itertools.count(1)
 
@@ -22,6 +25,33 @@ class Real(Protocol):
     def client(self, node_id: str) -> CompanyBroker: ...
 
     async def restart(self) -> None: ...
+
+
+def known_to_all(client: CompanyBroker, witnesses: Sequence[CompanyBroker]) -> CompanyBroker:
+    """Make `serve` and `subscribe` return only once the server of each witness knows of them.
+
+    A server tells the others of its subscriptions afterwards, but in order. So a server that
+    passes a request to a later subscription has the earlier one too."""
+    serve = client.serve
+
+    async def echo(question: bytes) -> bytes:
+        return question
+
+    def waiting(subscribe: Callable[..., Awaitable[Subscription]]):
+        async def subscribe_and_wait(*args: object) -> Subscription:
+            subscription, subject = await subscribe(*args), topics.question(f"n{next(_numbers)}")
+            later = await serve(subject, echo)
+            async with asyncio.timeout(SOON_S):
+                for witness in witnesses:
+                    while not await witness.ask(subject, b"?", wanted=1, within_s=1.0):
+                        pass
+            await later.close()
+            return subscription
+
+        return subscribe_and_wait
+
+    client.serve, client.subscribe = waiting(client.serve), waiting(client.subscribe)
+    return client
 
 
 class RealHarness:

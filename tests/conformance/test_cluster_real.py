@@ -15,7 +15,7 @@ import pytest
 from crewlet.broker.port import CompanyBroker
 from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_cases
 from tests.broker.cluster import Cluster
-from tests.conformance.real_harness import RealHarness
+from tests.conformance.real_harness import RealHarness, known_to_all
 
 pytestmark = pytest.mark.long
 
@@ -26,9 +26,10 @@ class Members:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._turns = itertools.count()
+        self.witnesses = [cluster.client(member) for member in range(3)]
 
     def client(self, node_id: str) -> CompanyBroker:
-        return self._cluster.client(next(self._turns) % 3)
+        return known_to_all(self._cluster.client(next(self._turns) % 3), self.witnesses)
 
     async def restart(self) -> None:
         raise NotImplementedError
@@ -38,7 +39,12 @@ class Members:
 def members(runner: asyncio.Runner, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Members]:
     cluster = Cluster(tmp_path_factory.mktemp("cluster"))
     runner.run(cluster.start())
-    yield Members(cluster)
+    members = Members(cluster)
+    for witness in members.witnesses:
+        runner.run(witness.start())
+    yield members
+    for witness in members.witnesses:
+        runner.run(witness.stop())
     runner.run(cluster.stop())
 
 

@@ -22,7 +22,8 @@ from crewlet.broker.settings import LeafSettings, leaf_link
 from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_cases
 from tests.broker.leaves import LEAF_SECRET, Hub
 from tests.broker.real import until
-from tests.conformance.real_harness import RealHarness
+from tests.broker.servers import Proxy
+from tests.conformance.real_harness import RealHarness, known_to_all
 
 OFTEN = {
     "a_message_handed_out_is_nobody_else_s",
@@ -48,22 +49,33 @@ OFTEN = {
 }
 """The cases that a leaf is most likely to break. The others run with `-m long`."""
 
+LATENCY_S = 0.005
+"""Of the leaf's link. A case that races news between the two servers loses each time."""
+
 
 class AtALeaf:
     """A member and its leaf. Clients connect to the two in rotation."""
 
     def __init__(self, folder: Path) -> None:
-        self._hub = Hub(folder)
-        settings = LeafSettings(urls=(f"127.0.0.1:{self._hub.leaf_port}",), secret=LEAF_SECRET)
-        self._leaf = EmbeddedServer(folder / "leaf", sync=None, leaf=leaf_link(settings, "leaf"))
+        self._folder, self._hub = folder, Hub(folder)
+        self._link = Proxy(f"127.0.0.1:{self._hub.leaf_port}", delay_s=LATENCY_S)
         self._turns = itertools.count()
 
     async def start(self) -> None:
+        url = (await self._link.start()).removeprefix("nats://")
+        link = leaf_link(LeafSettings(urls=(url,), secret=LEAF_SECRET), "leaf")
+        self._leaf = EmbeddedServer(self._folder / "leaf", sync=None, leaf=link)
         await asyncio.gather(self._hub.server.start(), self._leaf.start())
         await until(lambda: "Leafnode connection created" in self._leaf.log.read_text())
+        self._witnesses = [self._client(turn, f"witness-{turn}") for turn in range(2)]
+        for witness in self._witnesses:
+            await witness.start()
 
     def client(self, node_id: str) -> CompanyBroker:
-        if next(self._turns) % 2:
+        return known_to_all(self._client(next(self._turns), node_id), self._witnesses)
+
+    def _client(self, turn: int, node_id: str) -> CompanyBroker:
+        if turn % 2:
             return self._hub.client(node_id)
         return JetStreamBroker(replace(self._leaf.address, name=node_id, domain=DOMAIN))
 
@@ -71,7 +83,9 @@ class AtALeaf:
         raise NotImplementedError
 
     async def stop(self) -> None:
+        await asyncio.gather(*(witness.stop() for witness in self._witnesses))
         await asyncio.gather(self._hub.server.stop(), self._leaf.stop())
+        await self._link.stop()
 
 
 @pytest.fixture(scope="module")
