@@ -47,12 +47,12 @@ class Fleet(replicas.Fleet):
         await self.client.start()
         self.rows = RetentionRows(self.client.store)
 
-    async def node(self, name, domain=REGISTERS, file=None, mode="normal"):
+    async def node(self, name, domain=REGISTERS, file=None, mode="normal", folder=None):
         client = self.broker.client(name)
         await client.start()
         link, file = Link(client.logs), file or MemoryFile()
         replica = Replica(domain, link, node_id=name, clock=self.clock, path=file, threads=False)
-        keeper = LogKeeper(replica, client, clock=self.clock, mode=mode)
+        keeper = LogKeeper(replica, client, clock=self.clock, mode=mode, folder=folder)
         self.members.append(Kept(replica, link, file, keeper, client))
         await replica.start()
         await keeper.start()

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from crewlet import topics
 from crewlet.errors import NodeRefused
@@ -13,7 +14,7 @@ from crewlet.storage.statelog.retention import files, re_anchor
 from crewlet.testing.statelog.domain_tester import TESTER
 from crewlet.testing.statelog.registers import NAME, OLD_REGISTERS, SET
 from tests.statelog.kept import beats, with_keepers
-from tests.statelog.replicas import STREAM, refused
+from tests.statelog.replicas import STREAM, refused, settle
 
 
 async def trimmed(fleet, **options):
@@ -371,3 +372,45 @@ async def test_a_node_that_catches_up_is_as_fresh_as_what_it_has_applied(fleet, 
         await asyncio.sleep(0.25)
     assert served == {"too_stale", 100, 20}
     assert await b.get("a") == 400
+
+
+async def found_wrong_by_a_deposed_leader(fleet, member):
+    """For two heartbeats the member reads a log that ends one record too early."""
+
+    async def old_state(stream):
+        return replace(fleet.log.state, last=member.replica.checkpoint.seq - 1)
+
+    member.link.state = old_state
+    await beats(2)
+    assert member.keeper.position().finding == "past_end"
+    await member.stop()
+
+
+@pytest.mark.certifies(261, 266)
+@with_keepers
+async def test_a_finding_that_the_trim_keeps_from_being_disproved_ends_by_adoption(fleet, tmp_path):
+    a, b = await fleet.nodes("ab")
+    await a.add(2)
+    await a.replica.evict("b")
+    await settle()
+    await found_wrong_by_a_deposed_leader(fleet, b)
+    await a.add()
+    await fleet.trim()
+    assert fleet.first == b.replica.checkpoint.seq + 1
+    await a.replica.readmit("b")
+    b = await fleet.restart(b, folder=tmp_path)
+    await beats(2)
+    await assert_same(a, b, value=3)
+    assert [path.name for path in tmp_path.glob("*.db")] == [f"{NAME}.generation-1.record-3.db"]
+
+
+@pytest.mark.certifies(261)
+@with_keepers
+async def test_a_finding_stands_when_other_means_have_removed_the_last_record_of_the_copy(fleet):
+    a, b = await fleet.nodes("ab")
+    await a.add(2)
+    await found_wrong_by_a_deposed_leader(fleet, b)
+    await fleet.client.logs.purge(STREAM, below=3)
+    b = await fleet.restart(b)
+    await beats(2)
+    await refused("wrong_stream", b.get("a", "stale"))

@@ -62,6 +62,20 @@ def judge(own: Checkpoint, log: Observed, floor: Floor) -> Verdict:
     return Verdict("follow", proven=own.seq > 0 and log.at_us == own.at_us)
 
 
+def after_finding(earlier: str, verdict: Verdict, seq: int, floor: Floor) -> Verdict:
+    """Revise the verdict on a copy at `seq`. `earlier` is its finding `wrong_stream`, if any.
+
+    The finding stands until the copy's last record proves it false, because a deposed leader also
+    reports a short log. Once the floor has passed that record, which takes an eviction, no proof
+    can come and the copy is replaced."""
+    decided = verdict.action == "wrong_stream" or verdict.finding == "re_anchored"
+    if not earlier or not seq or decided or verdict.proven:
+        return verdict
+    if seq < floor.seq:
+        return Verdict("adopt", "trimmed", f"{earlier}, and the trim has since passed this copy")
+    return Verdict("wrong_stream", "other_record", earlier)
+
+
 def _other_log(own: Checkpoint, log: Observed, floor: Floor) -> Verdict | None:
     if own.identity != log.identity:
         detail = "the stream was created anew since this copy followed it"

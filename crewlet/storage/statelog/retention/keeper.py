@@ -15,7 +15,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.broker.logs import LogError, LogMissing
 from crewlet.broker.port import CompanyBroker, Subscription
 from crewlet.errors import StoreUnavailable
-from crewlet.storage.statelog.identity import Verdict
+from crewlet.storage.statelog.identity import Verdict, after_finding
 from crewlet.storage.statelog.reads import Mode
 from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.retention.adoption import FAILURES, Adoption
@@ -194,8 +194,8 @@ class LogKeeper:
             await replica.set_wrong_stream(verdict.detail)
         elif verdict.proven or not at.seq:
             await replica.set_wrong_stream("")
-        elif earlier := replica.checkpoint.wrong_stream:
-            verdict = Verdict("wrong_stream", "other_record", earlier)
+        else:
+            verdict = after_finding(replica.checkpoint.wrong_stream, verdict, at.seq, found.floor)
         # A floor of another history must not make this copy delete its wakes.
         replica.set_floor(found.floor.seq if verdict.action == "follow" else 0)
         replica.set_below_floor(verdict.action == "adopt" and not overtaken)
@@ -244,10 +244,11 @@ class LogKeeper:
         async with self.lock:
             if self.verdict.action != "adopt":  # an operator has re-anchored this copy meanwhile
                 return
-            at = self.replica.checkpoint
-            if self.verdict.finding == "re_anchored" and at.seq and self._folder is not None:
-                # These rows may hold work that the new generation gave up.
-                kept = f"{self._domain}.generation-{at.generation}.db"
+            at, overtaken = self.replica.checkpoint, self.verdict.finding == "re_anchored"
+            if (overtaken or at.wrong_stream) and at.seq and self._folder is not None:
+                # These rows may hold work that the log has given up.
+                end = "" if overtaken else f".record-{at.seq}"
+                kept = f"{self._domain}.generation-{at.generation}{end}.db"
                 await self.replica.snapshot(self._folder / kept)
             await self.install(path)
 
