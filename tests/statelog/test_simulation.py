@@ -10,6 +10,7 @@ from crewlet.storage.statelog import verdicts
 from crewlet.testing.statelog.simulation import campaign
 from crewlet.testing.statelog.simulation.audit import INVARIANTS
 from crewlet.testing.statelog.simulation.run import play
+from crewlet.testing.statelog.simulation.steps import Steps
 from tests.statelog.targets import TARGETS, violations
 from tests.test_tidy import ROOT
 
@@ -27,6 +28,19 @@ def test_the_first_seeds_keep_every_invariant(profile, seeds):
     assert summary.violations == []
     assert summary.counts["calm"] == summary.seeds == seeds
     assert summary.counts["write.applied"] > 10 * seeds
+
+
+def test_a_parked_task_goes_on_when_it_is_woken_and_not_at_its_deadline():
+    steps, parked, ready, ended = Steps(), [], [], []
+
+    async def main():
+        steps.later(1.0, lambda: (ready.append(True), steps.wake(parked)))
+        ended.append((await steps.until(lambda: ready, parked, 5.0), steps.time()))
+        await steps.sleep(10.0)
+        ended.append(steps.time())
+
+    steps.run(main())
+    assert ended == [(True, 1.0), 11.0]
 
 
 @pytest.mark.parametrize("profile", campaign.EXPECTED)

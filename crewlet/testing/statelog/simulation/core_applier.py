@@ -80,6 +80,14 @@ class CoreApplier:
     async def until(self, ready: Callable[[], object], within_s: float) -> bool:
         return await self._steps.until(ready, self._parked, within_s)
 
+    async def wait_for(self, mark: Mark, within_s: float) -> bool:
+        """Ends early if the copy cannot go on, so no wait outlasts the copy that it began on."""
+        await self.until(lambda: self.reached >= mark or self._is_blocked(), within_s)
+        return self.reached >= mark
+
+    def _is_blocked(self) -> bool:
+        return bool(self._halted or self._foreign) or self.verdict.action != "follow"
+
     def changed(self) -> None:
         self._steps.wake(self._parked)
 
@@ -89,6 +97,7 @@ class CoreApplier:
         self.progress.restart(self.copy.mark[1])
         self._due = True
         self._steps.wake(self._beats)
+        self.changed()
 
     def install(self, copy: Copy) -> None:
         """Start from a file or a snapshot, after applying the retained records that can be."""
@@ -196,10 +205,11 @@ class CoreApplier:
             last=state.last,
             at_us=None if record is None else record.at_us,
         )
-        verdict = identity.judge(own, log, floor)
-        if self.verdict.action != "wrong_stream" or verdict.proven or verdict.action == "adopt":
-            self._due = self._due or verdict.finding != self.verdict.finding
-            self.verdict = verdict
+        earlier = self.verdict.detail if self.verdict.action == "wrong_stream" else ""
+        verdict = identity.after_finding(earlier, identity.judge(own, log, floor), own.seq, floor)
+        self._due = self._due or verdict.finding != self.verdict.finding
+        self.verdict = verdict
+        self.changed()
         self._floor = floor.seq
         self._truncated = identity.peer_ahead(own, log, peers, copy.evicted)
         return state, floor

@@ -71,7 +71,7 @@ class CoreNode(Machine):
             if isinstance(target, Refuse):
                 raise ReadRefused(target.code)
             needed = target if floor is None else max(target, floor.mark)
-            reached = await applier.until(lambda: applier.reached >= needed, reads.WAIT_S)
+            reached = await applier.wait_for(needed, reads.WAIT_S)
             plan = reads.unfit(freshness, self.health()) or (plan if reached else Refuse("behind"))
         lag, copy = self.health().lag, applier.copy
         if refusal := plan if isinstance(plan, Refuse) else reads.too_stale(freshness, lag):
@@ -171,6 +171,8 @@ class CoreNode(Machine):
         return self.applier.copy.propose(self.name, op, draft)
 
     def _settle(self, op: Operation, outcome: Outcome) -> Written | None:
+        if outcome.entry is not None and outcome.verdict == "apply":
+            return decisions.answer_of(outcome.entry, STREAM, op)
         if (known := self.applier.copy.recall(op)) is not None:
             return known
         if outcome.verdict == "expired":
@@ -190,7 +192,7 @@ class CoreNode(Machine):
         if seq is None:
             return Written(outcome="unknown", position=None, op_id=record.op)
         applier.own_last, mark = max(applier.own_last, seq), (record.gen, seq)
-        await applier.until(lambda: applier.reached >= mark, APPLY_S)
+        await applier.wait_for(mark, APPLY_S)
         outcome = applier.outcomes.get(seq)
         if outcome is None or outcome.op != record.op or outcome.verdict == "retain":
             return Written(outcome="pending", position=Position(STREAM, *mark), op_id=record.op)
@@ -233,7 +235,7 @@ class CoreNode(Machine):
         )
 
     async def _wait_for(self, seq: int) -> None:
-        if not await self.applier.until(lambda: self.applier.reached[1] >= seq, APPLY_S):
+        if not await self.applier.wait_for((self.applier.copy.mark[0], seq), APPLY_S):
             raise WriteRefused("behind")
 
     def _check_fit(self) -> None:

@@ -78,7 +78,7 @@ class Steps:
         while not ready():
             if self._now >= deadline - 1e-9:
                 return False
-            parked.append((self._running, self._running.turn))
+            parked.append((self._running, self._running.turn + 1))  # the turn after this pause
             await _pause(deadline - self._now)
         return True
 
