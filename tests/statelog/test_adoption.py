@@ -414,3 +414,22 @@ async def test_a_finding_stands_when_other_means_have_removed_the_last_record_of
     b = await fleet.restart(b)
     await beats(2)
     await refused("wrong_stream", b.get("a", "stale"))
+
+
+@pytest.mark.certifies(223, 268)
+@with_keepers
+async def test_a_read_that_waits_for_its_barrier_is_not_answered_from_an_adopted_copy(fleet):
+    """Each position of the next generation would count as past that barrier."""
+    a, b = await fleet.nodes("ab")
+    await b.replica.evict("a")
+    await settle()
+    b.link.hold()
+    await a.re_anchor()
+    await a.add()
+    reading = asyncio.create_task(b.get("a"))
+    await settle()
+    assert not reading.done()
+    await b.keeper.beat()
+    await refused("wrong_stream", reading)
+    await settle()
+    assert b.replica.checkpoint.generation == 2
