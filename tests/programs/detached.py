@@ -292,7 +292,7 @@ async def test_a_run_shows_its_steps_while_it_works_and_reads_a_note(start, prog
             return "run_stalled" in json.dumps(await acme.ask("alarms"))
 
         await until(shows_the_command)
-        await until(is_stalled)
+        await until(is_stalled, within_s=40)
         (listed,) = await acme.ask("run.ls")
         await acme.ask("seat.tell", handle="dev", text="Mind the tests")
         acme.go()

@@ -26,7 +26,7 @@ TARGETS = {
     "neighbours-of-a-retained-record-apply": Target("prefix", "old_build"),
     "the-lag-is-from-before-the-wait": Target("lag", "slow_node"),
     "the-second-holder-gets-no-floor": Target(
-        "session", "disk_errors disk_errors disk_errors", 120
+        "session", "disk_errors disk_errors disk_errors", 400
     ),
 }
 

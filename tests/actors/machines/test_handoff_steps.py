@@ -261,6 +261,19 @@ class TestThree(Three.TestCase):
 
 
 @pytest.mark.certifies(272)
+def test_a_seat_whose_teardown_failed_is_not_released() -> None:
+    """The random walk seldom gets this far."""
+    three = Three()
+    node = three.nodes[0]
+    three.step(node, h.Take(None))
+    three.claimed(node, replied=True)
+    three.it_is_established(0, succeeds=True)
+    three.step(node, h.GiveUp("balance"))
+    three.drained(node, succeeds=False)
+    assert node.attached and not node.awaits(h.WriteRelease)
+
+
+@pytest.mark.certifies(272)
 @settings(derandomize=True, max_examples=100, deadline=None, database=None)
 @given(st.lists(handoff_inputs(), max_size=30))
 def test_any_input_is_refused_whole_or_keeps_the_order_of_effects(inputs: list[h.Input]) -> None:

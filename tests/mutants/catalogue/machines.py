@@ -65,7 +65,9 @@ def a_strategy_may_take_what_others_hold(patch: Patches) -> None:
     patch.set(outlook, "decide", lambda strategy, board: strategy(board))
 
 
-@TIER.fault(machines("handoff_steps.py::TestThree::runTest"), lines=(272,))
+@TIER.fault(
+    machines("handoff_steps.py::test_a_seat_whose_teardown_failed_is_not_released"), lines=(272,)
+)
 def failed_teardown_releases_the_seat(patch: Patches) -> None:
     """A seat whose teardown failed is released to the next node while still attached here."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 
+from crewlet.agents import secrets
 from crewlet.agents.gateway import closed_sandbox, git, turn_gateway
 from crewlet.agents.workspaces import checkout, locks
 from crewlet.company import hosts
@@ -54,8 +55,9 @@ def a_model_runs_commands_unconfined(patch: Patches) -> None:
 )
 def only_named_keys_are_secrets(patch: Patches) -> None:
     """The key that a model reads by default reaches other seats' commands."""
-    patch.set(seat_handlers, "secrets_of", lambda company, variables: company.secrets())
-    patch.set(seat_handlers.redaction, "register", lambda secrets: None)
+    for module in (seat_handlers, secrets):
+        patch.set(module, "secrets_of", lambda company, variables: company.secrets())
+    patch.set(seat_handlers.redaction, "register", lambda values: None)
 
 
 @TIER.fault(
