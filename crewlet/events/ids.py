@@ -75,6 +75,11 @@ def derived_id(*parts: object) -> str:
     return f"{digits[:8]}-{digits[8:12]}-5{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:32]}"
 
 
+def is_derived(id: str) -> bool:
+    """Whether another attempt or node may give the same id to an event with another time."""
+    return id[13:15] == "-5"
+
+
 def work_key(event_ids: Iterable[str]) -> str:
     """Return 32 hex digits for a set of triggers, equal in every attempt, or '' for none."""
     ids = sorted(set(event_ids))

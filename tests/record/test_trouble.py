@@ -19,6 +19,7 @@ from crewlet.broker.server.space import MIB, Space
 from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings, parse_company
 from crewlet.events import encode, types
+from crewlet.events.ids import derived_id
 from crewlet.node import Node
 from crewlet.queue import Publisher
 from crewlet.storage.history.arguments import EventsArgs
@@ -304,5 +305,31 @@ def test_a_duplicate_is_recorded_only_if_it_may_be_the_own_unconfirmed_try():
             await queue.record(event(id="own", node=""))
         await queue.publish(topics.event("relayed"), event(id="relayed", node="n2"))
         assert recorded == ["own"]
+
+    run_virtual(main)
+
+
+@pytest.mark.certifies(182, 183)
+@pytest.mark.parametrize(("is_own", "age_s"), [(False, 5), (True, 5), (True, 0)])
+def test_a_repeat_under_a_derived_id_is_listed_as_the_broker_has_it(tmp_path, is_own, age_s):
+    """The stored event may be another node's, or an own one with another time."""
+
+    async def main():
+        async with node_on(tmp_path, MemoryBroker()) as node:
+            await asyncio.sleep(10)
+            publish, id, now = node.broker.publish, derived_id("skipped"), node.clock.now()
+            earlier = node.node_id if is_own else "other"
+            stored = event(id=id, node=earlier, at=now - timedelta(seconds=age_s))
+
+            async def unanswered(topic, body, **more):
+                node.broker.publish = publish
+                await publish(topic, encode(stored), **more)
+                raise Unavailable("no answer")
+
+            node.broker.publish = unanswered
+            await node.queue.record(event(id=id, node="", at=now))
+            await asyncio.sleep(10)
+            listed = [row.at for row in await walk(node.record.page) if row.id == id]
+            assert listed == ([stored.timestamp] if is_own else [])
 
     run_virtual(main)

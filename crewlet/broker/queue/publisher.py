@@ -17,9 +17,11 @@ from actors.ports import PUBLISH_S, BrokerError, Clock, NotLive, Receipt, TooLar
 from crewlet import topics
 from crewlet.broker.broadcasting import Broadcasting
 from crewlet.broker.port import CompanyBroker, Subscription
+from crewlet.broker.subjects import matches
 from crewlet.errors import CorruptEvent, CrewletError, PublishUnknown
 from crewlet.events import Event, decode, encode
 from crewlet.events.envelope import MAX_EVENT_BYTES
+from crewlet.events.ids import is_derived
 
 Listener: TypeAlias = Callable[[str, Event], None]
 Recorder: TypeAlias = Callable[[Event, bytes], None]
@@ -70,7 +72,7 @@ class Publisher:
         self._recorders.append(recorder)
 
     def on_unconfirmed(self, listener: Listener) -> None:
-        """Call the listener if a publish was cancelled or gave up, and may have been stored."""
+        """Call the listener if only the broker knows whether it has stored a publish."""
         self._unconfirmed.append(listener)
 
     async def publish(
@@ -100,10 +102,16 @@ class Publisher:
         # A duplicate may be this node's own earlier try, which was stored but not confirmed.
         first = not receipt.duplicate or (message_id or event.id) in self._in_doubt
         self._in_doubt.pop(message_id or event.id, None)
-        if first and not event.node:
+        if first and receipt.duplicate and not attached and self._refills(topic, event):
+            _call_all(self._unconfirmed, topic, stamped)
+        elif first and not event.node:
             self._tell_recorders(stamped, body, attached)
         self._tell(topic, stamped)
         return Published(stamped, receipt)
+
+    def _refills(self, topic: str, event: Event) -> bool:
+        """Whether the broker may hold another event under this id, and is asked for the own one."""
+        return bool(self._unconfirmed) and is_derived(event.id) and matches(topics.EVENTS, topic)
 
     async def is_only_mailbox(self, mailbox: Mailbox) -> bool:
         """Whether no other group reads the mailbox's topic, so that `broadcast` may replace a
