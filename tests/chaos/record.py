@@ -21,15 +21,19 @@ MOST_ASKED = 200
 
 
 class Published(Struct, frozen=True):
+    """`again`: the other times of its id in the stream. A message that is skipped again after the
+    broker's duplicate window gives a second event, and the history's key is time and id."""
+
     id: str
     type: str
     node: str
     at: datetime
+    again: set[datetime] = field(default_factory=set)
 
 
 class RecordVerdicts(Struct):
     """`named`: missing, and the history says that a killed node has a gap there. `missing`: any
-    other missing event. `twice`: listed more than once. `counted`: the total of a histogram."""
+    other missing event. `twice`: listed more often than stored. `counted`: a histogram's total."""
 
     published: int = 0
     listed: int = 0
@@ -55,13 +59,14 @@ def judge_record(
 ) -> RecordVerdicts:
     times = Counter(listed)
     absent = [event for event in published.values() if event.id not in times]
+    again = Counter({id: len(event.again) for id, event in published.items()})
     return RecordVerdicts(
         published=len(published),
         listed=len(listed),
         counted=counted,
         named=sum(event.id in named for event in absent),
         missing=[f"{e.type} {e.id} of {e.node} at {e.at}" for e in absent if e.id not in named],
-        twice=sorted(id for id, count in times.items() if count > 1),
+        twice=sorted(id for id, count in times.items() if count > 1 + again[id]),
     )
 
 
@@ -91,7 +96,9 @@ async def _published(fleet: Fleet, until: datetime) -> dict[str, Published]:
         body = json.loads(message.body)
         at = datetime.fromisoformat(body["timestamp"])
         if at < until and any(node.name == body["node"] for node in fleet.nodes):
-            found.setdefault(body["id"], Published(body["id"], body["type"], body["node"], at))
+            event = Published(body["id"], body["type"], body["node"], at)
+            if (first := found.setdefault(event.id, event)).at != at:
+                first.again.add(at)
 
     last = (await fleet.client.jetstream(timeout=10).stream_info("CREWLET_EVENTS")).state.last_seq
     tail = Tail(fleet.client, "CREWLET_EVENTS", topics.EVENTS, heard)
