@@ -26,6 +26,10 @@ from crewlet.turns.ledger_keys import LedgerKeys
 MOST_LISTED: Final = 10_000
 """The owner of a seat with more rows reads each one that it needs."""
 
+REREAD_S: Final = 3.0
+"""How long an owner repeats a failed read before it runs the turn: a server may restart."""
+PAUSE_S: Final = 0.25
+
 log = structlog.get_logger(__name__)
 
 
@@ -54,20 +58,28 @@ class Ledger:
     ) -> dict[str, Worked]:
         """The rows of the ids that a turn has handled. Empty if the store does not answer.
 
-        With its `fence`, the seat's owner reads only the rows that may exist.
+        With its `fence`, the seat's owner reads only the rows that may exist, for up to REREAD_S.
         """
         is_free = self._keys.is_free
         event_ids = [id for id in event_ids if not is_free(seat, ledger_key(seat, id), fence)]
         if not event_ids:
             return {}
-        try:
-            if len(event_ids) == 1:  # common case: one read needs no task
-                rows = [await self._row(seat, event_ids[0])]
-            else:
-                rows = await asyncio.gather(*(self._row(seat, id) for id in event_ids))
-        except StoreUnavailable as error:
-            log.warning("ledger_unreadable", seat=seat, error=str(error))
-            return {}
+        now = asyncio.get_running_loop().time
+        deadline = now() + (REREAD_S if fence else 0.0)
+        while True:
+            try:
+                return await self._rows(seat, event_ids)
+            except StoreUnavailable as error:
+                if now() >= deadline:
+                    log.warning("ledger_unreadable", seat=seat, error=str(error))
+                    return {}
+            await asyncio.sleep(PAUSE_S)
+
+    async def _rows(self, seat: str, event_ids: Sequence[str]) -> dict[str, Worked]:
+        if len(event_ids) == 1:  # common case: one read needs no task
+            rows = [await self._row(seat, event_ids[0])]
+        else:
+            rows = await asyncio.gather(*(self._row(seat, id) for id in event_ids))
         return {id: row for id, row in zip(event_ids, rows, strict=True) if row is not None}
 
     async def has(self, seat: str, event_id: str) -> bool:

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from actors.delivery import Fence
 from crewlet.broker.coordination.store import LEDGER
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.ledger import Ledger
@@ -119,5 +120,20 @@ def test_an_event_that_is_replayed_is_forgotten() -> None:
         await bench.ledger.forget("dev", "unknown")
         assert await bench.ledger.worked("dev", ["A"]) == {}
         assert await bench.ledger.worked("ops", ["A"])
+
+    on_a_bench(play)
+
+
+@pytest.mark.certifies(89, 91)
+@pytest.mark.parametrize(("outage_s", "found"), [(0.7, ["A"]), (2.9, ["A"]), (60.0, [])])
+def test_an_owner_waits_out_a_short_outage_before_a_turn_runs_again(outage_s, found) -> None:
+    async def play(bench: Bench) -> None:
+        loop = asyncio.get_running_loop()
+        await record(bench.ledger, "A")
+        bench.store_down(True)
+        began = loop.time()
+        loop.call_later(outage_s, bench.store_down, False)
+        assert list(await bench.ledger.worked("dev", ["A"], Fence("seat:dev", 1, 7))) == found
+        assert loop.time() - began < 3.5
 
     on_a_bench(play)
