@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.settings import ClusterSettings, LeafSettings, StreamSettings, checked
 from crewlet.errors import BrokerRefused, ConfigError
-from tests.broker.real import box, connected, send, serving, shared
+from tests.broker.real import box, connected, eventually, send, serving, shared
 from tests.broker.servers import plain_server, time_out_late_probes
 
 
@@ -194,6 +195,10 @@ def test_a_seats_mailbox_gets_a_durable_when_it_is_read_without_a_lease(tmp_path
 
 @pytest.mark.certifies(42)
 def test_the_ack_window_is_a_setting_that_reaches_existing_mailboxes(tmp_path: Path) -> None:
+    async def has_one_waiting(client: JetStreamBroker, mailbox: Mailbox) -> bool:
+        """The server confirms a publish before it tells the consumers."""
+        return (await client._mailboxes.info(mailbox))["num_pending"] == 1
+
     async def play() -> None:
         for window_s, expected_s in ((60, 60), (120, 120), (None, 120), (1800, 1800)):
             settings = StreamSettings(ack_window_s=window_s)
@@ -204,7 +209,7 @@ def test_the_ack_window_is_a_setting_that_reaches_existing_mailboxes(tmp_path: P
                         await send(client, mailbox, "waits")
                     info = await client._mailboxes.info(mailbox)
                     assert info["config"]["ack_wait"] == seconds * SECOND
-                    assert info["num_pending"] == 1
+                    await eventually(partial(has_one_waiting, client, mailbox))
             finally:
                 await client.stop()
 
