@@ -66,8 +66,8 @@ def after_finding(earlier: str, verdict: Verdict, seq: int, floor: Floor) -> Ver
     """Revise the verdict on a copy at `seq`. `earlier` is its finding `wrong_stream`, if any.
 
     The finding stands until the copy's last record proves it false, because a deposed leader also
-    reports a short log. Once the floor has passed that record, which takes an eviction, no proof
-    can come and the copy is replaced."""
+    reports a short log. Once the floor has passed that record, after an eviction or a purge by
+    other means, no proof can come and the copy is replaced."""
     decided = verdict.action == "wrong_stream" or verdict.finding == "re_anchored"
     if not earlier or not seq or decided or verdict.proven:
         return verdict
