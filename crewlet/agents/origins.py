@@ -12,6 +12,7 @@ from crewlet.agents.insiders import RUN_EVENTS
 from crewlet.agents.log_store import digest_of, encoded
 from crewlet.broker.coordination.store import CONVERSATIONS, Store
 from crewlet.events import types
+from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.turn import Turn
 
 
@@ -29,11 +30,11 @@ async def save_origin(store: Store, handle: str, cause: str, origin: Origin) -> 
 
 async def origin_of(store: Store, turn: Turn) -> Origin:
     """Return the origin of a turn; by default its own conversation. Raises StoreUnavailable."""
-    conversation, cause = turn.conversation.conversation_identity, ""
+    conversation = conversation_in(turn)
+    cause = ""
     for event in turn.events:
         if event.type == types.A2A_MESSAGE:
             cause = str(event.metadata.get("channel_id", ""))
-            conversation = conversation or str(event.metadata.get("asked_in", ""))
         elif event.type in RUN_EVENTS:
             cause = turn.turn_id  # a resumed turn has the id of the suspended one
     entry = await store.get(CONVERSATIONS, _key(turn.seat.handle, cause)) if cause else None

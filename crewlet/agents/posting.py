@@ -5,7 +5,7 @@ from __future__ import annotations
 from crewlet.company import Company
 from crewlet.events import types
 from crewlet.sources.native import TRACKER
-from crewlet.turns.context import runs_model
+from crewlet.turns.context import conversation_in, runs_model
 from crewlet.turns.contract.turn import Turn
 
 
@@ -23,8 +23,6 @@ def posts_answer(company: Company, turn: Turn) -> bool:
 
 def _for_an_item(turn: Turn) -> bool:
     """The end of a run and a colleague's answer continue the turn that caused them."""
-    replies = (event for event in turn.events if event.type == types.A2A_MESSAGE)
-    asked_in = next((str(event.metadata.get("asked_in", "")) for event in replies), "")
-    return (turn.conversation.conversation_identity or asked_in).startswith(f"{TRACKER}:") and any(
+    return conversation_in(turn).startswith(f"{TRACKER}:") and any(
         event.addressed or event.type != types.EXTERNAL_NOTIFICATION for event in turn.events
     )

@@ -204,7 +204,11 @@ ACTS: Final = (
         more="An agent reads the note before its next round, on whichever node it runs. The "
         "event agent_turn_steered says whether the note was delivered or expired. To start a "
         "turn, use `crewlet send`.",
-        params=(handle(), click.Argument(["text"])),
+        params=(
+            handle(),
+            click.Argument(["text"]),
+            click.Option(["--turn", "turn_id"], metavar="ID", help="The turn, if several run."),
+        ),
         columns=DONE,
         examples="seat tell dev 'Leave the migration as it is'",
     ),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import AsyncExitStack
 from typing import Protocol, TypeAlias
 
 from msgspec import Struct
@@ -38,7 +39,8 @@ class PendingTurn:
     """The messages of a partition that still need a turn, and those that are already done.
 
     `trigger` is set once the remaining messages have been merged. `adopted_turn` is the id of
-    their earlier turn, if its program still has a run.
+    their earlier turn, if its program still has a run. Closing `slot` frees the turn's slot of the
+    node.
     """
 
     def __init__(self, partition: Partition, at: SeatHandler) -> None:
@@ -50,6 +52,7 @@ class PendingTurn:
         self.messages = partition.letters
         self.trigger: Trigger | None = None
         self.adopted_turn = ""
+        self.slot = AsyncExitStack()
         self._done: list[str] = []
         self._postponed: list[str] = []
 

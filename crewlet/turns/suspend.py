@@ -17,7 +17,7 @@ from actors.fleet.lease import Fenced
 from actors.retry import retry_until_answered
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
-from crewlet.turns.context import fence_of
+from crewlet.turns.context import conversation_in, fence_of
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import triggers_of
@@ -42,7 +42,7 @@ def run_origin(turn: Turn, node_id: str, agent_id: str, triggers: tuple[str, ...
         epoch=0 if fence is None else fence.epoch,
         agent_id=agent_id,
         partition_key=turn.conversation.partition_key,
-        conversation_identity=turn.conversation.conversation_identity,
+        conversation_identity=conversation_in(turn),
         triggers=triggers,
         traceparent=turn.traceparent,
         depth=turn.delegation_depth,

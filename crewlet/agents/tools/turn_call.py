@@ -22,7 +22,7 @@ from crewlet.agents.tools.forms import Form, Reply
 from crewlet.agents.tools.offer import Offered
 from crewlet.agents.turn_workspace import sandboxed
 from crewlet.redaction import redacted
-from crewlet.turns.context import fence_of, node_context
+from crewlet.turns.context import conversation_in, fence_of, node_context
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
@@ -59,9 +59,7 @@ class _Dialogue(Struct):
 
 
 def scope_of(turn: Turn) -> Scope:
-    """A colleague's answer belongs to the conversation in which the question was asked."""
-    asked_in = turn.events[0].metadata.get("asked_in") if turn.events else ""
-    conversation = turn.conversation.conversation_identity or str(asked_in or turn.turn_id)
+    conversation = conversation_in(turn) or turn.turn_id
     confined = partial(sandboxed, writable=(), turn=turn, pushes=False)
     return Scope(turn.turn_id, conversation, turn.workspace, confined)
 

@@ -32,7 +32,7 @@ from crewlet.company.secret import Secret, as_written
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.events import types
-from crewlet.turns.context import adopted_by
+from crewlet.turns.context import adopted_by, conversation_in
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
 
@@ -328,15 +328,10 @@ class Workspaces:
 
 
 def conversation_of(turn: Turn) -> str:
-    """A turn outside any conversation has its own, which its retries and its resumption share.
-
-    A colleague's answer belongs to the conversation in which the question was asked.
-    """
-    if identity := turn.conversation.conversation_identity:
+    """A turn outside any conversation has its own, which its retries and its resumption share."""
+    if identity := conversation_in(turn):
         return identity
     first = turn.events[0]
-    if first.type == types.A2A_MESSAGE and (asked_in := first.metadata.get("asked_in")):
-        return str(asked_in)
     resumes = first.type in (types.RUN_COMPLETED, types.RUN_FAILED)
     triggers = first.metadata.get("triggers") if resumes else None
     return log_of_event(triggers[0] if triggers else first.id)

@@ -43,7 +43,6 @@ _REUSED: Final[tuple[Run, ...]] = (
     deliveries.a_retry_that_waits_is_in_flight,
     deliveries.retries_come_back_in_the_order_they_are_due,
     deliveries.a_hand_back_is_confirmed_at_the_head,
-    deliveries.hand_backs_return_first_in_by_arrival,
     deliveries.a_deferral_is_ahead_of_waiting_mail_and_a_failure_behind,
     deliveries.the_count_rises_by_one_and_outlives_the_client,
     deliveries.mail_and_counts_outlive_the_broker,

@@ -33,6 +33,16 @@ ROUNDS: Final = 20
 """Repetitions of a race, each with the two sides one loop iteration further apart."""
 
 
+@CASES.case(39)
+async def requeued_messages_return_first_by_position(harness: Harness) -> None:
+    box = await seat(harness)
+    await box.send(*"abcd", "later")
+    a, b, c, d = await box.take(4)
+    await box.client.settle([(c, Requeue()), (b, Done()), (d, Requeue())])
+    await box.client.settle([(a, Requeue())])
+    assert bodies(await box.take(4)) == ["a", "c", "d", "later"]
+
+
 @CASES.case(39, 40, 285)
 async def requeue_order_and_counts_survive_a_hand_off(harness: Harness) -> None:
     old = await seat(harness)
@@ -43,7 +53,7 @@ async def requeue_order_and_counts_survive_a_hand_off(harness: Harness) -> None:
     await old.client.settle([(b, Requeue()), (c, Requeue()), (a, Requeue())])
     await old.client.release(old.attachment)
     taken = await (await seat(harness, mailbox=old.mailbox)).take(4)
-    assert (bodies(taken), counts(taken)) == (["b", "c", "a", "new"], [2, 3, 2, 1])
+    assert (bodies(taken), counts(taken)) == (["a", "b", "c", "new"], [2, 2, 3, 1])
 
 
 @CASES.case(37, 285)
