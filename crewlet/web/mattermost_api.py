@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from crewlet import network
 from crewlet.company.secret import Secret
 from crewlet.sources import fields
 from crewlet.sources.body import loads
@@ -91,15 +92,17 @@ class MattermostApi:
     async def _request(self, path: str, content: Sequence[str] | None) -> Any:
         import httpx  # slow to import, and most companies have no Mattermost
 
-        if self._client is None:
-            headers = {"Authorization": f"Bearer {self._token.reveal()}"}
-            self._client = httpx.AsyncClient(headers=headers, timeout=TIMEOUT_S)
         method = "GET" if content is None else "POST"
         call = f"{method} /api/v4{path.partition('?')[0]}"
         try:
+            self._client = self._client or httpx.AsyncClient(
+                headers={"Authorization": f"Bearer {self._token.reveal()}"},
+                timeout=TIMEOUT_S,
+                transport=network.route(self._url).transport(httpx),
+            )
             response = await self._client.request(method, self._url + path, json=content)
-        except httpx.HTTPError as error:  # its text may repeat the Authorization header
-            raise ApiError(f"{call}: {type(error).__name__}") from None
+        except (httpx.HTTPError, network.NetworkSetupError) as error:
+            raise ApiError(f"{call}: {network.describe(error)}") from None
         status = response.status_code
         if status != 200:
             raise ApiError(

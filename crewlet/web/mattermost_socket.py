@@ -25,6 +25,7 @@ from websockets.exceptions import (
 )
 
 from actors.machines.retry_policy import Backoff
+from crewlet import network
 from crewlet.company import MattermostIntegration
 from crewlet.company.secret import Secret
 from crewlet.sources import fields
@@ -90,6 +91,8 @@ class MattermostSocket:
                 reason = "the server closed the connection"
             except (WebSocketException, OSError, TimeoutError) as error:
                 reason = f"{type(error).__name__}: {error}"[:200]
+                if network.setup_error(error):
+                    reason = network.describe(error)
                 if isinstance(error, InvalidHandshake | InvalidURI):
                     self._reset_resume()
             except Exception as error:  # the listener must outlive any single frame
@@ -103,13 +106,15 @@ class MattermostSocket:
             await asyncio.sleep(wait_s)
 
     async def _listen(self) -> None:
+        url = address(self._url, self._connection_id, self._next)
         async with connect(
-            address(self._url, self._connection_id, self._next),
+            url,
             additional_headers={"Authorization": f"Bearer {self._token.reveal()}"},
             max_size=FRAME_BYTES,
             max_queue=16,
             close_timeout=CLOSE_S,
             logger=_SILENT,
+            **network.websocket_options(url),
         ) as connection:
             await self._read_frames(connection)
 

@@ -12,6 +12,7 @@ from crewlet.agents.secrets import PROGRAM_KEYS, use_env_file
 from crewlet.company import env_file, load_company, parse_company
 from crewlet.company.problems import Report
 from crewlet.errors import ConfigError
+from crewlet.network import TRUST_VARIABLES
 
 
 @pytest.fixture(autouse=True)
@@ -107,7 +108,10 @@ def test_a_child_gets_only_what_the_file_names_for_it(tmp_path):
     assert os.environ["ANTHROPIC_API_KEY"] == "sk-of-the-file" and "DATABASE" not in os.environ
     assert not {"ANTHROPIC_API_KEY", "GH_HOST"} & set(child_environment("all"))
     assert "sk-of-the-file" in hidden
-    assert set(child_environment("basic", named=["GH_HOST"])) == {"PATH", "GH_HOST"}
+    assert set(child_environment("basic", named=["GH_HOST"])) - set(TRUST_VARIABLES) == {
+        "PATH",
+        "GH_HOST",
+    }
     (tmp_path / ".env").write_text("ANTHROPIC_API_KEY=sk-the-new-one\n")
     use_env_file(parse_company(text), tmp_path)
     assert os.environ["ANTHROPIC_API_KEY"] == "sk-the-new-one" and "GH_HOST" not in os.environ

@@ -13,9 +13,9 @@ from urllib.parse import unquote, urlsplit
 import h11
 
 from actors.tasks import cancel_and_wait
+from crewlet import network
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Exchange, Refusal
 from crewlet.agents.gateway.refusals import Refusals
-from crewlet.agents.proxy import proxy_for
 from crewlet.company.hosts import Hosts, is_host, split_port
 
 CONNECT_S: Final = 20.0
@@ -66,7 +66,7 @@ class Tunnels:
     ) -> tuple[_Streams, bytes | None]:
         """Return the connection and, if it leads to the node's own proxy, the lines for that."""
         authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        proxy = proxy_for(f"{'https' if is_tunnel else 'http'}://{authority}", os.environ)
+        proxy = network.proxy_for(f"{'https' if is_tunnel else 'http'}://{authority}", os.environ)
         try:
             addresses = await _resolve(host, port)
         except socket.gaierror:
@@ -91,7 +91,8 @@ async def _resolve(host: str, port: int) -> list[str]:
 
 
 async def _open(host: str, port: int, *, tls: bool = False) -> _Streams:
-    return await asyncio.open_connection(host, port, limit=CHUNK_BYTES, ssl=tls or None)
+    context = network.tls_context() if tls else None
+    return await asyncio.open_connection(host, port, limit=CHUNK_BYTES, ssl=context)
 
 
 async def _by_proxy(url: str, tunnel_to: str) -> tuple[_Streams, bytes]:

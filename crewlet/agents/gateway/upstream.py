@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import functools
-import os
-import ssl
 from collections.abc import AsyncIterable, AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import Final
 
 import httpx
 
+from crewlet import network
 from crewlet.agents.gateway.exchange import Exchange, Refusal
-from crewlet.agents.proxy import proxy_for
 
 CONNECT_S: Final = 20.0
 
+_NOT_SENT: Final = (
+    httpx.ConnectError,
+    httpx.ConnectTimeout,
+    httpx.ProxyError,
+    network.NetworkSetupError,
+)
 _OF_ONE_HOP: Final = frozenset(
     b"connection keep-alive transfer-encoding te trailer upgrade expect host".split()
 )
@@ -52,23 +55,19 @@ class Upstream:
                 yield response
             finally:
                 await response.aclose()
-        except (httpx.ConnectError, httpx.ConnectTimeout, httpx.ProxyError) as error:
+        except _NOT_SENT as error:
+            if network.setup_error(error):
+                # Not 502, which a program would retry for minutes.
+                raise NotSent(400, network.describe(error)) from None
             raise NotSent(502, f"connection failed: {error or type(error).__name__}") from None
         except (httpx.HTTPError, httpx.InvalidURL) as error:
             raise Refusal(502, f"connection error: {error or type(error).__name__}") from None
 
     async def _pool(self, url: str) -> httpx.AsyncHTTPTransport:
-        _, proxy = proxy_for(url, os.environ) or ("", None)
-        if proxy not in self._pools:
-            bundles = (os.environ.get(name) for name in ("SSL_CERT_FILE", "GIT_SSL_CAINFO"))
-            of_node_js = os.environ.get("NODE_EXTRA_CA_CERTS")
-            try:
-                tls = await asyncio.to_thread(_tls_context, of_node_js, *bundles)
-                self._pools.setdefault(proxy, httpx.AsyncHTTPTransport(proxy=proxy, verify=tls))
-            except (OSError, ValueError, ImportError, httpx.InvalidURL) as error:
-                problem = f"check the node's CA bundle and proxy ({type(error).__name__})"
-                raise NotSent(502, f"connection failed: {problem}") from None
-        return self._pools[proxy]
+        route = await asyncio.to_thread(network.route, url)
+        if route.proxy not in self._pools:
+            self._pools[route.proxy] = route.transport(httpx)
+        return self._pools[route.proxy]
 
 
 class NotSent(Refusal):
@@ -84,17 +83,3 @@ def passed_on(headers: list[tuple[bytes, bytes]], *also_not: bytes) -> dict[byte
 def body_of(exchange: Exchange) -> AsyncIterable[bytes] | None:
     has_body = exchange.header(b"content-length") or exchange.header(b"transfer-encoding")
     return exchange.body() if has_body else None
-
-
-@functools.cache
-def _tls_context(of_node_js: str | None, *bundles: str | None) -> ssl.SSLContext:
-    """Trust what git and the programs would: the system's certificates too."""
-    context = httpx.create_ssl_context()
-    if not bundles[0]:
-        context.load_default_certs()
-    for bundle in filter(None, bundles):
-        context.load_verify_locations(bundle)
-    if of_node_js:
-        with suppress(OSError):  # Node.js only warns of a file that it cannot read
-            context.load_verify_locations(of_node_js)
-    return context

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import ssl
 from collections.abc import AsyncIterator
 from typing import Final
 
 import httpx
 
+from crewlet import network
 from crewlet.agents.models.reply import Failed, ModelError
-from crewlet.agents.proxy import proxy_for
 
 CONNECT_S: Final = 20.0
 """A host that drops packets is found after this time, however long a model may think."""
@@ -28,7 +26,6 @@ class Connections(httpx.AsyncBaseTransport):
 
     def __init__(self, transport: httpx.AsyncBaseTransport | None = None) -> None:
         self._given = transport
-        self._tls: ssl.SSLContext | None = None
         self._pools: dict[asyncio.AbstractEventLoop, httpx.AsyncBaseTransport] = {}
 
     def client(self, headers: dict[str, str] | None = None) -> httpx.AsyncClient:
@@ -59,8 +56,7 @@ class Connections(httpx.AsyncBaseTransport):
         loop = asyncio.get_running_loop()
         if loop not in self._pools:
             self._pools = {one: pool for one, pool in self._pools.items() if not one.is_closed()}
-            self._tls = self._tls or _tls_context()
-            self._pools[loop] = _new_pool(url, self._tls)
+            self._pools[loop] = _new_pool(url)
         return self._pools[loop]
 
 
@@ -83,22 +79,10 @@ def too_large(limit: int) -> ModelError:
     return ModelError("rejected", f"the endpoint's answer is longer than {limit} bytes")
 
 
-def _tls_context() -> ssl.SSLContext:
-    try:
-        return httpx.create_ssl_context()
-    except OSError as error:
-        name = "SSL_CERT_FILE" if os.environ.get("SSL_CERT_FILE") else "SSL_CERT_DIR"
-        path, why = os.environ.get(name, "the default bundle"), type(error).__name__
-        reason = f"the CA certificates in {path} cannot be read: {why}"
-        raise Failed(ModelError("setup", reason, f"correct {name} and restart the node")) from None
-
-
-def _new_pool(url: str, tls: ssl.SSLContext) -> httpx.AsyncBaseTransport:
-    name, proxy = proxy_for(url, os.environ) or ("", None)
+def _new_pool(url: str) -> httpx.AsyncBaseTransport:
     limits = httpx.Limits(max_keepalive_connections=20, keepalive_expiry=KEEP_ALIVE_S)
     try:
-        return httpx.AsyncHTTPTransport(proxy=proxy, verify=tls, limits=limits)
-    except (httpx.InvalidURL, ValueError, ImportError) as error:
-        why = "needs the package socksio" if isinstance(error, ImportError) else "is invalid"
-        fix = f"correct {name} or add the endpoint to NO_PROXY, and restart the node"
-        raise Failed(ModelError("setup", f"the proxy in {name} {why}", fix)) from None
+        pool: httpx.AsyncBaseTransport = network.route(url).transport(httpx, limits=limits)
+    except network.NetworkSetupError as wrong:
+        raise Failed(ModelError("setup", str(wrong), wrong.fix)) from None
+    return pool

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from crewlet import network
 from crewlet.agents.models.errors import FIX_KEY, FIX_SETTING, cut, error_inside, trouble
 from crewlet.agents.models.reply import Failed, ModelError
 
@@ -33,6 +34,8 @@ def classified(
     for cause in causes:
         if isinstance(cause, Failed):
             return cause.error
+        if wrong := network.setup_error(cause):
+            return ModelError("setup", str(wrong), wrong.fix)
         if (found := _by_response(cause, settings)) is not None:
             return found
         if fix := _SETUP_FIXES.get(type(cause).__name__):

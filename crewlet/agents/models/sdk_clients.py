@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import httpx
 
+from crewlet import network
 from crewlet.agents.models import anthropic_wire, gemini_wire
 from crewlet.agents.models.base_client import BaseClient, Wire, without_key
 from crewlet.agents.models.errors import cut
@@ -51,7 +52,9 @@ class SdkClient(BaseClient):
     async def load(self) -> ModelError | None:
         async with self._loading:
             try:
-                self._sdk = self._sdk or await asyncio.to_thread(self._create)
+                if not self._sdk:
+                    network.trust_in_libraries()  # a cloud's login has a client of its own
+                    self._sdk = await asyncio.to_thread(self._create)
             except ImportError as error:
                 return not_installed(self._provider, error.name or "")
             except Exception as error:

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from crewlet import network
 from crewlet.agents.models.errors import FIX_CREDIT, error_inside, trouble
 from crewlet.agents.models.reply import ModelError
 from crewlet.agents.programs import runner
@@ -39,6 +40,11 @@ _OUTAGE: Final = re.compile(
     r"|usage limit",
     re.I,
 )
+_NETWORK_SETUP: Final = re.compile(
+    r"certificate is not trusted|the CA certificates in|the proxy in \w+_proxy"  # of the gateway
+    r"|self.signed certificate|local issuer certificate|invalid peer certificate",
+    re.I,
+)
 _NO_CREDIT: Final = re.compile(r"quota exceeded\. check your plan", re.I)
 
 
@@ -54,6 +60,9 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
         return Misconfigured(reason, fix if preset.api else "set `api` beside `acp`, and `key`")
     if _NO_CREDIT.search(report.error):
         return Misconfigured(reason, FIX_CREDIT)
+    if _NETWORK_SETUP.search(report.error):
+        reason, _, fix = reason.partition("; ")
+        return Misconfigured(reason, fix or network.FIX_TRUST)
     error = _classified(report)
     if error.kind == "setup":
         return Misconfigured(reason, error.fix)

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import math
-import os
-import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime
-from functools import cache
 from typing import Any, Final
 
 import httpx2
@@ -17,8 +14,8 @@ from mcp.client.sse import sse_client
 from mcp.client.streamable_http import streamable_http_client
 from mcp.shared.exceptions import ConnectionClosedError, MCPError
 
+from crewlet import network
 from crewlet.agents.models.errors import retry_after_s
-from crewlet.agents.proxy import proxy_for
 from crewlet.agents.tools.limits import (
     ANSWER_LOST,
     MAX_MESSAGE_BYTES,
@@ -64,6 +61,8 @@ class HttpTransport:
 
     def failure(self, reason: str, error: BaseException) -> StartFailed:
         """A server that is busy, down or out of reach is an outage; a bad certificate is not."""
+        if wrong := network.setup_error(error):
+            return StartFailed(f"could not be reached: {wrong}", fix=wrong.fix)
         outage = isinstance(error, TimeoutError | ConnectionClosedError | httpx2.TransportError)
         facts = error.data if isinstance(error, MCPError) else None
         if isinstance(error, httpx2.HTTPStatusError):  # of the SSE transport
@@ -82,7 +81,7 @@ class HttpTransport:
     @asynccontextmanager
     async def open(self) -> AsyncIterator[tuple[Any, Any]]:
         """Yield the streams for `mcp.Client`."""
-        await asyncio.to_thread(_tls)
+        await asyncio.to_thread(network.tls_context)
         client = httpx2.AsyncClient(
             transport=_Network(self),
             auth=self._auth,
@@ -186,10 +185,10 @@ class _Network(httpx2.AsyncBaseTransport):
         self._routes: dict[str | None, httpx2.AsyncHTTPTransport] = {}
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        _, proxy = proxy_for(str(request.url), os.environ) or (None, None)
-        if proxy not in self._routes:
-            self._routes[proxy] = httpx2.AsyncHTTPTransport(verify=_tls(), proxy=proxy)
-        send = self._routes[proxy].handle_async_request
+        route = network.route(str(request.url))
+        if route.proxy not in self._routes:
+            self._routes[route.proxy] = route.transport(httpx2)
+        send = self._routes[route.proxy].handle_async_request
         if self._checks is None:
             return await send(request)
         refusal = await self._checks.before(request)
@@ -216,11 +215,6 @@ class _Watched(httpx2.AsyncByteStream):
 
     async def aclose(self) -> None:
         await self._stream.aclose()
-
-
-@cache
-def _tls() -> ssl.SSLContext:
-    return httpx2.create_ssl_context()
 
 
 def _error(status: int, code: int, message: str, cause: str = "") -> httpx2.Response:

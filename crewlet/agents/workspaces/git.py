@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from crewlet import network
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import run_process
 from crewlet.errors import SeatBlocked
@@ -77,6 +78,12 @@ async def git(
     )
     if ended.code is None:
         raise GitFailed(f"git {args[0]} did not end within {TIMEOUT_S:.0f} s")
+    if ended.code != 0 and "certificate" in ended.stderr:
+        # Only now, because the variable would override `http.sslCAInfo` in git's configuration.
+        trust = network.trust_for_programs({**inherited, **(env or {})})
+        if "GIT_SSL_CAINFO" in trust:
+            env = {**(env or {}), **trust}
+            return await git(git_dir, *args, tree=tree, env=env, stdin=stdin, settings=settings)
     if ended.code != 0:
         said = " ".join(redacted(ended.stderr).split())
         raise GitFailed(f"git {args[0]}: {said[:300] or f'exit {ended.code}'}")

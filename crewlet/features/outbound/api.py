@@ -6,22 +6,19 @@ Errors of httpx are reported without their text, which may quote the request and
 from __future__ import annotations
 
 import asyncio
-import os
 import re
-import ssl
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
 from email.utils import parsedate_to_datetime
-from functools import cache
 from typing import Any, Final
 
 import httpx
 import msgspec
 
 from actors.ports import Clock
+from crewlet import network
 from crewlet.agents.models.errors import retry_after_s
-from crewlet.agents.proxy import proxy_for
 from crewlet.features.outbound.failure import Kind, PostFailed
 from crewlet.sources import fields
 
@@ -37,6 +34,8 @@ _THROTTLED: Final = re.compile(r"(?i)rate.limit|too quickly|too many requests|ab
 _CLOSED: Final = re.compile(r"\b(?:b?locked|archived|deleted|disabled)\b", re.IGNORECASE)
 _NOT_SENT: Final = (httpx.ConnectError, httpx.ConnectTimeout, httpx.ProxyError)
 
+tls_context = network.tls_context  # a released name
+
 
 def is_throttled(detail: str) -> bool:
     return _THROTTLED.search(detail) is not None
@@ -47,27 +46,17 @@ def kind_of(detail: str) -> Kind:
     return "permanent" if _CLOSED.search(detail) else "refused"
 
 
-@cache
-def tls_context() -> ssl.SSLContext:
-    return httpx.create_ssl_context()
-
-
 def open_client(url: str, transport: Any = None) -> httpx.AsyncClient:
     """`transport` replaces the network in tests. Raises PostFailed."""
-    proxy = None if transport else proxy_for(url, os.environ)
     try:
         return httpx.AsyncClient(
             timeout=httpx.Timeout(None, connect=CONNECT_S),
-            transport=transport,
+            transport=transport or network.route(url).transport(httpx),
             follow_redirects=False,
-            verify=True if transport else tls_context(),
-            proxy=proxy[1] if proxy else None,
             trust_env=False,
         )
-    except (OSError, httpx.InvalidURL, ValueError, ImportError) as error:
-        reason = f"the proxy or the CA certificates are unusable: {type(error).__name__}"
-        fix = "correct HTTPS_PROXY or SSL_CERT_FILE, and restart the node"
-        raise PostFailed("setup", reason, fix=fix) from None
+    except network.NetworkSetupError as wrong:
+        raise PostFailed("setup", str(wrong), fix=wrong.fix) from wrong
 
 
 class VendorApi:
@@ -118,6 +107,8 @@ class VendorApi:
                     if len(data) > MAX_BYTES:
                         break
         except (httpx.HTTPError, TimeoutError) as error:
+            if wrong := network.setup_error(error):
+                raise PostFailed("setup", f"{self.vendor}: {wrong}", fix=wrong.fix) from None
             reason = f"{self.vendor} did not answer: {type(error).__name__}"
             unknown = writes and not isinstance(error, _NOT_SENT)
             raise PostFailed("outage", reason, unknown=unknown) from None

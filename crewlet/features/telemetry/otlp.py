@@ -14,6 +14,7 @@ from opentelemetry.sdk.resources import OTELResourceDetector, Resource
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
+from crewlet import network
 from crewlet.version import __version__
 
 
@@ -25,6 +26,7 @@ def resource_of(node_id: str, company: str) -> Resource:
 
 
 def tracer_provider(resource: Resource) -> TracerProvider:
+    network.trust_in_libraries()
     # No exit hook: it would wait for an unreachable collector. The node bounds the flush itself.
     provider = TracerProvider(resource=resource, shutdown_on_exit=False)
     provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
@@ -32,5 +34,6 @@ def tracer_provider(resource: Resource) -> TracerProvider:
 
 
 def meter_provider(resource: Resource) -> MeterProvider:
+    network.trust_in_libraries()
     reader = PeriodicExportingMetricReader(OTLPMetricExporter())
     return MeterProvider([reader], resource, shutdown_on_exit=False)

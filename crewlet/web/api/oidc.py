@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
+import httpx2
 import msgspec
 import structlog
 from authlib.integrations.base_client import OAuthError
@@ -21,6 +22,7 @@ from msgspec import Struct
 
 from actors.admin import Refused
 from actors.ports import Clock
+from crewlet import network
 from crewlet.company.sign_in import OidcSettings, is_protected
 from crewlet.redaction import redacted
 
@@ -46,6 +48,16 @@ class Metadata(Struct, frozen=True):
     jwks_uri: str
     userinfo_endpoint: str = ""
     token_endpoint_auth_methods_supported: tuple[str, ...] = ("client_secret_basic",)
+
+
+class _Routed(httpx2.AsyncBaseTransport):
+    """A provider's endpoints may be on several hosts, so each request has its own route."""
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        async with network.route(str(request.url)).transport(httpx2) as transport:
+            response: httpx2.Response = await transport.handle_async_request(request)
+            await response.aread()
+            return response
 
 
 class Provider:
@@ -129,6 +141,7 @@ class Provider:
             redirect_uri=self._callback,
             code_challenge_method="S256",
             timeout=ANSWER_S,
+            transport=_Routed(),
         )
 
     async def _metadata(self) -> Metadata:
@@ -155,6 +168,7 @@ async def _get(client: Any, url: str, *, with_token: bool = False) -> Any:
 
 
 def _logged(error: Exception) -> str:
-    text = redacted(str(error) or type(error).__name__)[:300]
+    text = network.describe(error) if network.setup_error(error) else str(error)
+    text = redacted(text or type(error).__name__)[:300]
     log.warning("sign_in_failed", error=text)
     return text
