@@ -129,6 +129,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "sandbox_run_failed": "wait failed",
         "sandbox_access_refused": "access refused",
         "task_assigned": "message",
+        "work_checked": "work checked",
         "scheduled_task_fired": "schedule ran",
         "agent_turn_started": "turn started",
         "agent_turn_completed": "turn ended",
