@@ -9,10 +9,12 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.released.checkout import RELEASE_WITH_AGENTS, checkout, environment
+from tests.released.checkout import LAST_RELEASE, RELEASE_WITH_AGENTS, checkout, environment
 from tests.released.runner import HERE, run_program
 
 RECORDING = ("command_line", "config_files", "handlers")
+LATER = (("0.2", RELEASE_WITH_AGENTS, "agents"), ("0.3", LAST_RELEASE, "team"))
+"""The version, commit and program of each release after the first."""
 
 # Reads internals of the release, so it is not one of the programs.
 TABLES = """
@@ -24,7 +26,7 @@ from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.node_file import NODE_SECTIONS
 
 def commands(group, prefix=""):
-    for name in group.list_commands(None):
+    for name in group.list_commands(click.Context(group)):
         command = group.get_command(None, name)
         if isinstance(command, click.Group):
             yield from commands(command, f"{prefix}{name} ")
@@ -54,10 +56,11 @@ def main() -> None:
         for name in RECORDING:
             print(f"recording {name}")
             run_program(name, env, "--record")
-        env = environment(checkout(Path(folder, "second"), RELEASE_WITH_AGENTS))
-        subprocess.run([sys.executable, "-c", TABLES, folder], env=env, check=True)
-        shutil.copy(Path(folder, "commands.json"), HERE / "recorded/commands-0.2.json")
-        run_program("agents", env, "--record")
+        for version, commit, program in LATER:
+            env = environment(checkout(Path(folder, version), commit))
+            subprocess.run([sys.executable, "-c", TABLES, folder], env=env, check=True)
+            shutil.copy(Path(folder, "commands.json"), HERE / f"recorded/commands-{version}.json")
+            run_program(program, env, "--record")
 
 
 if __name__ == "__main__":

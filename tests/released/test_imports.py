@@ -36,8 +36,11 @@ def names_of(version: str) -> dict[str, dict[str, str]]:
     }
 
 
-FIRST, SECOND = names_of("0.1"), names_of("0.2")
-RELEASED = {module: FIRST.get(module, {}) | SECOND.get(module, {}) for module in FIRST | SECOND}
+RELEASES = [names_of(version) for version in ("0.1", "0.2", "0.3")]
+RELEASED: dict[str, dict[str, str]] = {}
+for release in RELEASES:
+    for module, names in release.items():
+        RELEASED.setdefault(module, {}).update(names)
 
 PUBLIC_MODULES = """
     actors.admin actors.delivery actors.machines.handoff actors.machines.lease
@@ -47,7 +50,7 @@ PUBLIC_MODULES = """
     crewlet.handlers crewlet.inbound.lookup crewlet.logs crewlet.node.garbage crewlet.queue
     crewlet.sources crewlet.testing crewlet.testing.conformance crewlet.testing.simulation
     crewlet.testing.steps crewlet.testing.strategies crewlet.topics crewlet.turn crewlet.web
-    crewlet.broker.logs actors.machines.lease_renewal
+    crewlet.broker.logs actors.machines.lease_renewal crewlet.adapters
 """
 # The public interface. Nothing here may ever be removed; every other name is internal.
 PUBLIC = {module: sorted(RELEASED[module]) for module in PUBLIC_MODULES.split()} | {
@@ -66,7 +69,8 @@ def table_of(module: str) -> AliasFinder:
 def kept() -> Iterator[tuple[str, dict[str, str]]]:
     """Yield the released modules and their entries, without what is marked as removed."""
     for module, names in RELEASED.items():
-        if module not in REMOVED and not module.endswith("__main__"):
+        needs_a_framework = module.startswith("crewlet.adapters.for_")  # tests/real imports these
+        if module not in REMOVED and not module.endswith("__main__") and not needs_a_framework:
             yield module, {n: entry for n, entry in names.items() if f"{module}:{n}" not in REMOVED}
 
 
@@ -93,8 +97,8 @@ def problem_of(module: str, name: str, entry: str) -> str:
 
 
 def test_the_list_is_complete():
-    sizes = [(len(names), sum(map(len, names.values()))) for names in (FIRST, SECOND)]
-    assert sizes == [(488, 3035), (932, 5920)]
+    sizes = [(len(names), sum(map(len, names.values()))) for names in RELEASES]
+    assert sizes == [(488, 3035), (932, 5920), (1284, 8158)]
 
 
 def test_every_released_name_resolves_to_its_successor():

@@ -16,8 +16,9 @@ import pytest
 import yaml
 
 from crewlet.cli.app import app
-from tests.released.checkout import RELEASE_WITH_AGENTS, ROOT, checkout, environment
+from tests.released.checkout import ROOT, checkout, environment
 from tests.released.programs.support import FILES, fields, load, missing
+from tests.released.record import LATER
 from tests.released.runner import PROGRAMS, run_program
 
 
@@ -34,12 +35,14 @@ def test_a_released_program_runs_on_todays_code(name):
 @pytest.mark.long
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_released_program_runs_on_the_release(name, release, tmp_path):
-    code = checkout(tmp_path, RELEASE_WITH_AGENTS) if name == "agents" else release
+    commits = {program: commit for _, commit, program in LATER}
+    code = checkout(tmp_path, commits[name]) if name in commits else release
     run_program(name, environment(code))
 
 
-def test_every_command_and_flag_of_the_second_release_exists():
-    for line, flags in load("commands-0.2").items():
+@pytest.mark.parametrize("version", [version for version, _, _ in LATER])
+def test_every_command_and_flag_of_a_later_release_exists(version):
+    for line, flags in load(f"commands-{version}").items():
         command = app
         for word in line.split():
             command = command.get_command(click.Context(command), word)

@@ -10,7 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.checkout import RELEASE, RELEASE_WITH_AGENTS, checkout, environment
+from tests.released.checkout import (
+    LAST_RELEASE,
+    RELEASE,
+    RELEASE_WITH_AGENTS,
+    checkout,
+    environment,
+)
 from tests.released.list_signatures import Parameter, parameters, signatures
 
 HERE = Path(__file__).parent
@@ -50,8 +56,10 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
     assert accepts(parameters(lambda a, b=0, *, c=0: 0), parameters(current)) is fits
 
 
-@pytest.mark.sampled(every=2)
-@pytest.mark.parametrize(("version", "commit"), [("0.2", RELEASE_WITH_AGENTS), ("0.1", RELEASE)])
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize(
+    ("version", "commit"), [("0.3", LAST_RELEASE), ("0.2", RELEASE_WITH_AGENTS), ("0.1", RELEASE)]
+)
 def test_released_signatures_are_kept(version: str, commit: str, tmp_path: Path):
     names = HERE / f"names-{version}.txt"
     command = [sys.executable, HERE / "list_signatures.py", names]

@@ -5,7 +5,7 @@ from typing import NamedTuple
 import pytest
 
 from actors.machines.protocol import PROTOCOL
-from tests.released.checkout import RELEASE
+from tests.released.checkout import LAST_RELEASE, RELEASE
 
 
 class StorageFormat(NamedTuple):
@@ -20,11 +20,11 @@ class StorageFormat(NamedTuple):
 FORMATS = [
     StorageFormat(number=1, commit=RELEASE, protocol=1),
     StorageFormat(number=2, commit="b71f84c", protocol=2),
-    StorageFormat(number=3, commit="de21c645", protocol=3),
+    StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 
 
 def cases(formats):
-    """The current format is tested only in `make long`: all other tests use it too."""
+    """The current format is tested only in the gate's long tests: all other tests use it too."""
     marks = {PROTOCOL: pytest.mark.long}
     return [pytest.param(one, id=str(one), marks=marks.get(one.protocol, ())) for one in formats]

@@ -1,4 +1,4 @@
-"""A data folder and a backup of release 0.2.0, with agents, the tracker and pages, open whole."""
+"""A data folder and a backup of each release with agents open whole."""
 
 import json
 import os
@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.released.checkout import RELEASE_WITH_AGENTS, ROOT, checkout, environment
+from tests.released.checkout import LAST_RELEASE, RELEASE_WITH_AGENTS, ROOT, checkout, environment
 
 # The steps are those of tests/released/programs/support_agents.py. Each script prints one object.
 BUILD = """
@@ -34,14 +34,32 @@ with node():
     found = {"documents": documents()}
     assert run("work new", "After the restore")["key"] == "ENG-3"
 """
+
+# These steps are those of support_team.py.
+BUILD_TEAM = """
+with node(killed=True):
+    store()
+    found = documents()
+    run("backup", "backup")
+    work()
+"""
+REOPEN_TEAM = """
+with node():
+    found = documents()
+    finish()
+"""
+RESTORE_TEAM = """
+call("backup", "--verify", "backup")
+call("restore", "backup")
+with node():
+    found = documents()
+"""
 OF_THE_READ = {"position", "lag"}
 
 
-def play(script, folder, env):
+def play(script, folder, env, steps="support_agents"):
     path = os.pathsep.join([env["PYTHONPATH"], str(ROOT / "tests/released/programs")])
-    code = (
-        f"from support_agents import *\n{script}\nPath('found.json').write_text(json.dumps(found))"
-    )
+    code = f"from {steps} import *\n{script}\nPath('found.json').write_text(json.dumps(found))"
     env = {key: value for key, value in env.items() if not key.startswith("CREWLET_")}
     subprocess.run(
         [sys.executable, "-c", code], cwd=folder, env=env | {"PYTHONPATH": path}, check=True
@@ -72,3 +90,21 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
     shutil.copytree(old / "backup", (new := tmp_path / "new") / "backup")
     documents = {"documents": before["documents"]}
     assert like(play(RESTORE, new, today), documents) == like(documents, documents)
+
+
+@pytest.mark.real
+def test_the_stores_and_the_running_program_of_the_last_release_go_on(tmp_path):
+    released = environment(checkout(tmp_path / "code", LAST_RELEASE))
+    today = {**os.environ, "PYTHONPATH": str(ROOT)}
+    (old := tmp_path / "old").mkdir()
+    before = play(BUILD_TEAM, old, released, "support_team")
+    assert before["token works"] == 200
+    assert before["usage"]["cost_usd"] == 0.011
+    assert ["copy/report/index.html", "<h1>Größe</h1>"] in before["files"]
+    assert (before["lessons"], before["skills"]) == (["Answer in German"], ["merging"])
+
+    assert like(play(REOPEN_TEAM, old, today, "support_team"), before) == like(before, before)
+
+    shutil.copytree(old / "backup", (new := tmp_path / "new") / "backup")
+    shutil.copy(old / "token", new)
+    assert like(play(RESTORE_TEAM, new, today, "support_team"), before) == like(before, before)

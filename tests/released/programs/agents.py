@@ -1,11 +1,21 @@
 """Agents, tools, the tracker, the pages and the HTTP API, as release 0.2.0 documents them."""
 
-import json
-from functools import reduce
-from operator import getitem
-
 from support import compare, poll
-from support_agents import api, call, documents, finish, node, note, query, run, seen, state, work
+from support_agents import (
+    api,
+    call,
+    documents,
+    finish,
+    node,
+    note,
+    note_file_keys,
+    note_routes,
+    query,
+    run,
+    seen,
+    state,
+    work,
+)
 
 
 def route(method, pattern, *values, body=None, headers=(), status=200):
@@ -50,31 +60,13 @@ def other_routes():
     assert api("GET", "/seats", token="wrong")[0] == 401
     viewer = call("token", "create", "reader").strip()
     assert api("POST", "/acts/seat.resume", {"handle": "clerk"}, token=viewer)[0] == 403
-    for path, methods in api("GET", "/openapi.json")[1]["paths"].items():
-        for method, one in methods.items():
-            names = [parameter["name"] for parameter in one.get("parameters", ())]
-            seen[f"openapi {method} {path}"] = [one.get("operationId", ""), *names]
+    note_routes()
 
 
 def tools():
     for tool in run("tools ls", "dev"):
         shown = run("tools show", "dev", tool["tool"])
         seen[f"arguments of {tool['tool']}"] = sorted(shown["parameters"].get("properties", ()))
-
-
-def keys_in(schema, root, path, within=()):
-    """Yield the dotted paths of the keys that a JSON schema allows."""
-    if not isinstance(schema, dict) or schema.get("$ref") in within:
-        return
-    if "$ref" in schema:
-        target = reduce(getitem, schema["$ref"].split("/")[1:], root)
-        yield from keys_in(target, root, path, (*within, schema["$ref"]))
-    for name, inner in schema.get("properties", {}).items():
-        yield f"{path}.{name}"
-        yield from keys_in(inner, root, f"{path}.{name}", within)
-    forms = [form for kind in ("anyOf", "oneOf", "allOf") for form in schema.get(kind, ())]
-    for inner in (schema.get("items"), schema.get("additionalProperties"), *forms):
-        yield from keys_in(inner, root, path, within)
 
 
 with node():
@@ -87,7 +79,5 @@ with node():
     tracker_routes()
     page_routes()
     run("backup", "backup")
-for kind in ("company", "node"):
-    schema = json.loads(call("schema", kind))
-    seen[f"keys of the {kind} file"] = sorted(set(keys_in(schema, schema, "")))
+note_file_keys()
 compare("agents", seen)

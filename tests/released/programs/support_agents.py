@@ -14,8 +14,9 @@ import subprocess
 import sys
 import threading
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
-from functools import cache
+from functools import cache, reduce
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from operator import getitem
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -120,6 +121,34 @@ def api(method, path, body=None, headers=(), token=None):
     connection.request(method, path, body and json.dumps(body), headers)
     with connection.getresponse() as response:
         return response.status, json.load(response)
+
+
+def note_routes():
+    for path, methods in api("GET", "/openapi.json")[1]["paths"].items():
+        for method, one in methods.items():
+            names = [parameter["name"] for parameter in one.get("parameters", ())]
+            seen[f"openapi {method} {path}"] = [one.get("operationId", ""), *names]
+
+
+def keys_in(schema, root, path, within=()):
+    """Yield the dotted paths of the keys that a JSON schema allows."""
+    if not isinstance(schema, dict) or schema.get("$ref") in within:
+        return
+    if "$ref" in schema:
+        target = reduce(getitem, schema["$ref"].split("/")[1:], root)
+        yield from keys_in(target, root, path, (*within, schema["$ref"]))
+    for name, inner in schema.get("properties", {}).items():
+        yield f"{path}.{name}"
+        yield from keys_in(inner, root, f"{path}.{name}", within)
+    forms = [form for kind in ("anyOf", "oneOf", "allOf") for form in schema.get(kind, ())]
+    for inner in (schema.get("items"), schema.get("additionalProperties"), *forms):
+        yield from keys_in(inner, root, path, within)
+
+
+def note_file_keys():
+    for kind in ("company", "node"):
+        schema = json.loads(call("schema", kind))
+        seen[f"keys of the {kind} file"] = sorted(set(keys_in(schema, schema, "")))
 
 
 @contextmanager

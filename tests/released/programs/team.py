@@ -1,0 +1,18 @@
+"""People, artifacts, tables, lessons, skills and detached runs, as release 0.3.0 documents them."""
+
+from support import compare
+from support_agents import note_file_keys, note_routes, run, seen
+from support_team import documents, finish, node, store, work
+
+with node():
+    store()
+    documents()
+    work()
+    finish()
+    run("work comment", "ENG-1", "Ship today?", "--ask", "ada")
+    for command in ("todo", "budget ls", "workspace ls", "token ls", "work ls"):
+        run(command)
+    run("backup", "backup")
+    note_routes()
+note_file_keys()
+compare("team", seen)
