@@ -41,14 +41,6 @@ class Runnable(Protocol):
     def turn(self) -> None: ...
 
 
-class Lender(Protocol):
-    """The coroutine of a task that can run one more effect."""
-
-    task: asyncio.Task[None] | None
-
-    def take(self, effect: Any) -> None: ...
-
-
 def _no_time() -> float:
     return 0.0
 
@@ -68,7 +60,6 @@ class Dispatcher:
         self.signals: deque[Callable[[], None]] = deque()
         self.outbox: list[tuple[Address | None, Any]] = []
         self.current: Runnable | None = None
-        self.lender: Lender | None = None
         self.armed = False
         self.until = 0.0
         self.turns = TURNS_A_SLICE

@@ -1,4 +1,4 @@
-"""Task reuse: a task whose effect never suspended also runs the next effect."""
+"""Each effect has a task and a context of its own."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from actors.system import Actor, Address, AsyncioSystemBase, EffectEnded, handles
-from actors.system.effect import EFFECTS_A_TASK
 
 from .stage import Diary, Do, rest, stage
 
@@ -72,28 +71,9 @@ async def my_task_after_a_wait() -> object:
     return asyncio.current_task()
 
 
-def test_effects_that_do_not_suspend_share_one_task_and_loop_iteration():
-    turns = Turns()
-
-    async def work() -> object:
-        return asyncio.current_task(), turns.iterations
-
-    async def first() -> object:
-        turns.count()
-        return await work()
-
-    async def last() -> object:
-        turns.over = True
-        return await work()
-
-    ends = played([first, *[work] * 20, last])
-    assert len({end.value for end in ends}) == 1
-
-
-def test_a_task_is_not_reused_after_its_effect_suspended():
-    before, waited, after = played([my_task, my_task_after_a_wait, my_task])
-    assert before.value is waited.value
-    assert after.value is not waited.value
+def test_no_two_effects_share_a_task():
+    ends = played([my_task, my_task, my_task_after_a_wait, my_task])
+    assert len({end.value for end in ends}) == 4
 
 
 def test_context_variables_do_not_leak_to_the_next_effect():
@@ -104,14 +84,14 @@ def test_context_variables_do_not_leak_to_the_next_effect():
         return asyncio.current_task()
 
     async def reads() -> object:
-        return asyncio.current_task(), name.get()
+        return name.get()
 
     async def waits() -> object:
         await asyncio.sleep(0)
         return name.get()
 
-    first, second, third = played([sets, reads, waits])
-    assert second.value == (first.value, "nobody")
+    _, second, third = played([sets, reads, waits])
+    assert second.value == "nobody"
     assert third.value == "nobody"
 
 
@@ -126,7 +106,7 @@ def test_an_effects_context_variables_survive_its_suspensions():
     assert [end.value for end in played([my_task, keeps])][1] == "mine"
 
 
-def test_a_task_yields_to_the_loop_after_its_limit_of_effects():
+def test_a_chain_of_effects_lets_the_loop_run_between_them():
     turns = Turns()
 
     async def counted() -> object:
@@ -140,12 +120,11 @@ def test_a_task_yields_to_the_loop_after_its_limit_of_effects():
         turns.over = True
         return await counted()
 
-    ends = played([first, *[counted] * (2 * EFFECTS_A_TASK), last])
-    assert ends[EFFECTS_A_TASK].value == ends[0].value
-    assert ends[-1].value != ends[0].value
+    ends = played([first, *[counted] * 20, last])
+    assert len({end.value for end in ends}) == len(ends)
 
 
-def test_an_effect_cancelled_before_it_starts_in_a_reused_task_affects_no_other():
+def test_an_effect_cancelled_before_it_starts_affects_no_other():
     ran: list[str] = []
     ends: list[object] = []
 
@@ -179,7 +158,7 @@ def test_an_effect_cancelled_before_it_starts_in_a_reused_task_affects_no_other(
     assert ends == [("a", type(None)), ("b", asyncio.CancelledError), ("c", type(None))]
 
 
-def test_an_effect_cancelled_before_it_starts_in_a_new_task_reports_its_end():
+def test_an_effect_cancelled_before_it_starts_reports_its_end():
     diary: list[object] = []
     ran: list[str] = []
 
