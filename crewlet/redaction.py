@@ -18,6 +18,10 @@ MIN_LENGTH: Final = 8
 OWN_VARIABLE: Final = re.compile(r"CREWLET_.*(SECRET|TOKEN|PASSWORD|CREDENTIALS?|KEY)")
 """Names of crewlet's own secret variables."""
 
+OWN_TOKEN: Final = re.compile(r"crewlet_([a-z0-9][a-z0-9_-]{0,62})_[0-9a-f]{64}")
+"""A token, a session or the code of a login link. The node has only their digests, so it knows
+them by their shape."""
+
 _SECRET_NAME: Final = re.compile(r"(SECRET|TOKEN|PASSWORD|PASSWD|(^|_|API)KEY|TOKEN_BEDROCK)$")
 _WORD: Final = re.compile(r"[A-Za-z][a-z]{,19}")
 
@@ -63,12 +67,12 @@ def known_secrets() -> list[str]:
 
 
 def redacted(text: str, secrets: Iterable[str] | None = None) -> str:
-    """Replace each of `secrets` (by default the known ones) in the text."""
+    """Replace each of `secrets` (by default the known ones), and crewlet's own tokens."""
     if not text:
         return text
     for secret in known_secrets() if secrets is None else secrets:
         text = text.replace(secret, HIDDEN)
-    return text
+    return OWN_TOKEN.sub(HIDDEN, text) if "crewlet_" in text else text
 
 
 def redacted_for_storage(text: str) -> str:

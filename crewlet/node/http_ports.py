@@ -11,7 +11,7 @@ from crewlet.errors import NodeRefused
 from crewlet.features.people import lower
 from crewlet.web import WebServer
 from crewlet.web.api.origins import WILDCARDS
-from crewlet.web.api.tokens import UNBOUND, Holder, Role, Tokens
+from crewlet.web.api.tokens import UNBOUND, Grant, Holder, Role, Tokens
 from crewlet.web.server import Application
 
 LINK_S: Final = 60.0
@@ -59,6 +59,8 @@ class DashboardPort:
         *,
         holder: Holder = UNBOUND,
         invited: bool = False,
+        maker: Grant | None = None,
+        inviter: Holder | None = None,
     ) -> str:
         """Return a link that logs one browser in, if it is opened within `valid_s`."""
         if not self.url:
@@ -69,7 +71,9 @@ class DashboardPort:
             )
         if not holder.person_id:  # only a person can be an admin
             role = lower(role, "operator")
-        code = await tokens.login_code(role, valid_s, by, holder=holder, invited=invited)
+        code = await tokens.login_code(
+            role, valid_s, by, holder=holder, invited=invited, maker=maker, inviter=inviter
+        )
         return f"{self.url}/#code={code}"
 
     async def open(self, app: Application) -> None:

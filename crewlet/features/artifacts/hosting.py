@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -21,6 +21,8 @@ class Hosting:
     dashboard_url: str = ""
     files_url: str = ""
     _ensured: bool = False
+    acting_token: Callable[[str], Awaitable[str]] | None = None
+    """Returns `NAME/ID` of the named token while it may act, else ''. It comes with the port."""
 
     @asynccontextmanager
     async def store(self, *, writes: bool) -> AsyncIterator[Blobs]:

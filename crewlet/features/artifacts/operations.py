@@ -10,7 +10,9 @@ from typing import Any, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
+from actors.admin import Refused
 from actors.failpoints import reached
+from crewlet.errors import StoreUnavailable
 from crewlet.features.artifacts import commands, contents, names, questions
 from crewlet.features.artifacts.arguments import (
     AddVersion,
@@ -123,8 +125,10 @@ async def list_artifacts(access: Access, args: ListArtifacts) -> Answer[Artifact
 async def show(access: Access, args: ShowArtifact) -> Answer[ArtifactDetail]:
     answer = await access.read(questions.SHOW, args)
     shares = answer.value.shares
-    with suppress(ReadRefused):  # the artifact is shown also while the identity log is not
+    # The artifact is shown also while the node cannot tell who has access.
+    with suppress(ReadRefused, Refused, StoreUnavailable):
         shares = [one for one in shares if await _is_open(access, one, "stale")]
+    shares = [replace(one, holder=one.holder.partition(" ")[0]) for one in shares]
     return replace(answer, value=replace(answer.value, shares=shares))
 
 
@@ -149,6 +153,11 @@ async def share(access: Access, args: NewShare) -> Written:
     login = access.caller.person if access.caller and access.company.iam else ""
     if not (holder := login and await _holder(access, login, "linearizable")) and login:
         raise Rejected("forbidden", f"a link lasts while its author may share, and {login} may not")
+    if access.caller and (name := access.caller.token):
+        acting_token = access.use(Hosting).acting_token
+        if acting_token is None or not (id := await acting_token(name)):
+            raise Rejected("forbidden", f"a link lasts as long as its token, and {name} has ended")
+        holder += f" {id}"
     asked = SetShare(artifact=args.artifact, digest=_digest(token), valid_s=valid_s, holder=holder)
     written = await access.service.write(commands.SHARE, asked, by=access.by)
     return _with(written, url=f"{url}/s/{token}")
@@ -174,8 +183,11 @@ async def shared(access: Access, token: str) -> str:
 async def _is_open(access: Access, link: ShareView, level: Level) -> bool:
     if link.expires <= access.clock.now():
         return False
-    login = link.holder.partition("/")[0]
-    return not login or link.holder == await _holder(access, login, level)
+    person, _, token = link.holder.partition(" ")
+    acting_token = access.use(Hosting).acting_token
+    if token and acting_token and token != await acting_token(token.partition("/")[0]):
+        return False
+    return not person or person == await _holder(access, person.partition("/")[0], level)
 
 
 async def _holder(access: Access, login: str, level: Level) -> str:

@@ -14,9 +14,10 @@ import msgspec
 
 from actors.admin import Caller, Refused
 from crewlet.features.people import includes, is_local
-from crewlet.redaction import HIDDEN, known_secrets, node_secrets, redacted
+from crewlet.redaction import HIDDEN, OWN_TOKEN, known_secrets, node_secrets, redacted
 
 _TRACEBACK: Final = re.compile(rb'(?<=[{,]"traceback":")(?:[^"\\]++|\\.)++')
+_TOKEN: Final = re.compile(OWN_TOKEN.pattern.encode())
 
 
 def as_shown_to(caller: Caller, body: bytes) -> bytes:
@@ -57,12 +58,14 @@ def refuse_mask(fields: list[str], stored: Mapping[str, object]) -> None:
 
 
 def _secrets_in(body: bytes) -> list[str]:
-    return [one for one in known_secrets() if _escaped(one) in body]
+    known = [one for one in known_secrets() if _escaped(one) in body]
+    token = _TOKEN.search(body)  # one is enough: `redacted` finds the others
+    return [*known, token[0].decode()] if token else known
 
 
 def _own_secrets_in(body: bytes) -> list[str]:
     own = {one.strip() for one in node_secrets()}
-    return [one for one in _secrets_in(body) if one in own]
+    return [one for one in _secrets_in(body) if one in own or OWN_TOKEN.fullmatch(one)]
 
 
 def _escaped(secret: str) -> bytes:

@@ -22,6 +22,7 @@ from actors.ports import Clock
 from crewlet.broker.coordination.store import TOKENS, Conflict, Entry, Store
 from crewlet.features.people import Person
 from crewlet.features.people import Role as Role
+from crewlet.redaction import OWN_TOKEN
 
 Kind: TypeAlias = Literal["token", "link", "session", "proxy"]
 """A grant of the kind `proxy` stands for one request that a proxy vouches for. It has no row."""
@@ -32,7 +33,8 @@ INVITED_SESSION_S: Final = 30 * 24 * 3600
 MOST_OF_A_PERSON: Final = 100
 """The limit of one person's tokens, and that of their links and sessions."""
 NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
-_SECRET: Final = re.compile(rf"crewlet_({NAME.pattern})_[0-9a-f]{{64}}")
+MOST_MAKERS: Final = 8
+"""The longest chain of tokens that made each other. Each request checks all of them."""
 
 _KEPT_EXPIRED: Final = timedelta(minutes=5)
 """Allows for clock differences before an expired link or session is deleted."""
@@ -58,7 +60,10 @@ class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What a secret allows, and until when.
 
     The session of an `invited` person is renewed. A row has no `seat`, and its `role` is only a
-    ceiling: `Bindings.resolve` finds both for each request."""
+    ceiling: `Bindings.resolve` finds both for each request.
+
+    `makers` has the `id` of the token that made it, after those of that token's makers. It ends
+    with any of them. An unused link also ends with the logins of its `inviter`."""
 
     name: str
     kind: Kind
@@ -72,6 +77,13 @@ class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
     person_id: str = ""
     epoch: int = 0
     seat: str = ""
+    makers: tuple[str, ...] = ()
+    inviter: Holder | None = None
+
+    @property
+    def id(self) -> str:
+        """Tells a token from a later one with the same name."""
+        return f"{self.name}/{self.digest[:16]}"
 
     @property
     def holder(self) -> Holder:
@@ -91,7 +103,7 @@ class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def name_in(secret: str) -> str | None:
     """Return the name in a secret, or None if the text is not shaped like one."""
-    found = _SECRET.fullmatch(secret)
+    found = OWN_TOKEN.fullmatch(secret)
     return found[1] if found else None
 
 
@@ -113,6 +125,14 @@ def _new_secret(name: str) -> str:
     return f"crewlet_{name}_{secrets.token_hex(32)}"
 
 
+def _made_by(maker: Grant, grant: Grant) -> Grant:
+    if len(maker.makers) >= MOST_MAKERS:
+        why = f"{maker.name} is at the end of a chain of {MOST_MAKERS} tokens; use an earlier one"
+        raise Refused("forbidden", why)
+    until = min(grant.expires_at, maker.expires_at)
+    return msgspec.structs.replace(grant, makers=(*maker.makers, maker.id), expires_at=until)
+
+
 class Tokens:
     """Writes and lists the rows. Each method raises StoreUnavailable if the store is silent."""
 
@@ -130,6 +150,8 @@ class Tokens:
         *,
         holder: Holder = UNBOUND,
         invited: bool = False,
+        maker: Grant | None = None,
+        inviter: Holder | None = None,
     ) -> tuple[Grant, str]:
         """Return the new grant and its secret, which cannot be read again."""
         if NAME.fullmatch(name) is None:
@@ -147,8 +169,11 @@ class Tokens:
             created_at=now,
             expires_at=now + timedelta(seconds=valid_s),
             invited=invited,
+            inviter=inviter,
             **msgspec.structs.asdict(holder),
         )
+        if maker is not None:
+            grant = _made_by(maker, grant)
         try:
             await self._store.create(TOKENS, name, msgspec.json.encode(grant))
         except Conflict:
@@ -170,6 +195,8 @@ class Tokens:
         *,
         holder: Holder = UNBOUND,
         invited: bool = False,
+        maker: Grant | None = None,
+        inviter: Holder | None = None,
     ) -> str:
         """Return the code of a login link. Its session is named after its person, else `by`.
 
@@ -182,7 +209,17 @@ class Tokens:
             await self._store.delete(TOKENS, grant.name)
         user = re.sub(r"[^a-z0-9]+", "-", (holder.person or by).lower()).strip("-")[:32]
         name = f"{user or 'browser'}-{secrets.token_hex(4)}"
-        _, code = await self.create(name, role, valid_s, by, "link", holder=holder, invited=invited)
+        _, code = await self.create(
+            name,
+            role,
+            valid_s,
+            by,
+            "link",
+            holder=holder,
+            invited=invited,
+            maker=maker,
+            inviter=inviter,
+        )
         return code
 
     async def bind(self, grant: Grant, holder: Holder) -> tuple[Grant, bool]:
@@ -207,7 +244,9 @@ class Tokens:
     async def redeem(self, link: Grant, revision: int) -> tuple[Entry, str] | None:
         """Turn a link into a session. Return its row and secret, or None if the link is used."""
         secret = _new_secret(link.name)
-        session = msgspec.structs.replace(link, kind="session", digest=_digest(secret))
+        session = msgspec.structs.replace(
+            link, kind="session", digest=_digest(secret), inviter=None
+        )
         entry = await self.renew(session, revision)
         return None if entry is None else (entry, secret)
 
@@ -226,8 +265,13 @@ class Tokens:
         return [grant for entry in entries if (grant := grant_in(entry)) is not None]
 
     async def revoke(self, name: str) -> Entry | None:
-        """Delete a row and return it; None if there is none."""
+        """Delete a row and those that it made. Return it; None if there is none."""
         entry = await self._store.get(TOKENS, name) if NAME.fullmatch(name) else None
         if entry is not None:
             await self._store.delete(TOKENS, name)
+        if (grant := grant_in(entry)) is not None and grant.kind == "token":
+            # They have ended already, but a node of an earlier version goes by their rows.
+            for made in await self.all():
+                if grant.id in made.makers:
+                    await self._store.delete(TOKENS, made.name)
         return entry

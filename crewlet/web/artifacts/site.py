@@ -59,6 +59,7 @@ class ArtifactSite:
         self._sender = Sender()
         self._uploads = asyncio.Semaphore(UPLOADS_AT_ONCE)
         self._hosting = self._access().use(Hosting)
+        self._hosting.acting_token = login.bindings.acting_token if login.bindings else None
         self._server = WebServer(port_setting="as `artifacts.port` in the node file")
         self.listener = Listener(self._access, self._tickets, self._sender)
 
