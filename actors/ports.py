@@ -6,7 +6,7 @@ messages in any way that passes `crewlet.testing.conformance`.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Container, Sequence
+from collections.abc import Awaitable, Callable, Collection, Container, Mapping, Sequence
 from datetime import datetime
 from typing import Final, Protocol, TypeAlias
 
@@ -22,8 +22,10 @@ from actors.delivery import (
     ReceivedMessage,
     Verdict,
 )
+from actors.machines.consumer import Consumer
 from actors.machines.mailbox_order import Attempts, Removal
 from actors.machines.retry_policy import Backoff, RetryPolicy, no_policy
+from actors.machines.signals import Effect, Input
 
 
 class BrokerError(Exception):
@@ -251,6 +253,9 @@ class Clock(Protocol):
         """The wall clock, UTC."""
 
 
+HeadStarts: TypeAlias = Callable[[Sequence[ReceivedMessage]], Awaitable[Mapping[str, float]]]
+"""Returns the seconds by which conversations of these waiting messages count as older."""
+
 ReadMessage: TypeAlias = Callable[[Delivery], ReceivedMessage]
 """Decode a delivery; raises ValueError on a corrupt one, which is then dropped and reported."""
 
@@ -267,6 +272,8 @@ class ConsumerSpec(Struct, frozen=True):
     `options` is read again for each batch. `backoff` spaces the retries of a failing message.
     `counted` is False for a handler that cannot crash the process: the start of its turns is then
     not recorded. `retry` is read for each batch; its policy replaces `backoff` and the limit.
+    `head_starts` is asked after each fetch if the options are `ranked`. `observe` sees each step
+    of the state machine, for the simulation.
     """
 
     mailbox: Mailbox
@@ -276,6 +283,8 @@ class ConsumerSpec(Struct, frozen=True):
     backoff: Backoff = Backoff()
     counted: bool = True
     retry: Callable[[], RetryPolicy | None] = no_policy
+    head_starts: HeadStarts | None = None
+    observe: Callable[[Consumer, Input, Sequence[Effect]], None] | None = None
 
 
 # Released names, repeated from actors/compat.py because type checkers cannot read that table.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from actors.delivery import BatchOptions, Partition, ReceivedMessage
@@ -58,6 +58,9 @@ class BatchCollector:
 
     def __len__(self) -> int:
         return len(self._messages)
+
+    def __iter__(self) -> Iterator[ReceivedMessage]:
+        return iter(self._messages)
 
     def begin(self, options: BatchOptions) -> None:
         """Start a new attachment."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import Enum
 from typing import TypeAlias
 
@@ -50,7 +51,8 @@ class Attached(Struct, frozen=True):
 class Pulled(Struct, frozen=True):
     """A pull ended at `now` (seconds). `letters` were decoded; `spoiled` could not be.
 
-    `backoff`, if given, replaces the attachment's.
+    `backoff`, if given, replaces the attachment's. `head_starts` has the seconds by which waiting
+    conversations count as older; None keeps the last ones.
     """
 
     letters: tuple[ReceivedMessage, ...]
@@ -58,6 +60,7 @@ class Pulled(Struct, frozen=True):
     options: BatchOptions
     spoiled: tuple[Delivery, ...] = ()
     backoff: Backoff | None = None
+    head_starts: Mapping[str, float] | None = None
 
 
 class PullFailed(Struct, frozen=True):
@@ -108,7 +111,7 @@ class Drain(Struct, frozen=True):
 
 
 class Cut(Struct, frozen=True):
-    """Stop waiting for the running handler: requeue its messages and ignore its outcome."""
+    """Stop waiting for the running handlers: requeue their messages and ignore the outcomes."""
 
 
 class Detach(Struct, frozen=True):

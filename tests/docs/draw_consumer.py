@@ -66,7 +66,7 @@ def situation(machine: Consumer) -> tuple[object, ...]:
         machine._draining,
         machine._recalled,
         machine._unsettled,
-        machine._running is not None,
+        machine.running is not None,
         len(machine._waiting),
         min(2, len(machine._batch)),
     )

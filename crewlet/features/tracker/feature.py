@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
+from actors.delivery import ReceivedMessage
 from crewlet.features.domains.parts import DomainParts
 from crewlet.features.domains.register import StateLog, log_spec
 from crewlet.features.feature import Host, Parts, with_log
@@ -38,7 +40,15 @@ async def setup(host: Host) -> Parts:
     costs = ItemCosts(host.state_logs)
     host.closers.push_async_callback(costs.stop)
     host.use(WakeSingleton).tasks.append(LostCosts(costs, host.broker, host.clock).run)
-    hooks = TurnHooks(prepare=(costs.prepare,))
+
+    async def head_starts(waiting: Sequence[ReceivedMessage]) -> dict[str, float]:
+        if not costs.is_on():
+            return {}
+        from crewlet.features.tracker import priorities  # only with a `project`
+
+        return await priorities.head_starts(host.state_logs, waiting)
+
+    hooks = TurnHooks(head_starts=(head_starts,), prepare=(costs.prepare,))
     return Parts(
         hooks=hooks,
         listeners=(costs.on_event,),

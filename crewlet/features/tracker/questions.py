@@ -22,6 +22,7 @@ from crewlet.features.tracker.items import (
 )
 from crewlet.features.tracker.links import blockers_of, dependents_of
 from crewlet.features.tracker.listing import list_items, search_items, summary_of
+from crewlet.features.tracker.priorities import PRIORITY_OF
 from crewlet.features.tracker.queries import (
     Changes,
     Filter,
@@ -250,6 +251,7 @@ QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
     SEARCH,
     COST,
     LIMITS,
+    PRIORITY_OF,
     SHOW,
     HISTORY,
     CHANGES,

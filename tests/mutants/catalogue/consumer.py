@@ -94,7 +94,7 @@ def one_failure_naks_the_batch(patch: Patches) -> None:
     """One failed partition also fails the other partitions of its batch."""
 
     def all_of_it(machine: Consumer, given: signals.Ended) -> None:
-        partition = machine._running
+        partition = machine.running
         if partition is not None and not isinstance(given.outcome, signals.PartialOutcome):
             for other in machine._waiting:
                 machine._settle(machine._verdicts(other, given.outcome))
