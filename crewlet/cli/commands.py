@@ -26,6 +26,7 @@ from crewlet.cli.inspection import consumer, inbox, plain, trace
 from crewlet.cli.integrations import integrations
 from crewlet.cli.lesson import lesson
 from crewlet.cli.page import page
+from crewlet.cli.report import report
 from crewlet.cli.retention import retention
 from crewlet.cli.revision import revision
 from crewlet.cli.run import run
@@ -48,6 +49,7 @@ from crewlet.cli.workspace import workspace
 OPERATING: Final = (
     send,
     chat,
+    report,
     todo,
     approve,
     refuse,

@@ -23,13 +23,13 @@ def window_options(what: str) -> Callable[[F], F]:
     """`--since` and `--until`; the command gets each as an ISO time, or None."""
     since = f"Only {what} since 30s, 10m, 2h or 1d ago, or since an ISO time (UTC by default)."
     options = [
-        click.option(name, metavar="WHEN", callback=_moment, help=text)
+        click.option(name, metavar="WHEN", callback=parse_moment, help=text)
         for name, text in (("--since", since), ("--until", f"Only {what} before this time."))
     ]
     return lambda function: options[0](options[1](function))
 
 
-def _moment(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
+def parse_moment(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
     """Parse an age such as `2h`, or an ISO date or time."""
     if text is None:
         return None

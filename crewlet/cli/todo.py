@@ -9,18 +9,20 @@ from typing import Any, Final
 import click
 
 from crewlet.cli.exits import REFUSED, Failed
-from crewlet.cli.node_client import ask
+from crewlet.cli.node_client import UnknownVerb, ask
 from crewlet.cli.options import examples, remote_options
-from crewlet.cli.output import Output, encode
+from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import DONE
 from crewlet.cli.table import Column, Row
+from crewlet.cli.terminal import visible
 from crewlet.cli.todo_items import item_rows
 
 EXAMPLE: Final = "approval-3f9c2a71d0"
 
 
 def _with_subject(row: Row) -> Row:
-    return {**row, "about": f"{row['tool']} {row['arguments']}" if row["tool"] else row["text"]}
+    call = row["tool"] and f"{row['tool']} {row['arguments']}"
+    return {**row, "about": call or row.get("question") or row["text"]}
 
 
 _COLUMNS: Final = (
@@ -30,17 +32,33 @@ _COLUMNS: Final = (
 
 
 @click.command(epilog=examples("todo", "todo --person ada -o json"))
-@click.option("--person", metavar="HANDLE", help="Whose items; default: the only human, or yours.")
+@click.option("--person", metavar="HANDLE", help="Whose items; default: yours, or else all.")
 @remote_options
 def todo(person: str | None, data: Path, out: Output) -> None:
-    """List the questions, failures and items that wait for a person.
+    """List all that waits for a person, as the inbox does.
 
     `approve` and `refuse` settle an approval, a lesson or a loop, `run answer` a question, and
-    `dlq replay` tries failed work again. `run show` prints a call's arguments. The kinds `asked`,
-    `review` and `assigned` are items of the tracker; `work show` prints one.
+    `dlq replay` tries failed work again. `why` explains a held seat, `alarms` has the way out of
+    an alarm, and `work show` prints an item. `report` names the command for each row.
     """
-    rows = [*map(json.loads, ask(data, "todo")), *item_rows(data, person)]
+    rows = needs(data, person)
     out.rows(map(encode, map(_with_subject, rows) if out.format == "table" else rows), _COLUMNS)
+
+
+def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
+    """Return the rows of the inbox, and print a note for what they lack."""
+    try:
+        (report,) = map(json.loads, ask(data, "report", {"person": person or "", "history": False}))
+    except UnknownVerb:  # the node has not been restarted since an upgrade
+        return [*map(json.loads, ask(data, "todo")), *item_rows(data, person)]
+    missing = report["coverage"]["missing"]
+    if "requests" in missing:
+        raise Failed(visible(missing["requests"]))
+    for part, reason in missing.items():
+        note(visible(f"the {part} are missing: {reason}"))
+    if report["coverage"]["omitted"]:
+        note("some items may be left out; `crewlet work ls` has all")
+    return list(report["needs_you"])
 
 
 @click.command(epilog=examples(f"approve {EXAMPLE}"))

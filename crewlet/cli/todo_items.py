@@ -1,4 +1,4 @@
-"""The tracker's rows of `crewlet todo`, as the dashboard's inbox has them."""
+"""The tracker's rows of `crewlet todo`, from a node that is too old to serve the report."""
 
 from __future__ import annotations
 

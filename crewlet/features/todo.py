@@ -1,11 +1,27 @@
-"""A row of a person's inbox."""
+"""A row of a person's inbox, and the rows for open requests and failed work."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime
-from typing import Literal
+from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
+
+from crewlet import topics
+from crewlet.broker.port import CompanyBroker, DeadLetter
+from crewlet.broker.queue.decode import conversation_identity
+from crewlet.errors import CorruptEvent
+from crewlet.events import decode
+from crewlet.turns.runs.runs import Runs
+from crewlet.turns.runs.state_machine import Run, RunState
+
+FAILED_SHOWN: Final = 100
+
+RequestKind: TypeAlias = Literal["approval", "question", "loop", "failed", "lesson"]
+ReportKind: TypeAlias = Literal[
+    "held", "alarm", "asked", "review", "assigned", "unassigned", "stalled"
+]
 
 
 class Todo(Struct, frozen=True, kw_only=True):
@@ -14,7 +30,7 @@ class Todo(Struct, frozen=True, kw_only=True):
     `people` may answer; operators that are bound to no person may too. `event_type` is that of a
     failed message."""
 
-    kind: Literal["approval", "question", "loop", "failed", "lesson"]
+    kind: Literal[RequestKind, ReportKind]
     id: str
     handle: str
     conversation: str
@@ -26,3 +42,46 @@ class Todo(Struct, frozen=True, kw_only=True):
     people: tuple[str, ...] = ()
     version: int = 0
     event_type: str = ""
+
+
+async def open_requests(
+    runs: Runs, broker: CompanyBroker, added: Iterable[Callable[[], Awaitable[Sequence[Todo]]]]
+) -> list[Todo]:
+    """Questions come first, the oldest first; then features' rows and the newest dead letters."""
+    asking = (run for run in await runs.all() if run.state is RunState.ASKING)
+    rows = sorted(map(_question, asking), key=lambda row: row.since)
+    for waiting in added:
+        rows += await waiting()
+    return [*rows, *map(failure_row, await broker.dead_letters(FAILED_SHOWN))]
+
+
+def failure_row(letter: DeadLetter) -> Todo:
+    try:
+        event = decode(letter.body)
+    except CorruptEvent:
+        event = None
+    return Todo(
+        kind="failed",
+        id=letter.id,
+        handle=topics.handle_of(letter.mailbox.topic) or "",
+        conversation="" if event is None else conversation_identity(event),
+        since=letter.at,
+        text=letter.reason,
+        event_type="" if event is None else event.type,
+    )
+
+
+def _question(run: Run) -> Todo:
+    request, question = run.request, run.question
+    return Todo(
+        kind="question" if request is None else request.kind,
+        id=run.run_id,
+        handle=run.handle,
+        conversation=run.origin.conversation_identity,
+        since=run.opened_at if question is None else question.at,
+        text="" if question is None else question.text,
+        turn_id=run.origin.turn_id,
+        tool="" if request is None else request.tool,
+        arguments="" if request is None else request.arguments,
+        people=run.of,
+    )

@@ -1,4 +1,4 @@
-"""`approvers`, `approvals`, `notify` and `loop_guard`: who is asked, how and when."""
+"""`approvers`, `approvals`, `notify`, `loop_guard` and `stalled_after_s`: who is asked and when."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec import Struct, field, structs
 
+from crewlet.company.cron import rule_fault
 from crewlet.company.key import Key
 from crewlet.company.reader import SectionValues
 from crewlet.company.secret import Secret
@@ -17,6 +18,8 @@ DAY_S: Final = 24 * 3600
 EXPIRE_S: Final = 3 * DAY_S
 REMIND_S: Final = 4 * 3600
 LOOP_TURNS: Final = 8
+STALLED_AFTER_S: Final = 1800
+ALARMS_AFTER_S: Final = 300
 
 
 def approvers_key(default: str) -> Key:
@@ -34,7 +37,7 @@ APPROVAL_KEYS: Final = {
         shape="table", of="approvals", about="Reminders and expiry of questions to people."
     ),
     "notify": Key(
-        shape="table", of="notify", about="A further way to tell people that a question waits."
+        shape="table", of="notify", about="Where questions, alarms and the report are sent."
     ),
     "loop_guard": Key(
         shape="integer",
@@ -43,6 +46,14 @@ APPROVAL_KEYS: Final = {
         maximum=1000,
         example="20",
         about="Wakes by agents in one conversation before a person is asked. 0 turns it off.",
+    ),
+    "stalled_after_s": Key(
+        shape="number",
+        default=str(STALLED_AFTER_S),
+        minimum=0,
+        maximum=30 * DAY_S,
+        example="3600",
+        about="Seconds after which an item that nothing will move is chased. 0 turns it off.",
     ),
 }
 
@@ -70,12 +81,25 @@ APPROVAL_SECTIONS: Final = {
         "command": Key(
             shape="command",
             example="[python, notify.py]",
-            about="A program that gets each question and reminder as JSON on standard input.",
+            about="A program that gets each notice as JSON on standard input.",
         ),
         "url": Key(
             shape="secret",
             example="${NOTIFY_URL}",
             about="A chat hook or push service that gets the same JSON in a POST.",
+        ),
+        "report": Key(
+            shape="line",
+            example='"0 7 * * *"',
+            about="When to send the report: a cron rule in the company's time zone.",
+        ),
+        "alarms_after_s": Key(
+            shape="number",
+            default=str(ALARMS_AFTER_S),
+            minimum=0,
+            maximum=30 * DAY_S,
+            example="60",
+            about="Seconds for which an alarm must last before it is sent. 0 sends none.",
         ),
     },
 }
@@ -90,6 +114,9 @@ class ApprovalSettings(Struct, frozen=True, kw_only=True):
     notify: tuple[str, ...] = ()
     notify_url: Secret | None = None
     loop_guard: int = LOOP_TURNS
+    stalled_after_s: float = float(STALLED_AFTER_S)
+    report: str = ""
+    alarms_after_s: float = float(ALARMS_AFTER_S)
 
 
 def read_approvals(record: SectionValues, directory: Directory) -> ApprovalSettings:
@@ -103,6 +130,8 @@ def read_approvals(record: SectionValues, directory: Directory) -> ApprovalSetti
     url = notify.secret("url")
     if url is not None and not url.reveal().startswith(("http://", "https://")):
         directory.report.add(*notify.at("url"), "the value must start with https:// or http://")
+    if "report" in notify.values and (fault := rule_fault(notify.line("report"))):
+        directory.report.add(*notify.at("report"), f"the cron rule {fault}")
     return times.onto(
         ApprovalSettings(),
         approvers=directory.inherited(
@@ -111,6 +140,9 @@ def read_approvals(record: SectionValues, directory: Directory) -> ApprovalSetti
         notify=notify.lines("command"),
         notify_url=url,
         loop_guard=int(record.number("loop_guard", LOOP_TURNS)),
+        stalled_after_s=record.number("stalled_after_s", STALLED_AFTER_S),
+        report=notify.line("report"),
+        alarms_after_s=notify.number("alarms_after_s", ALARMS_AFTER_S),
     )
 
 

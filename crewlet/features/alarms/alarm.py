@@ -55,3 +55,5 @@ class Alarm(Struct, frozen=True, kw_only=True):
     seat: str = ""
     count: int = 1
     remedies: tuple[Remedy, ...] = ()
+    seats: tuple[str, ...] = ()
+    """The seats that are held, or that have dead letters."""

@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
+from crewlet.broker.health import trouble_of
 from crewlet.features.alarms import Alarm, rules
 from crewlet.features.alarms.facts import FleetFacts, NodeFacts
 from crewlet.features.alarms.lasting import Lasting
@@ -56,6 +57,17 @@ class NodeAlarms:
         own = (replace(alarm, node=facts.node) for one in self._lasting if (alarm := one.alarm()))
         return self._dated("node", rules.ordered([*rules.node_alarms(facts), *own]), facts.now)
 
+    def of_broker(self) -> list[Alarm]:
+        """Return what this node knows of its broker without asking it."""
+        host = self.host
+        facts = NodeFacts(
+            node=host.node_id,
+            now=host.clock.now(),
+            connected=host.broker.connected,
+            trouble=trouble_of(host.broker),
+        )
+        return self._dated("broker", rules.node_alarms(facts), facts.now)
+
     def of_fleet(self, facts: FleetFacts) -> list[Alarm]:
         return self._dated("fleet", rules.fleet_alarms(facts), facts.now)
 
@@ -85,6 +97,16 @@ async def local(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
 @VERBS.add("alarms", Nothing, route="GET /alarms", about="The alarms of the fleet", row=Alarm)
 async def of_fleet(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
     """Yield the alarms, the most important first. Then refuse if a node did not answer."""
+    found, missing = await alarms_of_fleet(alarms, caller)
+    for alarm in found:
+        yield alarm
+    if missing:
+        why = f"the list is incomplete: no answer from {', '.join(missing)}"
+        raise Refused("partial", why, exit=PARTIAL)
+
+
+async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alarm], list[str]]:
+    """Return the alarms, and the nodes that did not answer."""
     host = alarms.host
     asked = [id for id in await host.fleet.alive() if id != host.node_id]
     replies = asyncio.gather(*(_ask(host, peer, caller) for peer in asked))
@@ -93,11 +115,7 @@ async def of_fleet(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
     found += [alarm for report in reports for one in report for alarm in one.alarms]
     named = {alarm.node for alarm in found if alarm.code == "node_silent"}
     found += alarms.of_unanswered(peer for peer in missing if peer not in named)
-    for alarm in rules.ordered(found):
-        yield replace(alarm, remedies=remedies_in(alarm.fix))
-    if missing:
-        why = f"the list is incomplete: no answer from {', '.join(missing)}"
-        raise Refused("partial", why, exit=PARTIAL)
+    return [replace(one, remedies=remedies_in(one.fix)) for one in rules.ordered(found)], missing
 
 
 async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:

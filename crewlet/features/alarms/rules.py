@@ -158,6 +158,7 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
         yield Alarm(
             code=f"held_by_{hold}",
             since=first.since,
+            seats=tuple(seats),
             seat=_only(seats),
             count=len(seats),
             text=f"{cause} holds {_listed(seats)}{whose}: {first.reason}",
@@ -273,6 +274,7 @@ def _dead(facts: FleetFacts) -> Iterator[Alarm]:
             code="dead_letters",
             since=dead.since,
             seat=_only(dead.seats),
+            seats=dead.seats,
             count=dead.count,
             text=f"{letters} of {whose}; the newest: {dead.reason}",
             fix=f"`crewlet dlq show {dead.id}`; fix the cause and `crewlet dlq replay {dead.id}`, "

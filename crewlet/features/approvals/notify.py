@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -70,12 +70,16 @@ class Notifier:
             errors += await self._notify(company, payload)
         return errors
 
-    async def report(self, kind: str, handle: str, text: str) -> list[str]:
-        """Give `notify` a text for the seat's approvers. Return the errors of its ways."""
+    async def report(
+        self, kind: str, handle: str, text: str, more: Mapping[str, object] | None = None
+    ) -> list[str]:
+        """Give `notify` a text for the seat's approvers, or with '' for all humans.
+
+        `more` has further fields. Return the errors of its ways."""
         company = self._company()
         people = filter(None, map(company.seat, company.approvers_of(handle)))
         payload = {"kind": kind, "handle": handle, "to": list(map(_person, people)), "text": text}
-        return await self._notify(company, payload)
+        return await self._notify(company, {**payload, **(more or {})})
 
     async def _notify(self, company: Company, payload: dict[str, Any]) -> list[str]:
         errors = []

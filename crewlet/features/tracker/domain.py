@@ -6,6 +6,7 @@ from typing import Final
 
 from crewlet.features.tracker.apply import apply
 from crewlet.features.tracker.commands import COMMANDS
+from crewlet.features.tracker.progress import CLOSED, OPEN
 from crewlet.features.tracker.questions import QUESTIONS
 from crewlet.features.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
 from crewlet.storage.statelog.domain import Domain
@@ -18,6 +19,6 @@ TRACKER: Final = Domain(
     schema=SCHEMA,
     apply=apply,
     commands=COMMANDS,
-    questions=QUESTIONS,
+    questions=(*QUESTIONS, OPEN, CLOSED),
     corpus=CORPUS,
 )

@@ -1,0 +1,68 @@
+"""What the report adds to a node: its verb, and with `notify` the tasks that send notices.
+
+The other modules are imported on first use, because they import the tracker.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Final
+
+from actors.admin import Caller, Refused
+from actors.fleet.lease import SeatLease
+from actors.tasks import Tasks
+from crewlet.company import Company
+from crewlet.features.domains.calls import author_of
+from crewlet.features.feature import Host, Parts, Singleton
+from crewlet.features.operation import KNOWN, SHOWN, Rows, Verbs
+from crewlet.features.report.results import CompanyReport, ReportArgs
+
+VERBS: Final = Verbs[Host]()
+
+
+async def setup(host: Host) -> Parts:
+    tasks = Tasks()
+    host.closers.push_async_callback(tasks.stop, 0)
+
+    async def for_fleet(lease: SeatLease) -> None:
+        from crewlet.features.report.sender import Sender
+
+        await Sender(host).for_fleet(lease)
+
+    async def follow(company: Company) -> None:
+        if _notifies(company) and not tasks:
+            from crewlet.features.report.sender import Sender
+
+            tasks.start(Sender(host).for_node(), name="node-alarms")
+
+    singleton = Singleton("report", for_fleet, when=_notifies)
+    return Parts(verbs=VERBS.bound(host), singletons=(singleton,), follow=(follow,))
+
+
+def _notifies(company: Company) -> bool:
+    return bool(company.approvals.notify) or company.approvals.notify_url is not None
+
+
+@VERBS.add(
+    "report",
+    ReportArgs,
+    route="GET /report",
+    about="What needs a person, what is stuck, what was done, and the cost",
+    row=CompanyReport,
+    title=lambda args: "report",  # with a title, the node looks up the person at its socket
+)
+async def report(host: Host, args: ReportArgs, caller: Caller) -> Rows:
+    from crewlet.features.report.reader import Reader
+
+    company = host.company()
+    humans = [seat.handle for seat in company.seats if not seat.is_agent]
+    if args.person and args.person not in humans:
+        known = ", ".join(humans[:KNOWN]) or "none"
+        why = f"{args.person[:SHOWN]!r} is no human seat; there are: {known}"
+        raise Refused("bad_args", why, exit=2)
+    now = host.clock.now()
+    if args.since is not None and not 0 <= args.since.timestamp() <= now.timestamp():
+        raise Refused("bad_args", "`since` must be a time between 1970 and now", exit=2)
+    person = args.person or author_of(company, caller).seat
+    reader = Reader(host, args.since or now - timedelta(hours=24))
+    yield await reader.read(person=person, history=args.history)

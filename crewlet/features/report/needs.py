@@ -1,0 +1,127 @@
+"""Decides what needs a person, for `crewlet todo`, the inbox and the report. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from crewlet.features.alarms import Alarm
+from crewlet.features.report.results import Need
+from crewlet.features.stalls import rules
+from crewlet.features.todo import Todo
+from crewlet.features.tracker.items import OPEN_STATES
+from crewlet.features.tracker.progress import NODE, Progress
+from crewlet.sources.native import TRACKER
+from crewlet.wording import argument
+from crewlet.words import word
+
+_COMMANDS: Final = {"question": "crewlet answer {} TEXT", "failed": "crewlet dlq show {}"}
+
+_HOLDS: Final = {
+    "setup": "crewlet why {}",
+    "provider": "crewlet why {}",
+    "budget": "crewlet budget ls {}",
+    "no_handler": "crewlet why {}",
+    "held": "crewlet why {}",
+    "paused": "crewlet seat resume {}",
+    "quiesced": "crewlet seat unquiesce {}",
+    "detached": "crewlet seat attach {}",
+}
+"""The states of a seat that a person may have to end. The others pass, or raise an alarm."""
+
+
+def conversation_of(progress: Progress) -> str:
+    return f"{TRACKER}:{progress.item.key}"
+
+
+def of_request(row: Todo, items: Mapping[str, Progress]) -> Need:
+    """`items` are by conversation."""
+    command = _COMMANDS.get(row.kind, "crewlet approve {}").format(argument(row.id))
+    about = items.get(row.conversation)
+    item = None if about is None else msgspec.to_builtins(about.item)
+    return Need(**asdict(row), command=command, item=item)
+
+
+def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | None) -> Need | None:
+    """Return the item's strongest claim on one of `people`."""
+    item = progress.item
+    row = Need(
+        kind="review",
+        id=item.key,
+        handle=item.assignee or "",
+        conversation=conversation_of(progress),
+        since=progress.changed,
+        text=item.title,
+        command=f"crewlet work show {item.key}",
+        item=msgspec.to_builtins(item),
+    )
+    is_open = item.state in OPEN_STATES
+    for asked in item.questions:
+        # The node asks what should become of an item, and closing it is an answer.
+        if asked.ask in people and (is_open or asked.by != NODE):
+            text, options = progress.questions[asked.comment]
+            return replace(
+                row,
+                kind="asked",
+                people=(asked.ask,),
+                question=text,
+                comment=asked.comment,
+                options=options,
+                command=_COMMANDS["question"].format(item.key),
+            )
+    if item.state == "review":
+        return row
+    if is_open and item.assignee in people:
+        return replace(row, kind="assigned", people=(item.assignee,))
+    if is_open and not (item.assignee or item.waits_for or progress.parts):
+        return replace(row, kind="unassigned", command=f"crewlet work set {item.key} -a HANDLE")
+    if facts is not None and is_open and _is_abandoned(progress, facts):
+        return replace(row, kind="stalled", fix=rules.wait_of(progress, facts).text)
+    return None
+
+
+def _is_abandoned(progress: Progress, facts: rules.Facts) -> bool:
+    """Whether its assignee has left, or its chase has ended without an open question."""
+    if (assignee := progress.item.assignee) and facts.company.seat(assignee) is None:
+        return True
+    return rules.is_overdue(progress, facts) and not rules.next_chase(progress, facts.company)
+
+
+def of_seats(facts: rules.Facts) -> Iterator[Need]:
+    for seat in facts.seats.values():
+        if seat.state in _HOLDS:
+            yield Need(
+                kind="held",
+                id=seat.handle,
+                handle=seat.handle,
+                conversation="",
+                since=seat.since or facts.now,
+                text=": ".join(filter(None, (word("cause", seat.state), seat.reason))),
+                command=_HOLDS[seat.state].format(seat.handle),
+                code=seat.state,
+                fix=seat.fix,
+            )
+
+
+def of_alarm(alarm: Alarm, others: Collection[Need]) -> Need | None:
+    """None for an alarm that only sums up other rows."""
+    held = {(f"held_by_{row.code}", row.handle) for row in others if row.kind == "held"}
+    if alarm.seats and all((alarm.code, seat) in held for seat in alarm.seats):
+        return None
+    if alarm.code == "dead_letters":
+        return None
+    return Need(
+        kind="alarm",
+        id=alarm.code,
+        handle=alarm.seat,
+        conversation="",
+        since=alarm.since,
+        text=alarm.text,
+        command="crewlet alarms",
+        code=alarm.code,
+        fix=alarm.fix,
+        remedies=alarm.remedies,
+    )

@@ -1,0 +1,208 @@
+"""Reads the parts of a report from the node's records. It asks no model, and quotes no answer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Sequence
+from datetime import datetime, timedelta
+from typing import Final, TypeVar
+
+from msgspec.structs import asdict
+
+from crewlet.company.sections.budget import MICRO
+from crewlet.events import Event, decode, types
+from crewlet.events.bodies import BackupRequested, WorkChecked
+from crewlet.features.alarms import Alarm
+from crewlet.features.alarms.feature import NodeAlarms, alarms_of_fleet
+from crewlet.features.feature import Host
+from crewlet.features.report import needs, text
+from crewlet.features.report.results import CompanyReport, Finished, ReportCoverage, Waiting
+from crewlet.features.retention.keepers import NodeRetention
+from crewlet.features.stalls import rules, survey
+from crewlet.features.stalls.seats import ITSELF
+from crewlet.features.todo import open_requests
+from crewlet.features.tracker.items import OPEN_STATES
+from crewlet.features.tracker.progress import CLOSED, OpenItems, Progress, Since
+from crewlet.redaction import redacted
+from crewlet.storage.history.answers import Coverage
+from crewlet.storage.history.arguments import EventsArgs, SpendArgs
+from crewlet.storage.history.wire import NO_BODY
+from crewlet.storage.record.rows import micros
+
+PART_S: Final = 10.0
+BACKUP_EVERY: Final = timedelta(days=7)
+MAX_EVENTS: Final = 5000
+MAX_ITEMS: Final = 100
+"""Items of each kind in `needs_you`, and of each code in `stuck` and `working`."""
+
+SETTLING: Final = timedelta(seconds=3)
+"""For this long after a change, its wake may still be on the way to a mailbox."""
+
+T = TypeVar("T")
+
+
+class Reader:
+    """Fills one report. A part that cannot be read is named in its `coverage`."""
+
+    def __init__(self, host: Host, since: datetime) -> None:
+        company = host.company()
+        limits = (limit for one in company.budgets if one.kind == "company" for limit in one.limits)
+        daily = (
+            one.ceiling / MICRO for one in limits if (one.period, one.measure) == ("day", "USD")
+        )
+        self._host = host
+        self._listed: Counter[str] = Counter()
+        self.alarms: list[Alarm] = []
+        self.report = CompanyReport(
+            company=company.name,
+            timezone=company.timezone,
+            since=since,
+            until=host.clock.now(),
+            budget_usd=next(daily, None),
+            coverage=ReportCoverage(),
+        )
+
+    async def read(self, *, person: str = "", history: bool = True) -> CompanyReport:
+        """Without `person`, the report has the items of all humans."""
+        past = {"done": self._done, "cost": self._cost, "backup": self._backup}
+        past["crashes"] = self._crashes
+        parts = (self._part(name, read()) for name, read in past.items() if history)
+        await asyncio.gather(self._present(person), *parts)
+        return self.report
+
+    async def _present(self, person: str) -> None:
+        host = self._host
+        requests, (items, facts), _ = await asyncio.gather(
+            self._part("requests", open_requests(host.runs, host.broker, host.vitals.todo())),
+            self._work(),
+            self._part("alarms", self._alarms()),
+        )
+        by_conversation = {needs.conversation_of(one): one for one in items}
+        rows = self.report.needs_you
+        rows += [needs.of_request(row, by_conversation) for row in requests or ()]
+        covered = {row.conversation for row in rows if row.kind != "lesson"}
+        rows += needs.of_seats(facts) if facts else ()
+        rows += [row for alarm in self.alarms if (row := needs.of_alarm(alarm, rows))]
+        humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
+        for conversation, progress in by_conversation.items():
+            row = needs.of_item(progress, {person} if person else humans, facts)
+            if row is not None and not (
+                row.kind in ("review", "unassigned") and conversation in covered
+            ):
+                if self._has_room(f"needs {row.kind}"):
+                    rows.append(row)
+            elif facts and conversation not in covered and progress.item.state in OPEN_STATES:
+                self._add_waiting(progress, facts)
+
+    async def _work(self) -> tuple[Sequence[Progress], rules.Facts | None]:
+        found = await self._part("items", survey.open_items(self._host)) or OpenItems([])
+        self.report.coverage.omitted += found.omitted
+        return found.items, await self._part("seats", survey.facts_about(self._host, found.items))
+
+    def _add_waiting(self, progress: Progress, facts: rules.Facts) -> None:
+        item = progress.item
+        wait = rules.wait_of(progress, facts)
+        if wait == rules.STALLED and facts.now - progress.active < SETTLING:
+            wait = rules.Wait("queued", "has just changed")
+        if self._has_room(wait.code):
+            rows = self.report.working if wait.code in ("working", "queued") else self.report.stuck
+            about = {"key": item.key, "title": item.title, "seat": item.assignee or ""}
+            rows.append(Waiting(**about, **asdict(wait), since=progress.active))
+
+    def _has_room(self, kind: str) -> bool:
+        self._listed[kind] += 1
+        if self._listed[kind] > MAX_ITEMS:
+            self.report.coverage.omitted += 1
+        return self._listed[kind] <= MAX_ITEMS
+
+    async def _alarms(self) -> None:
+        self.alarms, silent = await alarms_of_fleet(self._host.use(NodeAlarms), ITSELF)
+        self.report.stuck += [
+            Waiting(seat=one.seat, code=one.code, text=one.text, since=one.since, fix=one.fix)
+            for one in self.alarms
+        ]
+        if silent:
+            self._miss("alarms", f"no answer from {', '.join(silent)}")
+
+    async def _done(self) -> None:
+        if not survey.has_tracker(self._host):
+            return
+        since = Since(at_us=micros(self.report.since))
+        closed = await survey.read_tracker(self._host, CLOSED, since)
+        self.report.coverage.omitted += closed.omitted
+        if not closed.items:
+            return
+        # An item may be accepted days after its check.
+        first = min(item.opened for item in closed.items)
+        events = await self._part("checks", self._events("checks", WorkChecked.TYPE, first))
+        checks = (event.read(WorkChecked) for event in events or ())
+        last = {key: check for check in checks for key in check.items}
+        is_known = "checks" not in self.report.coverage.missing
+        for item in closed.items:
+            check = last.get(item.key)
+            row = Finished(
+                key=item.key,
+                title=item.title,
+                state=item.state,
+                assignee=item.assignee,
+                at=item.at,
+                cost_usd=item.cost_usd,
+                text=text.outcome(item.state, check, is_known=is_known),
+                verdict=check.verdict if check else None,
+                commit=check.commit if check else "",
+                sent_back=check.sent_back if check else 0,
+            )
+            self.report.done.append(row)
+
+    async def _cost(self) -> None:
+        window = SpendArgs(since=self.report.since, until=self.report.until)
+        spend = await self._host.vitals.history.spend(window)
+        self.report.cost_usd = spend.total.cost_usd
+        self.report.unpriced_requests = spend.total.unpriced_rounds
+        self._check("cost", spend.coverage)
+
+    async def _backup(self) -> None:
+        """The logs' own rows also know of a backup whose event is no longer kept."""
+        since = self.report.until - BACKUP_EVERY
+        rows = self._host.use(NodeRetention).rows
+        noted = [await rows.last_backup(one.name) for one in self._host.state_logs.domains()]
+        if not any(one is not None and one.at_us >= micros(since) for one in noted):
+            events = await self._events("", BackupRequested.TYPE, since)
+            self.report.backup_overdue = not any(e.read(BackupRequested).finished for e in events)
+
+    async def _crashes(self) -> None:
+        running = set()
+        for event in await self._events("", "org_*", None):
+            if event.type == types.ORG_STOPPED:
+                running.discard(event.node)
+            elif event.node not in running:
+                running.add(event.node)
+            elif event.timestamp >= self.report.since:
+                self.report.crashes.append(event.timestamp)
+
+    async def _events(self, part: str, kind: str, since: datetime | None) -> list[Event]:
+        """Return the oldest first. A gap in the history makes a named `part` incomplete."""
+        args = EventsArgs(type=kind, since=since)
+        page = await self._host.vitals.history.details(args, MAX_EVENTS, refill_suffices=True)
+        if part:
+            self._check(part, page.coverage)
+            if page.cursor:
+                self._miss(part, f"only the last {len(page.rows):,} were read")
+        return [decode(bytes(row.event)) for row in reversed(page.rows) if row.event != NO_BODY]
+
+    async def _part(self, name: str, read: Awaitable[T]) -> T | None:
+        try:
+            async with asyncio.timeout(PART_S):
+                return await read
+        except survey.UNREADABLE as error:
+            self._miss(name, str(error) or f"no answer within {PART_S:.0f} s")
+            return None
+
+    def _check(self, part: str, coverage: Coverage) -> None:
+        if not coverage.complete:
+            self._miss(part, "; ".join(f"{n.id}: {n.error}" for n in coverage.nodes if n.error))
+
+    def _miss(self, part: str, reason: str) -> None:
+        self.report.coverage.complete = False
+        self.report.coverage.missing[part] = redacted(reason)

@@ -1,0 +1,95 @@
+"""The arguments and the answer of `crewlet report` and `GET /report`."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Any
+
+from msgspec import Meta, Struct
+
+from crewlet.features.todo import Todo
+from crewlet.remedies import Remedy
+from crewlet.storage.history.arguments import Moment
+
+
+class ReportArgs(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    since: Moment | None = None
+    """By default 24 hours ago."""
+    person: Annotated[str, Meta(max_length=200, description="Whose items; default: yours.")] = ""
+    history: Annotated[bool, Meta(description="False leaves out all that is past.")] = True
+
+
+class Need(Todo, frozen=True, kw_only=True):
+    """A row of the inbox. `command` settles it, or shows more.
+
+    `item` is the item of its conversation, as `GET /work` lists it. A row of the kind `asked` has
+    the `question`, its `options` and the number of its `comment`.
+    For a `held` seat and an `alarm`, `code` is the cause and `fix` the way out."""
+
+    command: str = ""
+    item: dict[str, Any] | None = None
+    question: str = ""
+    comment: int = 0
+    options: tuple[str, ...] = ()
+    code: str = ""
+    fix: str = ""
+    remedies: tuple[Remedy, ...] = ()
+
+
+class Waiting(Struct, frozen=True, kw_only=True):
+    """An open item and what it waits for, or an alarm, which has no `key`."""
+
+    key: str = ""
+    title: str = ""
+    seat: str
+    code: str
+    text: str
+    since: datetime
+    fix: str = ""
+
+
+class Finished(Struct, frozen=True, kw_only=True):
+    """A closed item. `verdict`, `commit` and `sent_back` are from its last `work_checked`.
+
+    `verdict` is None without one. `cost_usd` is all that the item has cost."""
+
+    key: str
+    title: str
+    state: str
+    assignee: str
+    at: datetime
+    cost_usd: float
+    text: str
+    verdict: str | None = None
+    commit: str = ""
+    sent_back: int = 0
+
+
+class ReportCoverage(Struct, kw_only=True):
+    """`missing` says for each part why it could not be read. `omitted` items are over a limit."""
+
+    complete: bool = True
+    missing: dict[str, str] = {}
+    omitted: int = 0
+
+
+class CompanyReport(Struct, kw_only=True):
+    """`working` has the items that move by themselves. `cost_usd` is None if it was not read.
+
+    `budget_usd` is the company's limit for a day. `crashes` has the starts of a node that had not
+    stopped in order. `backup_overdue`: no backup has finished for a week."""
+
+    company: str
+    timezone: str
+    since: datetime
+    until: datetime
+    needs_you: list[Need] = []
+    stuck: list[Waiting] = []
+    working: list[Waiting] = []
+    done: list[Finished] = []
+    cost_usd: float | None = None
+    unpriced_requests: int = 0
+    budget_usd: float | None = None
+    crashes: list[datetime] = []
+    backup_overdue: bool = False
+    coverage: ReportCoverage

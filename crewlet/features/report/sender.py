@@ -1,0 +1,122 @@
+"""Sends the report at its time, and each lasting alarm once."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+
+from actors.fleet.lease import SeatLease
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.company import cron
+from crewlet.features.alarms.feature import NodeAlarms
+from crewlet.features.approvals.notify import Notifier
+from crewlet.features.feature import Host
+from crewlet.features.report import text, troubles
+from crewlet.features.report.reader import Reader
+from crewlet.features.report.troubles import Told, Trouble
+from crewlet.features.stalls.survey import UNREADABLE
+
+SWEEP_S: Final = 60.0
+KEY: Final = "report.sent"
+
+WITHOUT_STORE: Final = ("broker_away", "storage_full")
+"""No singleton keeps its lease during these alarms, so each node sends its own."""
+
+log = structlog.get_logger(__name__)
+
+
+class Sent(Struct):
+    """The stored row. `report` is the time that the next report starts from."""
+
+    report: datetime | None = None
+    told: Told = {}
+
+
+class Sender:
+    """Runs one of the two loops, until it is cancelled."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._sent = Sent()
+        self._seen: set[str] = set()
+
+    async def for_fleet(self, lease: SeatLease) -> None:
+        """The row is written after sending, so a crash may repeat a notice but loses none."""
+        host = self._host
+        stored = b""
+        while True:
+            try:
+                if not stored:
+                    entry = await host.store.get(CONFIG, KEY)
+                    stored = msgspec.json.encode(Sent()) if entry is None else entry.value
+                    self._sent = msgspec.json.decode(stored, type=Sent)
+                for step in (self._report, self._alarms):
+                    if lease.may_start(host.clock.monotonic()):
+                        await step()
+                    if (row := msgspec.json.encode(self._sent)) != stored:
+                        await host.store.put(CONFIG, KEY, row)
+                        stored = row
+            except UNREADABLE as error:
+                log.warning("notices_postponed", error=str(error))
+            await asyncio.sleep(self._wait_s())
+
+    async def for_node(self) -> None:
+        while True:
+            await asyncio.sleep(self._wait_s())
+            if self._host.company().approvals.alarms_after_s:
+                alarms = self._host.use(NodeAlarms).of_broker()
+                await self._tell([troubles.of_alarm(one) for one in alarms])
+
+    async def _report(self) -> None:
+        now = self._host.clock.now()
+        if not self._host.company().approvals.report:
+            self._sent.report = None
+        elif self._sent.report is None:
+            self._sent.report = now
+        elif (due := self._next_report()) is not None and due <= now:
+            report = await Reader(self._host, self._sent.report).read()
+            if await self._send("report", text.notice(report)):
+                self._sent.report = report.until
+
+    async def _alarms(self) -> None:
+        if self._host.company().approvals.alarms_after_s:
+            reader = Reader(self._host, self._host.clock.now())
+            report = await reader.read(history=False)
+            alarms = (troubles.of_alarm(a) for a in reader.alarms if a.code not in WITHOUT_STORE)
+            await self._tell([*alarms, *filter(None, map(troubles.of_need, report.needs_you))])
+
+    async def _tell(self, found: Sequence[Trouble]) -> None:
+        now = self._host.clock.now()
+        lasted = timedelta(seconds=self._host.company().approvals.alarms_after_s)
+        due = troubles.due(found, self._sent.told, self._seen, now - lasted)
+        self._seen = {key for one in found for key in one.keys}
+        self._sent.told = troubles.remembered(self._sent.told, self._seen, now)
+        words = "\n\n".join(one.text for one in due)
+        if due and await self._send("alarm", words, codes=[one.code for one in due]):
+            self._sent.told |= {key: None for one in due for key in one.keys}
+
+    async def _send(self, kind: str, words: str, **more: object) -> bool:
+        """One way that works is enough, or a broken one would make the other repeat itself."""
+        errors = await self._host.use(Notifier).report(kind, "", words, more)
+        if any(errors):
+            log.warning("person_not_notified", kind=kind, error="; ".join(filter(None, errors)))
+        return not all(errors)
+
+    def _next_report(self) -> datetime | None:
+        company = self._host.company()
+        if not company.approvals.report or self._sent.report is None:
+            return None
+        times = cron.instants(company.approvals.report, company.timezone, self._sent.report)
+        return next(times, None)
+
+    def _wait_s(self) -> float:
+        now = self._host.clock.now()
+        until_report_s = ((self._next_report() or now) - now).total_seconds()
+        waits = (SWEEP_S, self._host.company().approvals.alarms_after_s, until_report_s)
+        return max(0.1, min(wait for wait in waits if wait > 0))

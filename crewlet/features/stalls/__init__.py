@@ -1,0 +1,1 @@
+"""Finds what each open item waits for, and chases those that nothing will move."""

@@ -1,0 +1,20 @@
+"""What the chase adds to a node: a task beside the wakes, and a verb for other nodes."""
+
+from __future__ import annotations
+
+from actors.fleet.lease import SeatLease
+from crewlet.features.feature import Host, Parts
+from crewlet.features.stalls.seats import VERBS
+from crewlet.features.wakes.singleton import WakeSingleton
+
+
+async def setup(host: Host) -> Parts:
+    started = host.clock.now()
+
+    async def chase(lease: SeatLease) -> None:
+        from crewlet.features.stalls import chaser  # it imports the tracker
+
+        await chaser.run(host, started, lease)
+
+    host.use(WakeSingleton).tasks.append(chase)
+    return Parts(verbs=VERBS.bound(host))

@@ -1,0 +1,138 @@
+"""Decides what an open item waits for, and whether to chase it. No I/O.
+
+Recovery that repeats costs more than the stall. So an item is chased once and then goes to a
+person, and its state is never changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence, Set
+from datetime import datetime
+from typing import Final
+from zoneinfo import ZoneInfo
+
+from msgspec import Struct
+
+from crewlet.company import Company
+from crewlet.features.stalls.seats import SeatState
+from crewlet.features.tracker.progress import NODE, Progress
+from crewlet.sources.native import TRACKER
+from crewlet.words import word
+
+BUSY: Final = ("working", "slot", "retry")
+"""The states of a seat that gets to its messages by itself."""
+
+
+class Wait(Struct, frozen=True):
+    """`code` is stable. `text` follows the item's key in a sentence."""
+
+    code: str
+    text: str
+
+
+STALLED: Final = Wait("stalled", "nothing will move it")
+
+
+class Facts(Struct, frozen=True, kw_only=True):
+    """`pending` has the open runs, asks and dead letters, by conversation.
+
+    Only an item that has changed from `chased_from` on is chased."""
+
+    company: Company
+    now: datetime
+    chased_from: datetime
+    seats: Mapping[str, SeatState]
+    with_mail: Set[str]
+    pending: Mapping[str, Wait]
+
+
+class Chase(Struct, frozen=True):
+    """The first chase of an item wakes its assignee. The second has the person to `ask`."""
+
+    progress: Progress
+    counted_from: datetime
+    ask: str = ""
+
+
+def wait_of(progress: Progress, facts: Facts) -> Wait:
+    return next(_waits(progress, facts), STALLED)
+
+
+def _waits(progress: Progress, facts: Facts) -> Iterator[Wait]:
+    """Yield what may move the item, the most telling first."""
+    item = progress.item
+    conversation = f"{TRACKER}:{item.key}"
+    seat = facts.seats.get(item.assignee or "")
+    if seat is not None and conversation in seat.conversations:
+        yield Wait("working", f"{seat.handle} is working on it")
+    if conversation in facts.pending:
+        yield facts.pending[conversation]
+    if item.questions:
+        yield Wait("question", f"waits for an answer from {item.questions[0].ask}")
+    if item.state == "review":
+        yield Wait("review", "waits for a review")
+    if item.waits_for:
+        yield Wait("blocked", f"waits for {', '.join(item.waits_for)}")
+    if progress.parts:
+        yield Wait("parts", f"waits for its parts: {', '.join(progress.parts)}")
+    if progress.stopped is not None and progress.stopped >= _counted_from(progress, facts.company):
+        yield Wait("stopped", "a person stopped it; a comment resumes it")
+    if item.assignee is None:
+        yield Wait("unassigned", "has no assignee")
+    elif facts.company.seat(item.assignee) is None:
+        yield Wait("unassigned", f"its assignee {item.assignee} has left the company")
+    elif seat is None:
+        yield Wait("person", f"waits for {item.assignee}")
+    elif seat.state not in ("idle", *BUSY):
+        yield Wait("held", f"waits for {seat.handle} ({word('state', seat.state)})")
+    elif seat.state in BUSY or seat.handle in facts.with_mail:
+        yield Wait("queued", f"{seat.handle} has other work first")
+    today = facts.now.astimezone(ZoneInfo(facts.company.timezone)).date()
+    if item.due is not None and item.due > today.isoformat():
+        yield Wait("due", f"is not due until {item.due}")
+
+
+def chases(items: Sequence[Progress], facts: Facts) -> list[Chase]:
+    """Return at most one for each seat, so that a backlog does not wake it all at once."""
+    found: dict[str, Chase] = {}
+    for progress in items:
+        if is_overdue(progress, facts) and (chase := next_chase(progress, facts.company)):
+            found.setdefault(progress.item.assignee or "", chase)
+    return list(found.values())
+
+
+def is_overdue(progress: Progress, facts: Facts) -> bool:
+    """Whether the item is of a kind that is chased, and has been stalled for long enough."""
+    is_quiet = may_stall(progress, facts.company, facts.now)
+    return (
+        is_quiet and progress.changed >= facts.chased_from and wait_of(progress, facts) == STALLED
+    )
+
+
+def may_stall(progress: Progress, company: Company, now: datetime) -> bool:
+    """What the item alone says. A Python or command handler would not expect a chase."""
+    seat = company.seat(progress.item.assignee or "")
+    handler = None if seat is None else company.handler_of(seat)
+    if handler is None or (handler.agent is None and handler.program is None):
+        return False
+    return 0 < company.approvals.stalled_after_s <= (now - progress.active).total_seconds()
+
+
+def next_chase(progress: Progress, company: Company) -> Chase | None:
+    """None once both steps are used, or if there is no person to ask."""
+    start = _counted_from(progress, company)
+    made = sum(at > start for at in progress.chases)
+    approvers = company.approvers_of(progress.item.assignee or "")
+    if made == 0:
+        return Chase(progress, start)
+    return Chase(progress, start, approvers[0]) if made == 1 and approvers else None
+
+
+def _counted_from(progress: Progress, company: Company) -> datetime:
+    """Return the time of the last act of a person, or of the last change of assignee."""
+
+    def is_person(name: str) -> bool:
+        seat = company.seat(name)
+        return name != NODE and (seat is None or not seat.is_agent)
+
+    return max([progress.assigned, *(at for by, at in progress.acts.items() if is_person(by))])

@@ -1,0 +1,90 @@
+"""Reads the facts for the rules about stalls. Each function raises one of UNREADABLE."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from actors.admin import Refused
+from actors.ports import BrokerError
+from crewlet import topics
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.errors import CrewletError
+from crewlet.features.a2a.store import ChannelStore
+from crewlet.features.feature import Host
+from crewlet.features.stalls.rules import Facts, Wait
+from crewlet.features.stalls.seats import states_of
+from crewlet.features.todo import FAILED_SHOWN, failure_row
+from crewlet.features.tracker.arguments import Arguments
+from crewlet.features.tracker.progress import OPEN, OpenItems, Progress
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.domain import Question
+from crewlet.turns.runs.state_machine import RunState, waits_for
+
+UNREADABLE: Final = (BrokerError, CrewletError, Refused, TimeoutError)
+
+CHASED_FROM: Final = "stalls.from"
+"""The row with the time at which the company first ran a version that chases."""
+
+IDLE_SEATS: Final = 256
+"""Seats without items or messages whose state is read too. A company may have 10,000."""
+
+A = TypeVar("A", bound=Struct)
+R = TypeVar("R", bound=Struct)
+
+
+def has_tracker(host: Host) -> bool:
+    return any(domain.name == TRACKER for domain in host.state_logs.domains())
+
+
+async def read_tracker(host: Host, question: Question[A, R], args: A) -> R:
+    """Include this node's own writes. A stricter read would append to the log at each look."""
+    logs = host.state_logs
+    fresh = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+    answer = await logs.read(question, args, surface="rest", freshness=fresh)
+    if not answer.complete:
+        raise Refused("partial", "this node cannot apply all changes of the tracker; upgrade it")
+    return answer.value
+
+
+async def open_items(host: Host) -> OpenItems:
+    return await read_tracker(host, OPEN, Arguments()) if has_tracker(host) else OpenItems([])
+
+
+async def facts_about(host: Host, items: Sequence[Progress], letters: int = FAILED_SHOWN) -> Facts:
+    """`letters` limits the dead letters, because each is read with its body."""
+    company = host.company()
+    boxes = await host.broker.list(topics.INBOXES)
+    filled = {box.mailbox for box in boxes if box.waiting + box.in_flight}
+    agents = [seat.handle for seat in company.agents()]
+    with_mail = {handle for handle in agents if topics.inbox_of(handle) in filled}
+    wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:IDLE_SEATS]}
+    start = await host.store.get(CONFIG, CHASED_FROM)
+    now = host.clock.now()
+    return Facts(
+        company=company,
+        now=now,
+        chased_from=now if start is None else msgspec.json.decode(start.value, type=datetime),
+        seats=await states_of(host, (handle for handle in agents if handle in wanted)),
+        with_mail=with_mail,
+        pending=await _pending(host, letters) if items else {},
+    )
+
+
+async def _pending(host: Host, letters: int) -> dict[str, Wait]:
+    found = {}
+    for row in map(failure_row, await host.broker.dead_letters(letters)):
+        found[row.conversation] = Wait("failed", f"its turn failed: `crewlet dlq show {row.id}`")
+    for stored in await ChannelStore(host.store).all():
+        if (channel := stored.channel).state != "closed":
+            found[channel.asked_in] = Wait("ask", f"waits for an answer from {channel.target}")
+    for run in await host.runs.all():
+        if not run.over:
+            what = waits_for(run) if run.state is RunState.ASKING else f"the run {run.run_id}"
+            found[run.origin.conversation_identity] = Wait("run", f"waits for {what}")
+    return found

@@ -1,0 +1,149 @@
+"""The reads behind the chase and the report: what holds up open items, and which were closed."""
+
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.features.tracker.arguments import Arguments
+from crewlet.features.tracker.items import Item
+from crewlet.features.tracker.listing import summary_of
+from crewlet.features.tracker.results import Summary
+from crewlet.features.tracker.schema import NAME
+from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.domain import Question, Tables
+
+MAX_OPEN: Final = 2000
+MAX_CLOSED: Final = 500
+MAX_QUESTION_CHARS: Final = 500
+
+NODE: Final = "crewlet"
+CHASE: Final = "nothing will move this item"
+"""The author of a chase, and words that are in its text. Stored comments are counted by them."""
+
+_ASKED: Final = "id IN (SELECT item FROM comment WHERE ask != '' AND answered_in = 0)"
+_LAST_ACTIVITY: Final = """SELECT max(at_us) FROM (
+    SELECT at_us FROM cost WHERE item = ?1
+    UNION ALL SELECT changed_us FROM item WHERE id = ?1
+    UNION ALL SELECT changed_us FROM link JOIN item ON id = blocker WHERE link.item = ?1
+)"""
+
+
+class Progress(Struct, frozen=True, kw_only=True):
+    """An item that is open, or has an open question."""
+
+    id: str
+    item: Summary
+    changed: datetime
+    active: datetime
+    """The time of its last turn or change, or of the last change of a blocker."""
+    assigned: datetime
+    assigned_in: str = ""
+    """The turn that assigned it, if any."""
+    parts: tuple[str, ...] = ()
+    """The keys of the first open parts."""
+    questions: dict[int, tuple[str, tuple[str, ...]]] = {}
+    """The start and the options of each open question, by the number of its comment."""
+    acts: dict[str, datetime] = {}
+    """When each author last wrote to it outside a turn."""
+    chases: tuple[datetime, ...] = ()
+    """The last two."""
+    stopped: datetime | None = None
+    """When a person last stopped a turn of its assignee."""
+
+
+class Closed(Struct, frozen=True):
+    key: str
+    title: str
+    state: str
+    assignee: str
+    cost_usd: float
+    opened: datetime
+    at: datetime
+
+
+class OpenItems(Struct, frozen=True):
+    items: list[Progress]
+    omitted: int = 0
+
+
+class ClosedItems(Struct, frozen=True):
+    items: list[Closed]
+    omitted: int = 0
+
+
+class Since(Arguments, kw_only=True):
+    at_us: int
+
+
+def _open(tables: Tables, args: Arguments) -> OpenItems:
+    """If there are too many, an old backlog is left out before anything that needs a person."""
+    rows = tables.all(
+        f"SELECT count(*) OVER (), * FROM item WHERE open = 1 OR {_ASKED} ORDER BY"
+        f" state = 'review' OR {_ASKED} DESC, assignee = '', changed DESC LIMIT {MAX_OPEN}"
+    )
+    items = sorted((Item(*row[1:]) for row in rows), key=lambda item: (item.rank, item.opened))
+    omitted = rows[0][0] - len(rows) if rows else 0
+    return OpenItems([_progress(tables, item) for item in items], omitted)
+
+
+def _progress(tables: Tables, item: Item) -> Progress:
+    this = (item.id,)
+    parts = "SELECT key FROM item WHERE parent = ? AND parent != '' AND open ORDER BY opened"
+    acts = (
+        "SELECT author, max(at_us) FROM history WHERE item = ? AND turn = ''"
+        " AND field NOT IN ('followers', 'budget') GROUP BY author"
+    )
+    questions = tables.all(
+        f"SELECT number, substr(text, 1, {MAX_QUESTION_CHARS}), options FROM comment"
+        " WHERE item = ? AND ask != '' AND answered_in = 0 ORDER BY number LIMIT 20",
+        this,
+    )
+    chases = tables.all(
+        "SELECT at_us FROM comment WHERE item = ? AND author = ? AND seat = '' AND instr(text, ?)"
+        " ORDER BY number DESC LIMIT 2",
+        (item.id, NODE, CHASE),
+    )
+    assignment = tables.one(
+        "SELECT turn FROM history WHERE item = ? AND field = 'assignee' ORDER BY position DESC",
+        this,
+    )
+    [(stopped_us,)] = tables.all(
+        "SELECT max(at_us) FROM history WHERE item = ? AND field = 'stopped' AND new GLOB ?",
+        (item.id, f"{item.assignee} *"),
+    )
+    return Progress(
+        id=item.id,
+        item=Summary(**summary_of(tables, item)),
+        changed=moment(item.changed_us),
+        active=moment(tables.all(_LAST_ACTIVITY, this)[0][0]),
+        assigned=moment(item.assigned_us),
+        assigned_in=assignment[0] if assignment else "",
+        parts=tuple(key for (key,) in tables.all(f"{parts} LIMIT 20", this)),
+        questions={n: (text, tuple(json.loads(options))) for n, text, options in questions},
+        acts={author: moment(at_us) for author, at_us in tables.all(acts, this)},
+        chases=tuple(moment(at_us) for (at_us,) in chases),
+        stopped=None if stopped_us is None else moment(stopped_us),
+    )
+
+
+def _closed(tables: Tables, args: Since) -> ClosedItems:
+    rows = tables.all(
+        f"""SELECT count(*) OVER (), key, title, state, assignee,
+            (SELECT round(total(cost_usd), 9) FROM cost WHERE cost.item = id), opened_us,
+            (SELECT max(at_us) FROM history WHERE history.item = id AND field = 'state') AS closed
+        FROM item WHERE open = 0 AND changed_us >= ?1 AND closed >= ?1
+        ORDER BY closed DESC LIMIT {MAX_CLOSED}""",
+        (args.at_us,),
+    )
+    items = [Closed(*(*row[1:-2], *map(moment, row[-2:]))) for row in reversed(rows)]
+    return ClosedItems(items, rows[0][0] - len(rows) if rows else 0)
+
+
+OPEN: Final = Question(NAME, "open", Arguments, OpenItems, lambda tables, args: (), _open)
+CLOSED: Final = Question(NAME, "closed", Since, ClosedItems, lambda tables, args: (), _closed)

@@ -1,0 +1,243 @@
+"""The report and the one list, and how the report and alarms reach `notify`."""
+
+from asyncio import sleep
+from datetime import UTC, datetime, timedelta
+
+import msgspec
+import pytest
+
+from actors.admin import Refused
+from crewlet.agents.models.scripted import Step
+from crewlet.broker.health import STORAGE_FULL, Trouble
+from crewlet.company import parse_company
+from crewlet.errors import ConfigError, StoreUnavailable
+from crewlet.events import Event, Trace
+from crewlet.events.bodies import WorkChecked
+from crewlet.features.alarms import feature as alarms
+from crewlet.features.report import text, troubles
+from crewlet.features.report.results import CompanyReport
+from tests.report.night import COMPANY, NOTIFY, idle, play
+from tests.wakes.scene import ADA, seat
+
+EVERY_FIVE = 'notify: {url: "${HOOK}", report: "*/5 * * * *"}\n'
+
+
+def worded(report):
+    return text.notice(msgspec.convert(report, CompanyReport))
+
+
+def down(request):
+    raise ConnectionError("refused")
+
+
+async def checked(night, key, verdict, sent_back=0):
+    node = night.first.node
+    body = WorkChecked(
+        agent_role="dev",
+        turn_id="t",
+        conversation_key=f"tracker:{key}",
+        verdict=verdict,
+        commit="9a1c07e55",
+        items=(key,),
+        sent_back=sent_back,
+    )
+    node.queue.record_soon(Event.new(body.TYPE, at=node.clock.now(), trace=Trace.root(), body=body))
+    await sleep(1)
+
+
+@pytest.mark.certifies(922)
+def test_the_report_has_the_records_and_no_boast():
+    async def test(night):
+        await night.new(assignee="dev")
+        await night.new(assignee="code")
+        await checked(night, "ENG-2", "failed")
+        await checked(night, "ENG-2", "merged", 1)
+        between = night.first.node.clock.now().isoformat()
+        await night.set("ENG-2", state="done")
+        await night.new(assignee="code", state="review")
+        await night.new(assignee="code", blocked_by=("ENG-3",))
+        report = await night.report()
+        cost = (await night.first.one("history.spend"))["total"]["cost_usd"]
+        assert report["cost_usd"] == cost == pytest.approx(report["done"][0]["cost_usd"])
+        assert cost > 0 and report["coverage"]["complete"]
+        assert "tests pass" not in str(report)
+        assert worded(report).split("\n\n")[1:] == [
+            "Needs you\n- ENG-3 Fix it: waits for a review (`crewlet work show ENG-3`)",
+            "Stuck\n- ENG-4 Fix it: waits for ENG-3",
+            f"Done\n- ENG-1 Fix it: not checked, ${cost:.4f}\n"
+            "- ENG-2 Fix it: merged 9a1c07e, sent back once, $0.00",
+            f"Cost\n- ${cost:.4f}; the budget is $5.00 a day",
+            "Notes\n- no backup in the last 7 days (`crewlet backup DIR`)",
+        ]
+        await night.set(title="Renamed", by=seat("dev"))
+        later = await night.report(since=between)
+        assert [(row["key"], row["verdict"]) for row in later["done"]] == [("ENG-2", "merged")]
+        assert later["cost_usd"] == 0
+
+    close = Step("work_update", {"key": "ENG-1", "state": "done"})
+    play(test, close, "All tests pass.", more="budget: {day: 5 USD}\n")
+
+
+@pytest.mark.certifies(923)
+def test_each_thing_that_needs_a_person_is_listed_once_on_every_node():
+    async def test(night):
+        await night.first.ask("seat.pause", handle="ops")
+        await night.new(assignee="dev", wait_s=40)
+        await night.new(assignee="ada")
+        await night.new(assignee="ada", state="review")
+        await night.comment("MIT?", "ENG-3", by=seat("code"), ask="ada")
+        await night.new(by=ADA)
+        while ("held", "dev") not in await night.needs():  # between two tries
+            await sleep(1)
+        for node in night.nodes:
+            rows = (await node.one("report", history=False))["needs_you"]
+            assert [(row["kind"], row["id"], row["code"] or row["question"]) for row in rows] == [
+                ("held", "dev", "provider"),
+                ("held", "ops", "paused"),
+                ("assigned", "ENG-2", ""),
+                ("asked", "ENG-3", "MIT?"),
+                ("unassigned", "ENG-4", ""),
+            ]
+
+    play(test, down, nodes=("n1", "n2"))
+
+
+@pytest.mark.certifies(922)
+@pytest.mark.parametrize(
+    ("owner", "method", "parts"),
+    [
+        ("runs", "all", {"requests", "seats"}),
+        ("history", "spend", {"cost"}),
+        ("state_logs", "read", {"items", "done"}),
+    ],
+)
+def test_a_part_that_cannot_be_read_is_named(monkeypatch, owner, method, parts):
+    async def broken(*_, **__):
+        raise StoreUnavailable("no leader")
+
+    async def test(night):
+        await night.new(assignee="code")
+        monkeypatch.setattr(getattr(night.first.node.parts, owner), method, broken)
+        report = await night.report()
+        assert report["coverage"]["missing"] == dict.fromkeys(parts, "no leader")
+        assert "Missing" in worded(report) and "- nothing" not in worded(report)
+
+    play(test)
+
+
+def test_a_wrong_person_or_time_is_refused():
+    async def test(night):
+        with pytest.raises(Refused, match="no human seat; there are: ada"):
+            await night.report(person="dev")
+        with pytest.raises(Refused, match="between 1970 and now"):
+            await night.report(since="2999-01-01T00:00:00Z")
+
+    play(test)
+
+
+@pytest.mark.certifies(924)
+def test_a_long_report_keeps_each_section_within_3000_bytes():
+    async def test(night):
+        await night.new(assignee="code", state="review")
+        await night.set(title="日本語" * 60)
+        report = await night.report()
+        report["needs_you"] *= 100
+        words = worded(report)
+        assert 2700 < len(words.encode()) <= 3000
+        assert f"and {100 - words.count('- ENG-1')} more" in words and "Cost" in words
+
+    play(test)
+
+
+@pytest.mark.certifies(924)
+def test_the_report_is_sent_when_empty_after_a_failure_and_after_a_stop():
+    async def test(night):
+        while not night.notices:
+            await sleep(1)
+        assert "Done\n- nothing" in night.texts("report")[0]
+        await night.new(assignee="code")
+        await night.set(state="done")
+        night.status = 500
+        await sleep(320)
+        night.status = 200
+        await sleep(60)
+        await night.nodes.pop().node.stop()
+        await sleep(3000)
+        await night.start("n1")
+        await sleep(100)
+        assert ["ENG-1" in one for one in night.texts("report")] == [False, True, False]
+
+    play(test, more=EVERY_FIVE)
+
+
+@pytest.mark.certifies(925)
+def test_an_alarm_is_sent_once_across_a_restart_and_again_for_another_seat():
+    async def test(night):
+        await night.new(assignee="dev", wait_s=290)
+        assert night.notices == []
+        await sleep(200)
+        (sent,) = night.texts("alarm")
+        assert "holds dev" in sent and "`crewlet seat release dev provider`" in sent
+        await night.replace_node("n2")
+        await sleep(500)
+        assert len(night.notices) == 1
+        await night.new(assignee="ops", wait_s=300)
+        assert [one["codes"] for one in night.notices] == [["held_by_provider"]] * 2
+
+    play(test, down, more=NOTIFY)
+
+
+@pytest.mark.certifies(925)
+def test_a_full_disk_is_told_without_the_store(monkeypatch):
+    async def full(*_, **__):
+        raise StoreUnavailable("full")
+
+    async def test(night):
+        trouble = Trouble(code=STORAGE_FULL, summary="the disk is full", detail="free some space")
+        monkeypatch.setattr(alarms, "trouble_of", lambda _: trouble)
+        for method in ("put", "update", "create"):
+            monkeypatch.setattr(night.first.node.broker.store, method, full)
+        await sleep(600)
+        monkeypatch.undo()
+        await sleep(200)
+        assert night.texts("alarm") == ["the disk is full\nWay out: free some space"]
+
+    play(test, more=NOTIFY)
+
+
+@pytest.mark.certifies(925)
+@pytest.mark.parametrize(("after_s", "count"), [(20, 1), (0, 0)])
+def test_reviews_share_a_notice_that_is_tried_until_it_arrives(after_s, count):
+    async def test(night):
+        night.status = 503
+        await night.new(assignee="code", state="review")
+        await night.new(assignee="code", state="review", wait_s=100)
+        night.status = 200
+        await sleep(200)
+        assert [one["codes"] for one in night.notices] == [["review", "review"]] * count
+
+    play(test, idle, more=NOTIFY.replace("url", f"alarms_after_s: {after_s}, url"))
+
+
+@pytest.mark.certifies(925)
+def test_an_alarm_is_forgotten_after_an_hour_without_it():
+    now = datetime(2030, 1, 1, tzinfo=UTC)
+    told = {"a": None}
+    for minute, present in [(0, ""), (59, "a"), (60, ""), (119, "")]:
+        told = troubles.remembered(told, set(present), now + timedelta(minutes=minute))
+        assert "a" in told
+    assert troubles.remembered(told, set(), now + timedelta(minutes=120)) == {}
+
+
+@pytest.mark.parametrize(
+    ("notify", "problem"),
+    [
+        ('{command: [x], report: "7:00"}', "five are needed"),
+        ('{command: [x], report: "0 25 * * *"}', "wrong hour"),
+        ('{report: "0 7 * * *"}', "write a `command` or a `url`"),
+        ("{command: [x], alarms_after_s: -1}", "alarms_after_s"),
+    ],
+)
+def test_a_wrong_notify_is_refused(notify, problem):
+    with pytest.raises(ConfigError, match=problem):
+        parse_company(f"{COMPANY}notify: {notify}\n")
