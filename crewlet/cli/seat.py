@@ -171,10 +171,12 @@ ACTS: Final = (
         "turn at its next checkpoint; its events count as handled.",
         params=(
             handle(),
-            click.Option(["--stop-running"], is_flag=True, help="Also end the running turn."),
+            click.Option(["--stop-running"], is_flag=True, help="Also end the running turns."),
+            click.Option(["--reason"], metavar="TEXT", help="Why; `crewlet why` shows it."),
         ),
+        prepared=given_only,
         columns=DONE,
-        examples="seat pause dev\nseat pause dev --stop-running",
+        examples="seat pause dev --reason 'Release freeze'\nseat pause dev --stop-running",
     ),
     RemoteCommand(
         words="seat resume",
@@ -210,6 +212,7 @@ ACTS: Final = (
             click.Option(["--turn", "turn_id"], metavar="ID", help="The turn, if several run."),
         ),
         columns=DONE,
+        prepared=given_only,
         examples="seat tell dev 'Leave the migration as it is'",
     ),
     RemoteCommand(

@@ -94,22 +94,28 @@ class OperatorActed(Body, frozen=True, kw_only=True):
 class SeatPaused(Body, frozen=True, kw_only=True):
     """An operator paused the seat `agent_role`. Published once per change.
 
-    Amending a pause to stop the running turn is a change too.
+    Amending a pause to stop the running turn is a change too. `actor_seat` is the person's seat.
     """
 
     actor: str
     agent_role: str
     summary: str
     stop_running: bool = False
+    reason: str = ""
+    actor_seat: str = ""
 
 
 @event_type("seat_resumed", "lifecycle", holds=True)
 class SeatResumed(Body, frozen=True, kw_only=True):
-    """An operator resumed a paused seat."""
+    """An operator resumed a paused seat. The last three fields describe the pause that ended."""
 
     actor: str
     agent_role: str
     summary: str
+    actor_seat: str = ""
+    paused_by: str = ""
+    paused_at: datetime | None = None
+    reason: str = ""
 
 
 @event_type("seat_retirement_scheduled", "lifecycle")
