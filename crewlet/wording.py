@@ -13,3 +13,11 @@ def counted(count: int, noun: str) -> str:
 def argument(value: str) -> str:
     """Quote a value for a command that is meant to be pasted. No option may follow it."""
     return ("-- " if value.startswith("-") else "") + shlex.quote(value)
+
+
+def with_work(answer: str, work: str) -> str:
+    """Put the node's line above an answer, where a model cannot imitate it.
+
+    It is marked as code, so that a file's name in it is no link and no mention."""
+    lines = [f"`{line}`" for line in work.replace("`", "'").split("\n") if line]
+    return "\n\n".join([*lines, answer])

@@ -57,6 +57,8 @@ def _describe(row: Row) -> Iterator[tuple[str, str]]:
         case Output():
             yield row.status or row.kind, f"{row.tool} {row.text}".strip()
         case End():
+            if row.work:
+                yield "work", row.work
             yield "end", "stopped or abandoned" if row.answer is None else row.answer
         case _:
             yield from _message(row.message)

@@ -96,6 +96,7 @@ class Result(_Row, frozen=True, kw_only=True, tag="result"):
     begun: int
     status: Status
     text: str
+    exit_code: int = 0
 
 
 class Replaced(_Row, frozen=True, kw_only=True, tag="replaced"):
@@ -128,9 +129,12 @@ class Output(_Row, frozen=True, kw_only=True, tag="output"):
 
 
 class End(_Row, frozen=True, kw_only=True, tag="end"):
-    """Ends the turn. If it was stopped or abandoned, `answer` is None."""
+    """Ends the turn. If it was stopped or abandoned, `answer` is None.
+
+    `work` is the node's own line about the turn's checkout."""
 
     answer: str | None
+    work: str = ""
 
 
 Row: TypeAlias = Start | Events | Said | Begun | Result | Replaced | Note | Output | End

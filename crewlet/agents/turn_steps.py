@@ -36,7 +36,8 @@ CHANGES: Final = "changes"
 class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One step of a turn. A `call` has its arguments as `text`, and its `result` the same `call`.
 
-    `status` is known if the call writes or has failed. Steps of one row share its `position`."""
+    `status` is known if the call writes or has failed. Steps of one row share its `position`.
+    A command with an `exit_code` has failed. An `answer` has the node's line as `work`."""
 
     position: int
     kind: Literal["input", "note", "text", "call", "result", "answer"]
@@ -44,6 +45,8 @@ class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
     tool: str = ""
     call: str = ""
     status: Status | None = None
+    exit_code: int = 0
+    work: str = ""
 
 
 def steps_of(rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[str]) -> list[Step]:
@@ -100,6 +103,7 @@ class _Calls:
         self._open: dict[str, Step] = {}
         self._begun: dict[int, Step] = {}
         self._statuses: dict[str, Status] = {}
+        self._exit_codes: dict[str, int] = {}
         self._of_program: dict[str, Step] = {}
 
     def steps(self, position: int, row: Row) -> Iterator[Step]:
@@ -111,13 +115,14 @@ class _Calls:
             case Begun():
                 yield from self._begin(position, row)
             case Result() if (call := self._begun.get(row.begun)) is not None:
-                self._statuses[call.call] = row.status
+                self._statuses[call.call] = "failed" if row.exit_code else row.status
+                self._exit_codes[call.call] = row.exit_code
                 if call.position == row.begun:  # else the model's message has the result
                     yield self._result(position, call, row.text)
             case Output():
                 yield from self._output(position, row)
             case End() if row.answer:
-                yield Step(position=position, kind="answer", text=row.answer)
+                yield Step(position=position, kind="answer", text=row.answer, work=row.work)
 
     def _output(self, position: int, row: Output) -> Iterator[Step]:
         if row.kind == "call":
@@ -156,7 +161,10 @@ class _Calls:
 
     def _result(self, position: int, call: Step, text: str) -> Step:
         status = self._statuses.get(call.call)
-        return structs.replace(call, position=position, kind="result", text=text, status=status)
+        code = self._exit_codes.get(call.call, 0)
+        return structs.replace(
+            call, position=position, kind="result", text=text, status=status, exit_code=code
+        )
 
 
 def _call(position: int, index: int, tool: str, arguments: str) -> Step:

@@ -22,7 +22,9 @@ def describe(event: Event) -> str:
         case types.AGENT_TURN_COMPLETED if answer := event.value("answer", str, ""):
             line = " ".join(answer.split())
             more = "..." if len(line) > ANSWER_SHOWN else ""
-            return f"{event.summary}: {line[:ANSWER_SHOWN]}{more}"
+            work = " ".join(event.value("work", str, "").split())
+            summary = f"{event.summary} [{work}]" if work else event.summary
+            return f"{summary}: {line[:ANSWER_SHOWN]}{more}"
         case types.AGENT_TURN_STARTED if woken_as := event.value("woken_as", str, ""):
             sender, attempt = event.value("woken_by", str, ""), event.value("attempt", int, 1)
             text = f"{event.actor}: turn started by {woken_as}"

@@ -32,6 +32,7 @@ Examples:
 Returns once the task is stored. The seat handles it as soon as it is free.
 \b
 With --wait, the answer is printed, and failed attempts are reported on standard error.
+So is what a seat with a checkout has pushed or left unpushed; in JSON, that is `work`.
 It waits for a program's run to its end, also while the node restarts.
 Exit codes: 0 answered, 1 the task failed for good or the node stopped, 3 refused,
 4 no answer within the timeout; the task stays in the inbox.
@@ -122,6 +123,8 @@ def _print_answer(
     elif answer := result["answer"]:
         text = visible_lines(answer) if sys.stdout.isatty() else answer
         sink.write_text(text.removesuffix("\n") + "\n")
+    if out.format == "table" and (work := result.get("work")):
+        click.echo(f"crewlet: {visible_lines(work)}", err=True)
     if result["outcome"] == "timeout":
         raise Failed(
             f"{handle} did not answer within {timeout_s or TIMEOUT_S:g} s; the task stays in its "

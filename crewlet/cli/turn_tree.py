@@ -62,6 +62,7 @@ def drawn(answer: Json) -> str:
         table.pairs({name: value for name, value in facts.items() if value}),
         *(_text("INPUT", each["text"]) for each in answer["input"]),
         table.plain(rows, COLUMNS),
+        _text("WORK", work) if (work := answer.get("work")) else "",
         _text("ANSWER", answer["answer"]) if answer["answer"] else "",
         _text("TRACEBACK", trace, last=True) if (trace := answer.get("traceback")) else "",
         f"{answer['omitted']} events were too large or too many\n" if answer["omitted"] else "",

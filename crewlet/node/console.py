@@ -117,6 +117,8 @@ class Progress:
         else:
             text = event.value("answer", str, "") or event.value("reason", str, "")
             self._console.step(event.timestamp, seat, word("outcome", outcome), text, spend)
+            if work := event.value("work", str, ""):
+                self._console.step(event.timestamp, seat, "work", work)
 
     def _asking(self, event: Event, field: str) -> Run | None:
         run_id, runs = event.value(field, str, ""), self._node.runs

@@ -81,6 +81,7 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         work_item_basis=basis or UNSET,
         spend=UNSET if spend is None else spend,
         traceback=_traceback(attempt) or UNSET,
+        work=attempt.context.state.work or UNSET,
         summary=end_in_words(seat.handle, settlement.outcome_name, reason)
         + (used and f" ({used})"),
     )

@@ -26,7 +26,7 @@ from tests.workspaces.git_server import TOKEN
 from tests.workspaces.test_checkouts import Machine
 
 ANY_PORT = NodeSettings(api=ApiSettings(port=0))
-ALL = ["edit", "push", "read", "run", "search"]
+ALL = ["create", "edit", "push", "read", "run", "search"]
 
 
 class Seat:
@@ -111,7 +111,7 @@ def test_a_model_fixes_a_bug_and_pushes_with_a_token_that_it_never_sees(tmp_path
         "src/add.sh:1:echo $((1 - 1))",
         "src/add.sh",
         "echo $((1 - 1))\n",
-        "Edited src/add.sh at line 1.",
+        "Edited src/add.sh at line 1:\n-echo $((1 - 1))\n+echo $((1 + 1))",
         "[exit code 0]",
         "0\n[exit code 128]",
     ]
@@ -248,9 +248,9 @@ def test_a_push_waits_for_its_approval(tmp_path, origin) -> None:
 
 @pytest.mark.long
 def test_edits_do_not_use_up_the_turns_writes(tmp_path, origin) -> None:
-    edits = [("edit", {"path": "count", "new": str(number)}) for number in range(22)]
+    edits = [("edit", {"path": f"{number}.txt", "new": str(number)}) for number in range(22)]
     Seat(tmp_path, *edits, ("push", {"message": "Count"})).work()
-    assert pushed(origin, "count") == "21"
+    assert pushed(origin, "21.txt") == "21"
 
 
 def test_rules_that_would_not_hold_for_a_command_are_refused() -> None:

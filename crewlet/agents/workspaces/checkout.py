@@ -7,7 +7,9 @@ work of all.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+import os
+import re
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -16,6 +18,7 @@ import structlog
 from msgspec import Struct, structs
 
 from crewlet.agents.workspaces import refs, submodules
+from crewlet.agents.workspaces.branch import Branch, changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
 from crewlet.agents.workspaces.git import GitFailed
@@ -66,13 +69,16 @@ class Checkout:
         origin: Origin,
         env: Mapping[str, str] | None = None,
         one_host: bool = False,
+        base: str = "",
     ) -> None:
         self.path = path
         self.clone = clone
         self.origin = origin
         self._env = env or {}
         self._one_host = one_host
-        self._base = ""
+        self._base = base
+        self.fetched_head = ""
+        """The branch's commit in the repository at the last `create` or `update`."""
 
     async def create(self, fetched: Fetched) -> list[str]:
         """Like `update`. The folder appears when it is complete."""
@@ -81,9 +87,11 @@ class Checkout:
         await asyncio.to_thread(remove_tree, new.path)
         new.path.mkdir()
         await new._tree.init(self.origin.branch)
+        new._tree.exclude(["__pycache__/"])  # or each run of Python would look like work
         notes = await new.update(fetched)
         new.path.rename(self.path)
         self._base = fetched.base
+        self.fetched_head = new.fetched_head
         return notes
 
     async def update(self, fetched: Fetched) -> list[str]:
@@ -97,6 +105,7 @@ class Checkout:
         if seen and await self._contains("HEAD", seen):
             await tree.git("update-ref", PUSHED, seen)
         upstream = await self._upstream(fetched)
+        self.fetched_head = upstream.pushed
         names = {"branch": branch, "base": fetched.base, "default": fetched.default}
         await asyncio.to_thread(refs.lend, tree.git_dir, _lent(fetched, upstream), **names)
         found = await self._found(upstream, seen)
@@ -145,8 +154,74 @@ class Checkout:
             (await tree.changed_files(), "changed file"),
             (int(await tree.git("rev-list", "--count", "--all", "--not", *known)), "commit"),
             (await submodules.with_work(tree), "submodule"),
+            (len(await self._ignored(tree)), "ignored file"),
         )
         return ", ".join(counted(number, noun) for number, noun in found if number)
+
+    async def branch(self, env: Mapping[str, str] | None = None) -> Branch:
+        """Return what is on the branch, and what is only here.
+
+        A turn can write the checkout's refs. They only say whether to ask the repository again.
+        """
+        unpushed = await self.unpushed()
+        name = self.origin.branch
+        pushes = await asyncio.to_thread(refs.pushes, self._tree.git_dir)
+        known = await self.clone.heads()
+        old_base = known.get(HEADS + self._base, "")
+        if "commit" in unpushed or any(known.get(HEADS + to) != pushes[to] for to in pushes):
+            async with self.clone.lock:
+                known = await self.clone.fetch(self.origin.url, env or self._env)
+            unpushed = unpushed and await self.unpushed()  # a push to a URL moves no ref here
+        head = known.get(HEADS + name, "")
+        base = known.get(HEADS + self._base, "")
+        files = await changes_between(self.clone.path, base, head)
+        if not files and base != old_base:  # it was merged during the turn
+            files = await changes_between(self.clone.path, old_base, head)
+        others = tuple(to for to in pushes if to != name and known.get(HEADS + to) == pushes[to])
+        return Branch(
+            name=name, head=head, base=base, files=files, unpushed=unpushed, others=others
+        )
+
+    async def differs_from(self, base: str) -> bool:
+        """Whether the commits since `base` change a file."""
+        tree = await self._reclaimed()
+        return bool(await changes_between(tree.git_dir, base, await tree.commit_of("HEAD")))
+
+    def note_written(self, name: str) -> None:
+        """Count this file as work, even if git ignores it."""
+        names = [*(one for one in self._written() if one != name), name]
+        self._written_file.write_bytes(os.fsencode("\0".join(names[-MAX_FILES:])))
+
+    async def ignored(self) -> list[str]:
+        """Return those files of `note_written` that a commit leaves out."""
+        return await self._ignored(await self._reclaimed())
+
+    async def _ignored(self, tree: Tree) -> list[str]:
+        if not (names := [f":(literal){name}" for name in self._written()]):
+            return []
+        options = ("-z", "--others", "--ignored", "--exclude-standard")
+        return (await tree.git("ls-files", *options, "--", *names)).split("\0")[:-1]
+
+    def _written(self) -> list[str]:
+        with suppress(FileNotFoundError):
+            return [
+                name for name in os.fsdecode(self._written_file.read_bytes()).split("\0") if name
+            ]
+        return []
+
+    @property
+    def _written_file(self) -> Path:
+        return self.path.with_suffix(".written")
+
+    async def exclude_untracked(self, but: Collection[str] = ()) -> None:
+        """Have git ignore the files that are untracked now."""
+        names = [name for name in await self.untracked() if name not in but and "\n" not in name]
+        self._tree.exclude("/" + re.sub(r"[][*?\\ ]", r"\\\g<0>", name) for name in names)
+
+    async def untracked(self) -> list[str]:
+        """A folder stands for its files, if it has no tracked one."""
+        options = ("-z", "--others", "--exclude-standard", "--directory", "--no-empty-directory")
+        return (await (await self._reclaimed()).git("ls-files", *options)).split("\0")[:-1]
 
     async def head(self) -> str:
         """The commit of a checkout that has just been updated; empty if it has none."""
@@ -170,6 +245,7 @@ class Checkout:
         remove_tree(doomed)
         with suppress(FileNotFoundError):
             self.path.rename(doomed)
+        self._written_file.unlink(missing_ok=True)
         remove_tree(doomed)
 
     @property

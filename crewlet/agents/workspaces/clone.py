@@ -50,6 +50,10 @@ class BareClone:
             await self._create(url, env)
         return await self._refs(wanted)
 
+    async def heads(self) -> dict[str, str]:
+        """Return the commit of each branch, as of the last fetch."""
+        return await self._refs([HEADS])
+
     async def default_branch(self, url: str, env: Mapping[str, str], *, ask: bool) -> str:
         """Return '' if there is none. The last answer is used unless `ask` is set."""
         file = self.path / "default-branch"

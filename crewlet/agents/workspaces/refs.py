@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import os
+import re
 import stat
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
@@ -21,6 +22,7 @@ IDLE_BRANCHES: Final = 100
 """Up to this many remote branches stay between turns, for a job that outlives its turn."""
 
 _MAX_BYTES: Final = 256 * 1024 * 1024
+_MAX_LOG_BYTES: Final = 1024 * 1024
 
 
 def lend(git_dir: Path, refs: Mapping[str, str], *, branch: str, base: str, default: str) -> None:
@@ -57,6 +59,18 @@ def take_back(git_dir: Path, kept: Collection[str]) -> None:
 
     if not git_dir.is_symlink():
         _rewrite(git_dir, fewer)
+
+
+def pushes(git_dir: Path) -> dict[str, str]:
+    """Return the commit of each branch pushed since `lend`. Reclaim the folder first."""
+    folder = git_dir / "logs" / ORIGIN
+    found = {}
+    for path in filter(Path.is_file, sorted(folder.rglob("*"))):
+        with path.open("rb") as file:
+            commits = re.findall(rb"(?m)^\w+ (\w+) .*\tupdate by push$", file.read(_MAX_LOG_BYTES))
+        if commits and path.name != "HEAD":
+            found[str(path.relative_to(folder))] = commits[-1].decode()
+    return found
 
 
 def _rewrite(git_dir: Path, change: Callable[[dict[str, str]], dict[str, str]]) -> None:

@@ -22,6 +22,7 @@ from msgspec import Struct, structs
 
 from actors.ports import Clock
 from crewlet.agents.origins import log_of_event
+from crewlet.agents.workspaces.branch import Branch
 from crewlet.agents.workspaces.checkout import Checkout, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
@@ -113,12 +114,14 @@ class Workspaces:
             record = await self._following_pull_request(turn, record, env)
         branch = record.origin.branch
         path = self._root / "seats" / record.seat / f"{branch.rpartition('/')[2]}-{_digest(url)}"
-        checkout = Checkout(path, self._clone(url), record.origin, env, spec.network is not None)
+        if is_adopted := adopted_by(turn) is not None:
+            record = self.records(record.seat).get(path, record)
+        one_host = spec.network is not None
+        checkout = Checkout(path, self._clone(url), record.origin, env, one_host, record.base)
+        notes = []
         async with self._lock(path):
             try:
-                if adopted_by(turn) is not None:
-                    record, notes = self.records(record.seat).get(path, record), []
-                else:
+                if not is_adopted:
                     self._root.mkdir(mode=0o700, exist_ok=True)
                     self._write(path, record)  # first, so that a sweep keeps the clone
                     self.start()
@@ -160,6 +163,11 @@ class Workspaces:
         checkout = self._open[workspace.path]
         env = credentials(checkout.origin.url, await self.token_of(spec))
         return await checkout.push(env, force=force)
+
+    async def branch(self, workspace: Workspace, spec: WorkspaceSpec) -> Branch:
+        """Read an open workspace in which no process runs. See `Checkout.branch`."""
+        checkout = self._open[workspace.path]
+        return await checkout.branch(credentials(checkout.origin.url, await self.token_of(spec)))
 
     async def token_of(self, spec: WorkspaceSpec) -> str:
         """It is asked for before each turn and each push, because it may have been renewed."""

@@ -10,7 +10,8 @@ import os
 import re
 import shutil
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -25,6 +26,13 @@ even after a force-push, or after the branch was merged and deleted."""
 Config: TypeAlias = Mapping[str, Mapping[str, str]]
 
 _REDIRECTS: Final = ("config", "config.worktree", "commondir", "objects/info/alternates")
+_KEPT: Final = re.compile(
+    r"(?im)^\t(ignorecase|precomposeunicode|filemode|symlinks|hookspath)"
+    r' = "?([\w./-]+)"?$'
+)
+"""What `git init` has found out about the disk, and where `setup` has put the repository's hooks.
+None of them runs a program as the node, whose git sets `core.hooksPath` itself."""
+_MAX_CONFIG_BYTES: Final = 64 * 1024
 _LFS: Final = {
     "clean": "git-lfs clean -- %f",
     "smudge": "git-lfs smudge -- %f",
@@ -105,10 +113,24 @@ class Tree(Struct, frozen=True, kw_only=True):
         if self.git_dir.is_symlink() or not self.git_dir.is_dir():
             raise Damaged("its .git folder is gone")
         _keep_plain_files(self.git_dir)
+        kept = {"core": self._kept_settings()}
         for name in _REDIRECTS:
             remove_tree(self.git_dir / name)
-        text = "".join(map(_config_text, (self._config(), more)))
+        text = "".join(map(_config_text, (self._config(), kept, more)))
         (self.git_dir / "config").write_bytes(os.fsencode(text))
+
+    def exclude(self, patterns: Iterable[str]) -> None:
+        """Have git ignore these in this tree alone. Reclaim the folder first."""
+        (self.git_dir / "info").mkdir(exist_ok=True)
+        with (self.git_dir / "info/exclude").open("ab") as file:
+            file.writelines(os.fsencode(f"\n{pattern}\n") for pattern in patterns)
+
+    def _kept_settings(self) -> dict[str, str]:
+        text = ""
+        with suppress(OSError), (self.git_dir / "config").open("rb") as file:
+            text = os.fsdecode(file.read(_MAX_CONFIG_BYTES))
+        found = {key.lower(): value for key, value in _KEPT.findall(text)}
+        return {k: v for k, v in found.items() if k == "hookspath" or v in ("true", "false")}
 
     def _config(self) -> Config:
         sha1 = self.hash == "sha1"

@@ -76,7 +76,8 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     A failed turn has a `reason`. An acked turn has its `answer`, and a `reason` if the answer did
     not reach a waiting caller. `suspended` is the id of the long run that continues the turn.
     `spend` has the totals of its phases, if it had any. If the handler raised, `traceback` has the
-    end of its traceback, without variables.
+    end of its traceback, without variables. `work` is the node's own line about the checkout of a
+    model or a program: what was pushed, what was not, or `no change`.
     """
 
     triggers: tuple[str, ...]
@@ -92,6 +93,7 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     work_item_basis: Basis | UnsetType = UNSET
     spend: Spend | UnsetType = UNSET
     traceback: str | UnsetType = UNSET
+    work: str | UnsetType = UNSET
     summary: str = ""
 
 

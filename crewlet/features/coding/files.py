@@ -8,15 +8,24 @@ from __future__ import annotations
 import os
 import stat
 import tempfile
+from difflib import unified_diff
 from pathlib import Path
 from typing import Final
 
-from crewlet.redaction import redacted_for_storage
+from crewlet.features.coding.source_text import UTF_8, SourceText
+from crewlet.redaction import HIDDEN, redacted_for_storage
 from crewlet.wording import counted
 
 MAX_FILE_BYTES: Final = 10 * 1024 * 1024
 MAX_CHARS: Final = 7500
 """The size of a result. It fits one page of the conversation log."""
+EDITED_CHARS: Final = 1000
+
+HAS_SECRET: Final = f"\n[{HIDDEN} stands for a secret, which is hidden from you]"
+KEEP_SECRET: Final = (
+    f"Nothing was written: {HIDDEN} stands for a hidden secret, which would be lost. "
+    "Edit only the text before or after it."
+)
 
 
 class Refusal(Exception):
@@ -28,23 +37,36 @@ def inside(root: Path, name: str) -> Path:
     path = Path(os.path.realpath(root / name))
     # After a loop of links, `realpath` leaves the rest of the path unresolved.
     if not path.is_relative_to(root) or any(map(os.path.islink, (path, *path.parents))):
-        raise Refusal(f"{name} leads out of the checkout.")
+        raise Refusal(
+            f"{name} leads out of the checkout. "
+            "Give a path relative to its top folder, which is `.`."
+        )
     if ".git" in (part.lower() for part in path.relative_to(root).parts):
         raise Refusal(f"{name} belongs to git; use git commands for it.")
     return path
 
 
+def masked(text: str) -> tuple[str, str]:
+    """Return the text without secrets, and a note if it had any."""
+    hidden = redacted_for_storage(text)
+    return hidden, "" if hidden == text else HAS_SECRET
+
+
 def read(root: Path, name: str, start: int) -> str:
     """Return the lines of a file, or the entries of a folder, from the number `start` on."""
     path = inside(root, name)
+    notes = ""
     if path.is_dir():
         entries = (one for one in path.iterdir() if one.name != ".git")
         lines = sorted(f"{one.name}{'/' * stat.S_ISDIR(one.lstat().st_mode)}\n" for one in entries)
     else:
-        *ended, last = redacted_for_storage(_text(path)).split("\n")
+        source = source_of(root, name)
+        text, notes = masked(source.text)
+        notes += _encoding_note(source)
+        *ended, last = source.with_lf(text).split("\n")
         lines = [f"{line}\n" for line in ended] + ([last] if last else [])
     if start > max(1, len(lines)):
-        raise Refusal(f"{name} has only {counted(len(lines), 'line')}.")
+        raise Refusal(f"{name} has only {counted(len(lines), 'line')}; give a lower `start`.")
     shown: list[str] = []
     size = 0
     for line in lines[start - 1 :]:
@@ -54,48 +76,93 @@ def read(root: Path, name: str, start: int) -> str:
         shown.append(line if size <= MAX_CHARS else f"{line[:MAX_CHARS]}[this line is cut]\n")
     end = start - 1 + len(shown)
     more = f"[lines {start} to {end} of {len(lines)}; read on with start={end + 1}]"
-    return "".join(shown) + (more if end < len(lines) else "") or "[empty]"
+    return "".join(shown) + (more if end < len(lines) else "") + notes or "[empty]"
+
+
+def create(root: Path, name: str, text: str) -> str:
+    """Write a new file, or fill an empty one."""
+    path = inside(root, name)
+    if path.is_dir() or name.endswith("/"):
+        raise Refusal(f"{name} names a folder. Give a file's path; its folders are made for it.")
+    if path.exists() and path.stat().st_size:
+        raise Refusal(
+            f"{name} exists, and was not changed. Read it, then call workspace_edit with the text "
+            "to replace as `old`. To add text, repeat `old` in `new`."
+        )
+    _write(path, text.encode())
+    return f"Created {name} with {counted(len(text.splitlines()), 'line')}."
 
 
 def edit(root: Path, name: str, old: str, new: str) -> str:
-    """Replace the only occurrence of `old`, or without `old` write the whole file."""
-    path = inside(root, name)
+    """Replace the only occurrence of `old`. Without `old`, create the file."""
     if not old:
-        existed = path.exists()
-        if existed and not new:
-            raise Refusal(f"{name} exists: give `old` and `new`, or its whole text as `new`.")
-        _write(path, new)
-        return f"Replaced all of {name}." if existed else f"Created {name}."
-    text = _text(path)
-    if old not in text and "\r\n" in text:  # models write LF
-        old, new = (part.replace("\r\n", "\n").replace("\n", "\r\n") for part in (old, new))
-    if (at := text.find(old)) < 0:
-        raise Refusal(f"`old` is not in {name}. Read the file and copy the text exactly.")
-    if text.find(old, at + 1) >= 0:
+        return create(root, name, new)
+    source = source_of(root, name)
+    spans = source.spans(old)
+    names_secret = new.count(HIDDEN) > old.count(HIDDEN) or (HIDDEN in old and not spans)
+    if names_secret and redacted_for_storage(source.text) != source.text:
+        raise Refusal(KEEP_SECRET)
+    if not spans:
+        how = "Read the file and copy the text exactly."
+        raise Refusal(f"`old` is not in {name}. {how}{_encoding_note(source)}")
+    if len(spans) > 1:
         raise Refusal(f"`old` is in {name} more than once. Include more of the lines around it.")
-    _write(path, text[:at] + new + text[at + len(old) :])
-    line = text.count("\n", 0, at) + 1
-    return f"Edited {name} at line {line}."
+    if source.with_lf(old) == source.with_lf(new):
+        raise Refusal("Nothing was changed, because `new` equals `old`. Give the changed text.")
+    start, end = spans[0]
+    try:
+        _write(inside(root, name), source.replaced(start, end, new))
+    except UnicodeEncodeError as error:
+        raise Refusal(
+            f"{name} was not changed: {error.object[error.start]!r} cannot be written in "
+            f"{source.encoding or 'its unknown encoding'}. Use ASCII, or convert the file first."
+        ) from None
+    line = source.with_lf(source.text[:start]).count("\n") + 1
+    return f"Edited {name} at line {line}:\n{_changed_lines(source, start, end, new)}"
 
 
-def _text(path: Path) -> str:
-    """Bytes that are not UTF-8 become surrogates, so that an edit keeps them."""
+def _changed_lines(source: SourceText, start: int, end: int, new: str) -> str:
+    """An edit inside a secret would reveal the rest of it, so such lines are not shown."""
+    before = source.with_lf(source.text[:start]).rpartition("\n")[2]
+    after = source.with_lf(source.text[end:]).partition("\n")[0]
+    was = before + source.with_lf(source.text[start:end]) + after
+    if was not in source.with_lf(redacted_for_storage(source.text)):
+        return "[these lines have a secret]"
+    now = before + source.with_lf(new) + after
+    diff = list(unified_diff(was.split("\n"), now.split("\n"), n=0, lineterm=""))[2:]
+    text = "\n".join(line for line in diff if not line.startswith("@@"))
+    return text if len(text) <= EDITED_CHARS else f"{text[:EDITED_CHARS]}\n[and more]"
+
+
+def _encoding_note(source: SourceText) -> str:
+    if source.encoding == UTF_8:
+        return ""
+    if source.encoding:
+        return f"\n[read as {source.encoding}, which edits keep]"
+    return "\n[not UTF-8: ? stands for a byte of an unknown encoding; edit only the text around it]"
+
+
+def source_of(root: Path, name: str) -> SourceText:
+    """Raises Refusal and OSError."""
+    path = inside(root, name)
+    if not path.exists():
+        folder = next(one for one in path.parents if one.is_dir()).relative_to(root)
+        raise Refusal(f"{name} does not exist. Read the folder `{folder}` to see what does.")
     found = path.lstat()
     if not stat.S_ISREG(found.st_mode):
-        raise Refusal(f"{path.name} is not a regular file.")
+        raise Refusal(f"{name} is not a regular file; name a text file.")
     if found.st_size > MAX_FILE_BYTES:
-        raise Refusal(f"{path.name} is larger than {MAX_FILE_BYTES} bytes; search it instead.")
-    data = path.read_bytes()
-    if b"\0" in data[:8000]:
-        raise Refusal(f"{path.name} is a binary file of {counted(len(data), 'byte')}.")
-    return data.decode("utf-8", "surrogateescape")
+        raise Refusal(f"{name} is larger than {MAX_FILE_BYTES} bytes; search it instead.")
+    if (source := SourceText.of(path.read_bytes())) is None:
+        size = counted(found.st_size, "byte")
+        raise Refusal(f"{name} is a binary file of {size}; only a command can work on it.")
+    return source
 
 
-def _write(path: Path, text: str) -> None:
+def _write(path: Path, data: bytes) -> None:
     """Replace the file in one step, so that a full disk or a crash leaves the old text."""
-    data = text.encode("utf-8", "surrogateescape")
     if len(data) > MAX_FILE_BYTES:
-        raise Refusal(f"A file may have at most {MAX_FILE_BYTES} bytes.")
+        raise Refusal(f"A file may have at most {MAX_FILE_BYTES} bytes; split it.")
     path.parent.mkdir(parents=True, exist_ok=True)
     mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else 0o644
     fd, partial = tempfile.mkstemp(dir=path.parent, prefix=".crewlet-")

@@ -8,6 +8,7 @@ from typing import Final
 
 import structlog
 
+from crewlet.agents.workspaces.checkout import Checkout
 from crewlet.errors import SeatBlocked
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.turn import Turn
@@ -34,17 +35,23 @@ async def try_sandbox(turn: Turn, shell: Shell) -> None:
         raise SeatBlocked(f"the sandbox does not start ({_last(output_of(ended))})", fix=fix)
 
 
-async def set_up(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> str:
+async def set_up(
+    turn: Turn, shell: Shell, workspace: Workspace, script: str, checkout: Checkout | None = None
+) -> str:
     """Run the script until it has succeeded once in this checkout. Return a note for the turn.
 
     A failure on the base branch raises SeatBlocked. On other code, the turn may be able to mend it.
+    With `checkout`, git ignores the files that the script makes, so that no push takes them.
     """
     git_dir = workspace.path / ".git"
     done = git_dir / f"crewlet-setup-{hashlib.sha256(script.encode()).hexdigest()[:16]}"
     if done.is_dir():
         return ""
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))
+    earlier = await checkout.untracked() if checkout else []
     ended = await shell.run(f"set -e; {script}", timeout_s=min(SETUP_S, _half_of(turn)))
+    if checkout is not None:
+        await checkout.exclude_untracked(but=earlier)
     turn.checkpoint()
     if ended.code == 0:
         with suppress(OSError):

@@ -11,8 +11,9 @@ from typing import Final
 from crewlet.agents.handlers.command import turn_variables
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
-from crewlet.agents.turn_workspace import sandboxed, spec_of
-from crewlet.features.coding.files import MAX_CHARS
+from crewlet.agents.turn_workspace import has_sandbox, sandboxed, spec_of
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.coding.files import MAX_CHARS, masked
 from crewlet.redaction import redacted_for_storage
 from crewlet.turns.contract.turn import Turn
 
@@ -74,12 +75,17 @@ class Shell:
         return await self.run(script, *args, timeout_s=timeout_s)
 
 
+def may_run(spec: WorkspaceSpec) -> bool:
+    """Only `sandbox: off` lets a model's command run unconfined. Raises SeatBlocked."""
+    return spec.sandbox == "off" or has_sandbox(spec)
+
+
 def output_of(ended: Ended) -> str:
     """The start and the end of the output, because errors and summaries come last."""
-    text = redacted_for_storage((ended.stdout + ended.tail).decode("utf-8", "replace"))
+    text, note = masked((ended.stdout + ended.tail).decode("utf-8", "replace"))
     text = f"{text}\n{redacted_for_storage(ended.stderr)}".strip("\n")  # of bwrap or the shell
     if len(text) <= MAX_CHARS:
-        return text
+        return text + note
     missing = len(text) - MAX_CHARS + ended.dropped
     gap = f"[{missing} characters left out; send the output to a file to read all]"
-    return f"{text[:_HEAD_CHARS]}\n{gap}\n{text[_HEAD_CHARS - MAX_CHARS :]}"
+    return f"{text[:_HEAD_CHARS]}\n{gap}\n{text[_HEAD_CHARS - MAX_CHARS :]}{note}"

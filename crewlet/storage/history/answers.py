@@ -156,12 +156,13 @@ class TurnAnswer(Struct, frozen=True, kw_only=True):
     """One turn. `summary` is null if only a node that did not answer can have it.
 
     `events` are oldest first; `omitted` events were cut from the middle. `traceback` is set if the
-    handler of the last attempt raised."""
+    handler of the last attempt raised. `work` is the node's own line about the checkout."""
 
     summary: TurnRow | None
     input: tuple[TurnInput, ...]
     answer: str | None
     traceback: str = ""
+    work: str = ""
     phases: tuple[Phase, ...]
     events: tuple[EventRow, ...]
     omitted: int

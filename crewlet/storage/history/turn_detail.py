@@ -59,6 +59,11 @@ def answer_of(events: Sequence[StoredEvent]) -> str | None:
     return (ends[-1].value("answer", str, "") or None) if ends else None
 
 
+def work_of(events: Sequence[StoredEvent]) -> str:
+    ends = _of_type(events, types.AGENT_TURN_COMPLETED)
+    return ends[-1].value("work", str, "") if ends else ""
+
+
 def traceback_of(events: Sequence[StoredEvent]) -> str:
     ends = _of_type(events, types.AGENT_TURN_COMPLETED)
     return ends[-1].value("traceback", str, "") if ends else ""

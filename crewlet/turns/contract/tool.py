@@ -60,6 +60,7 @@ class ToolResult(Struct, frozen=True):
     `notice`: what crewlet adds for the caller, such as that the tool's server was restarted.
     `whole`: the text has a limit of its own, so a model gets it uncut.
     `withheld`: the call was not made, because the model must read this text first.
+    `exit_code`: that of a command which the call has run. Unless it is 0, the step shows a failure.
     """
 
     text: str
@@ -70,6 +71,7 @@ class ToolResult(Struct, frozen=True):
     notice: str = ""
     whole: bool = False
     withheld: bool = False
+    exit_code: int = 0
 
 
 class ToolsUnavailable(SeatBlocked):

@@ -46,7 +46,7 @@ def links_are_followed_out_of_the_checkout(patch: Patches) -> None:
 )
 def a_model_runs_commands_unconfined(patch: Patches) -> None:
     """On a machine without bwrap, a model gets a shell as the node's user."""
-    patch.set(feature, "_may_run", lambda spec: True)
+    patch.set(feature, "may_run", lambda spec: True)
 
 
 @TIER.fault(

@@ -1,0 +1,70 @@
+"""Lets the node look at a turn's work before its answer counts, and send it back in that turn."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TypeAlias
+
+from crewlet.agents.history import hint
+from crewlet.agents.log import ConversationLog
+from crewlet.agents.session import AgentSession, agent_session
+from crewlet.errors import StoreUnavailable
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.context import node_context
+from crewlet.turns.contract.outcomes import ended_with
+from crewlet.turns.contract.turn import Abandon, Ack, Answered, Nak, Outcome, Turn, state_of
+from crewlet.turns.hooks import Call
+from crewlet.turns.runs.programs import ProgramRuns
+
+Review: TypeAlias = Callable[[Turn, ConversationLog], Awaitable[str]]
+"""Returns what the agent must still do, or '' to accept its answer. It limits its own retries, in a
+note that it stages: that note is stored together with the text."""
+
+
+async def reviewed(
+    call: Call, turn: Turn, review: Review, programs: ProgramRuns
+) -> Outcome | Stopped:
+    """Call the handler until `review` accepts its answer. For `wrap` hooks, which may nest.
+
+    Until then the answer is only a draft in the log, so that a crash posts nothing unreviewed.
+    """
+    state = state_of(turn)
+    if not isinstance(state.session, AgentSession):
+        state.session = AgentSession(turn)
+    log = state.session.log
+    try:
+        with log.drafting():
+            outcome = await _until_accepted(call, turn, review, programs)
+        if isinstance(outcome, Ack | Answered):
+            await log.end(outcome.answer or "", state.work)
+    except StoreUnavailable as error:
+        if log.failure is None:
+            raise
+        return ended_with(error)  # `end_log` sees the failure, and uses no attempt
+    return outcome
+
+
+async def _until_accepted(
+    call: Call, turn: Turn, review: Review, programs: ProgramRuns
+) -> Outcome | Stopped:
+    state = state_of(turn)
+    outcome = await call(turn)
+    while isinstance(outcome, Ack | Answered):
+        log = (await agent_session(turn)).log
+        if log.state.end is not None:  # an earlier attempt was accepted
+            state.work = log.state.end.work
+            break
+        await log.end(outcome.answer or "")
+        await programs.after_turn(turn.seat.handle, turn.turn_id, outcome)
+        if (context := node_context(turn)) is not None:
+            context.adopted = None  # its program has ended, so the checkout may be prepared
+        if not (objection := await review(turn, log)):
+            break
+        await log.append(hint(objection))
+        again = await call(turn)
+        if isinstance(again, Nak | Abandon):
+            # For example, no round was left. The answer that it had given is reviewed again.
+            state.guard = None
+        else:
+            outcome = again
+    return outcome

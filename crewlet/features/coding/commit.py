@@ -1,0 +1,72 @@
+"""Commits all changes of a checkout, in the sandbox, and names what the commit leaves out."""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Final
+
+from crewlet.agents.workspaces.branch import listed, shown
+from crewlet.features.coding.files import Refusal
+from crewlet.features.coding.shell import Shell, output_of
+
+COMMIT_S: Final = 300.0
+
+# Each start of the sandbox costs time, so one script asks several questions.
+_OBSTACLES: Final = """
+git ls-files --unmerged | cut -f2 | sed 's/^/conflict /'
+for step in merge apply; do [ -d .git/rebase-$step ] && echo "rebase $step"; done
+git ls-files --others --exclude-standard | sed -n 's,^\\(.*\\)/$,nested \\1,p'
+git diff --cached --raw --no-renames --diff-filter=A --merge-base "$1" -- 2>/dev/null |
+  grep '^:000000 160000' | cut -f2 | sed 's/^/nested /'
+git config --file .gitmodules --get-regexp '[.]path$' | sed 's/^.*[.]path /submodule /'
+hooks=$(git rev-parse --git-path hooks)
+for name in pre-commit commit-msg pre-push; do
+  [ -x "$hooks/$name" ] && ! grep -q 'git lfs' "$hooks/$name" && echo "hook $name"
+done
+git ls-files --others --ignored --directory --no-empty-directory --exclude-standard |
+  grep -v __pycache__ | sed 's/^/ignored /'
+"""
+_COMMIT: Final = """
+git add --all || exit 1
+git diff --cached --quiet && [ ! -e .git/MERGE_HEAD ] && exit 0
+[ -n "$1" ] || exit 3
+git commit --quiet --message "$1" || exit 1
+"""
+_NO_MESSAGE: Final = 3
+
+
+async def commit_all(shell: Shell, base: str, message: str, *, hooks: bool) -> list[str]:
+    """Return sentences on what was left out. `hooks` runs those of a commit. Raises Refusal."""
+    script = _git_with("core.quotePath=false") + _OBSTACLES
+    said = os.fsdecode((await shell.run(script, f"origin/{base}", timeout_s=COMMIT_S)).stdout)
+
+    def found(kind: str) -> list[str]:
+        return sorted({shown(name) for name in re.findall(f"(?m)^{kind} (.*)$", said)})
+
+    if conflicts := found("conflict"):
+        raise Refusal(f"A merge has conflicts in {listed(conflicts)}. Resolve and `git add` them.")
+    if found("rebase"):
+        raise Refusal("A rebase is not finished. Run `git rebase --continue`, or `--abort`.")
+    if nested := sorted(set(found("nested")) - set(found("submodule"))):
+        raise Refusal(
+            f"Not pushed: git would leave out the files in {listed(nested)}, because of a .git "
+            "there. Run `rm -rf FOLDER/.git; git rm -f --cached FOLDER`, and push again."
+        )
+    script = _COMMIT if hooks else _git_with("core.hooksPath=/dev/null") + _COMMIT
+    ended = await shell.run(script, message.strip(), timeout_s=COMMIT_S)
+    if ended.code == _NO_MESSAGE:
+        raise Refusal("There are changes, so `message` is needed for their commit.")
+    if ended.code != 0:
+        why = output_of(ended) or "no output"
+        raise Refusal(f"Not pushed: git or a hook refused the commit. Correct this first:\n{why}")
+    notes = []
+    if skipped := [name for name in found("hook") if name == "pre-push" or not hooks]:
+        notes.append(f"These hooks of the repository did not run: {listed(skipped)}.")
+    if ignored := found("ignored"):
+        notes.append(f"Ignored by git, and left out: {listed(ignored)}.")
+    return notes
+
+
+def _git_with(setting: str) -> str:
+    return f'git() {{ command git -c {setting} "$@"; }}'
