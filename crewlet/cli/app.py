@@ -18,6 +18,7 @@ from crewlet.cli.commands import OPERATING, SETTINGS
 from crewlet.cli.completion_scripts import VARIABLE, complete_names, completion
 from crewlet.cli.demo import demo
 from crewlet.cli.doctor import doctor
+from crewlet.cli.evaluation.command import evaluate
 from crewlet.cli.exits import USAGE, Failed
 from crewlet.cli.groups import OrderedGroup, find, unknown
 from crewlet.cli.init import init
@@ -46,7 +47,7 @@ Exit codes: 0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer, 130 interrupte
 
 
 TOPICS: Final = {
-    "Start": "init up demo doctor secret check dashboard invite service",
+    "Start": "init up demo doctor eval secret check dashboard invite service",
     "Work": "todo approve refuse work page artifact data chat send",
     "Agents": "seats seat why tell ask channel run budget schedule tools workspace learning lesson "
     "skill memory mcp",
@@ -93,7 +94,7 @@ def help_(words: tuple[str, ...]) -> None:
 
 for _command in (up, init, demo, doctor, secret, service, check, schema, shell, *OPERATING):
     app.add_command(_command)
-for _command in (backup, restore, mcp, simulate, version, completion, help_):
+for _command in (backup, restore, evaluate, mcp, simulate, version, completion, help_):
     app.add_command(_command)
 
 

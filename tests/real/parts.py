@@ -23,7 +23,7 @@ from crewlet.features.vectors.local_model import FILES, REPOSITORY, REVISION, mo
 
 ROOT = Path(__file__).parents[2]
 FOLDER = Path(os.environ.get("CREWLET_REAL") or ROOT / ".real").resolve()
-INSTALL_S = 1200
+INSTALL_S = 3600
 
 
 def run(*command, cwd=None):
@@ -69,6 +69,11 @@ def small_model(folder, packages):
     shutil.rmtree(folder / "download")
 
 
+def kernels(folder, packages):
+    run(sys.executable, "-m", "pip", "download", "--no-deps", *packages, cwd=folder)
+    run("sh", ROOT / "tests/real/eval/kernels.sh", cwd=folder)
+
+
 def embedding_model(folder, packages):
     """The node's own download puts it into the Hugging Face cache."""
     for name, path in zip(FILES, model_files(""), strict=True):
@@ -85,6 +90,7 @@ class Part:
 
 
 MCP = "@modelcontextprotocol"
+CONVERTER = "gguf numpy huggingface_hub"
 OLD_SERVER = "mcp-server-time==0.6.2 pydantic==2.11.7 pydantic-settings<2.11"
 
 PARTS = {
@@ -115,14 +121,22 @@ PARTS = {
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),
     "llama.cpp": Part(conda, "llama.cpp=9222=cpu*"),
+    "ollama": Part(conda, "ollama=0.24.0=cpu*"),
     "minilm": Part(embedding_model, f"{REPOSITORY} {REVISION}"),
-    "smollm": Part(small_model, "HuggingFaceTB/SmolLM2-135M-Instruct gguf numpy huggingface_hub"),
+    "smollm": Part(small_model, f"HuggingFaceTB/SmolLM2-135M-Instruct {CONVERTER}"),
 }
+# Only `make eval` installs these: the two models are a download of 11 GB.
+EVAL_PARTS = {
+    "kernels": Part(kernels, "llama-cpp-python==0.3.23"),
+    "smollm3": Part(small_model, f"HuggingFaceTB/SmolLM3-3B {CONVERTER}"),
+    "granite": Part(small_model, f"ibm-granite/granite-3.3-2b-instruct {CONVERTER}"),
+}
+ALL_PARTS = PARTS | EVAL_PARTS
 
 
 def is_installed(name):
     stamp = FOLDER / f"{name}.installed"
-    return stamp.exists() and stamp.read_text() == PARTS[name].packages
+    return stamp.exists() and stamp.read_text() == ALL_PARTS[name].packages
 
 
 def need(name):
@@ -145,7 +159,7 @@ def install(name):
         if is_installed(name):
             return ""
         print(f"installing {name} ...", file=sys.stderr, flush=True)
-        part, stamp = PARTS[name], FOLDER / f"{name}.installed"
+        part, stamp = ALL_PARTS[name], FOLDER / f"{name}.installed"
         stamp.unlink(missing_ok=True)
         shutil.rmtree(FOLDER / name, ignore_errors=True)
         (FOLDER / name).mkdir()
@@ -165,6 +179,6 @@ def install_all(names):
 
 
 if __name__ == "__main__":
-    if unknown := set(sys.argv[1:]) - PARTS.keys():
-        sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are: {', '.join(PARTS)}")
+    if unknown := set(sys.argv[1:]) - ALL_PARTS.keys():
+        sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are: {', '.join(ALL_PARTS)}")
     sys.exit("\n".join(install_all(sys.argv[1:] or PARTS)) or None)
