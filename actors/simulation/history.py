@@ -22,6 +22,12 @@ LOST: Final = "lost"
 REQUEUED: Final = "requeued"
 """Code of an `inherit` whose message is at the head of the mailbox."""
 
+FREE: Final = "free"
+"""Code of a `defer` or a `returned` whose delivery is not counted."""
+
+CHAT: Final = "chat"
+"""Code of a `queued` message that may take the last free place."""
+
 ATTEMPTS_LOST: Final = "attempts_lost"
 """Code of a `note`: a write of attempts was lost, or was replaced by an older one."""
 
@@ -53,6 +59,11 @@ KINDS: Final = {
     "inherit": "it read that `seq` had `dc` deliveries; code `requeued`, or `retry` in `sent` s",
     "deliver": "the owner fetched `msg` at `seq` for the `dc`-th time; `pos` numbers the fetch",
     "got": "the same delivery; `pos` is the newest position announced when the fetch began",
+    "queued": "a consumer that looks ahead has `seq` of `key` in batch `pos`; `sent` is its time",
+    "ranked": "it learned that `key` has a head start of `sent` seconds",
+    "chosen": "it chose `seq` as message number `pos` of a turn of `key`",
+    "returned": "it gave `seq` the verdict `code`",
+    "rested": "it starts no further turn until a message arrives or a turn ends",
     "begin": "the owner is about to start a turn with `seq`; from now on the delivery counts",
     "turn_start": "a turn with `pos` messages of `key` began; `sent`: when the ledger was read",
     "turn_letter": "one of these messages; `sent` is its timestamp, `code` its mailbox's seat",

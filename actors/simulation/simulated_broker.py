@@ -11,8 +11,9 @@ from actors.consumer.leased_mailbox import (
     LeasedMailboxes,
     Verdicts,
 )
-from actors.delivery import Delivery, Done, Mailbox, Requeue, Retry, Verdict
+from actors.delivery import Delivery, Done, FreeRequeue, Mailbox, Requeue, Retry, Verdict
 from actors.ports import PUBLISH_S, Attachment, Broker, MailboxState, Receipt
+from actors.simulation.history import FREE
 from actors.simulation.host import Host
 from actors.simulation.simulated_log import SimulatedLog, late
 from actors.simulation.storage import Storage
@@ -45,7 +46,7 @@ class _RecordedMailboxes(LeasedMailboxes):
                 self._note(
                     kind, seat=seat, msg=one.message_id, seq=one.position, dc=one.count or 0,
                     sent=verdict.delay_s if isinstance(verdict, Retry) else 0.0,
-                    pos=self._settlements,
+                    pos=self._settlements, code=FREE if isinstance(verdict, FreeRequeue) else "",
                 )  # fmt: skip
         return super()._apply(verdicts)
 

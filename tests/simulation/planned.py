@@ -187,7 +187,7 @@ def planned(name: str, seed: int, faults_s: float) -> Plan:
     """The plan of that name, or of the profile of that name."""
     if name in PLANS:
         return PLANS[name](seed, faults_s)
-    profile = next(one for one in PROFILES if one == name)
+    profile = next(one for one in (*PROFILES, "concurrent") if one == name)
     return plan(seed, profile, faults_s=faults_s)
 
 

@@ -126,7 +126,30 @@ GOOD: dict[str, list[Line]] = {
     ],
 }  # fmt: skip
 
+
+def queued(seq: int, key: str, batch: int = 1) -> Line:
+    return at(1.0, "queued", **n1(seat="dev", seq=seq, key=key, pos=batch, sent=float(seq)))
+
+
+def chosen(seq: int) -> Line:
+    return at(1.0, "chosen", **n1(seat="dev", seq=seq))
+
+
+def verdict(seq: int, code: str) -> Line:
+    return at(1.0, "returned", **n1(seat="dev", seq=seq, code=code))
+
+
 BAD: dict[str, tuple[str, list[Line]]] = {
+    "a choice without a place": ("S5", [queued(1, "a"), queued(2, "b"), chosen(1), chosen(2)]),
+    "the younger of a batch is chosen": ("S17", [queued(1, "a"), queued(2, "b"), chosen(2)]),
+    "a later batch is chosen": ("L5", [queued(1, "a"), queued(2, "b", 2), chosen(2)]),
+    "a place stays free": ("L5", [queued(1, "a"), at(1.0, "rested", **n1(seat="dev"))]),
+    "a retry is chosen first": (
+        "L6", [queued(1, "a"), queued(2, "b"), chosen(1), verdict(1, "retry"),
+               queued(1, "a", 2), chosen(1)],
+    ),
+    "waiting uses a delivery": ("S11", [queued(1, "a"), verdict(1, "requeue")]),
+    "a turn uses no delivery": ("S11", [queued(1, "a"), chosen(1), verdict(1, "free")]),
     "an older epoch": (
         "S1",
         [

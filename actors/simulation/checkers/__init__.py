@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from actors.simulation.checkers.attempts import DeliveryCounts
 from actors.simulation.checkers.checker import Audit, Checker, Fail, Retained, Rules, Violation
+from actors.simulation.checkers.choices import Choices
 from actors.simulation.checkers.control import Control
 from actors.simulation.checkers.holds import HeldSeats
 from actors.simulation.checkers.liveness import Liveness
@@ -17,6 +18,7 @@ from actors.simulation.checkers.starvation import Starvation
 __all__ = [
     "Audit",
     "Checker",
+    "Choices",
     "Control",
     "DeliveryCounts",
     "Fail",
@@ -41,6 +43,7 @@ FAMILIES: Sequence[type[Checker]] = (
     Control,
     Liveness,
     Starvation,
+    Choices,
 )
 
 

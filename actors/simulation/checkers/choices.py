@@ -1,0 +1,92 @@
+"""Which turn a consumer that looks ahead starts next: its forms of S5, S11, S17, L5 and L6.
+
+Turns that were chosen in order may start in any order, because their reads of the ledger race.
+So this checker reads the choices themselves, which `actors.simulation.choices` records.
+"""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+
+from actors.simulation.checkers.checker import Checker, Fail, Rules, who
+from actors.simulation.history import CHAT, FREE, Record
+
+
+class _Inbox(Struct):
+    """One consumer's messages, as their `queued` records by position."""
+
+    waiting: dict[int, Record] = field(default_factory=dict)
+    running: dict[int, Record] = field(default_factory=dict)
+    failed: set[int] = field(default_factory=set)
+    head_starts: dict[str, float] = field(default_factory=dict)
+
+    def may_start(self, message: Record, at_once: int) -> bool:
+        busy = {one.key for one in self.running.values()}
+        work = {one.key for one in (*self.running.values(), message) if one.code != CHAT}
+        return message.key not in busy and len(busy) < at_once and len(work) <= max(1, at_once - 1)
+
+    def due(self, at_once: int) -> Record | None:
+        """The oldest message of the conversation that has to start next."""
+        oldest: dict[tuple[int, str], Record] = {}
+        for one in sorted(self.waiting.values(), key=lambda one: (one.pos, one.sent)):
+            oldest.setdefault((one.pos, one.key), one)
+        queue = list(oldest.values())
+        ranks = [
+            (max(one.sent for one in queue[: n + 1]) - self.head_starts.get(first.key, 0.0), n)
+            for n, first in enumerate(queue)
+            if self.may_start(first, at_once)
+        ]
+        return queue[min(ranks)[1]] if ranks else None
+
+
+class Choices(Checker):
+    """At each choice exactly one conversation is right. A wrong one is named by its cause."""
+
+    def __init__(self, rules: Rules, fail: Fail) -> None:
+        super().__init__(rules, fail)
+        self._inboxes: dict[tuple[str, str], _Inbox] = {}
+
+    def _inbox(self, record: Record) -> _Inbox:
+        return self._inboxes.setdefault((who(record), record.seat), _Inbox())
+
+    def on_reclaim(self, record: Record) -> None:
+        self._inboxes.pop((who(record), record.seat), None)
+
+    def on_queued(self, record: Record) -> None:
+        self._inbox(record).waiting[record.seq] = record
+
+    def on_ranked(self, record: Record) -> None:
+        self._inbox(record).head_starts[record.key] = record.sent
+
+    def on_chosen(self, record: Record) -> None:
+        inbox = self._inbox(record)
+        if record.pos == 0:
+            self._check_choice(inbox, inbox.waiting[record.seq])
+        inbox.running[record.seq] = inbox.waiting.pop(record.seq)
+
+    def _check_choice(self, inbox: _Inbox, chosen: Record) -> None:
+        due = inbox.due(self.rules.at_once)
+        if due is None or not inbox.may_start(chosen, self.rules.at_once):
+            self.fail("S5", f"{chosen.key} starts although it has a turn, or no place")
+        elif due.key == chosen.key:
+            return
+        elif due.pos >= chosen.pos:
+            self.fail("S17", f"{chosen.key} starts before {due.key}, which counts as older")
+        elif chosen.seq in inbox.failed:
+            self.fail("L6", f"{chosen.key} failed and begins again, before {due.key}")
+        else:
+            self.fail("L5", f"{chosen.key} passes {due.key}, which was fetched earlier")
+
+    def on_rested(self, record: Record) -> None:
+        if (due := self._inbox(record).due(self.rules.at_once)) is not None:
+            self.fail("L5", f"{due.key} waits although it has a free place")
+
+    def on_returned(self, record: Record) -> None:
+        inbox = self._inbox(record)
+        only_waited = inbox.waiting.pop(record.seq, None) is not None
+        inbox.running.pop(record.seq, None)
+        if only_waited != (record.code == FREE):
+            what = "only waited" if only_waited else "was chosen"
+            self.fail("S11", f"{record.seat} {record.seq} {what}, and its verdict is {record.code}")
+        if record.code == "retry":
+            inbox.failed.add(record.seq)

@@ -1,0 +1,57 @@
+"""Writes the steps of a consumer that looks ahead into the history, for the checker `Choices`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+from actors.delivery import FreeRequeue
+from actors.machines.consumer import Consumer
+from actors.machines.retry_policy import exceeds_max_deliveries
+from actors.machines.signals import Effect, Input, Pull, Pulled, Run, Settle, State
+from actors.simulation.history import CHAT, FREE
+from actors.simulation.host import Host
+
+
+class ChoiceRecorder:
+    """The `ConsumerSpec.observe` of one inbox."""
+
+    def __init__(self, host: Host, seat: str) -> None:
+        self._note = partial(host.noter(), seat=seat)
+        self._head_starts: Mapping[str, float] = {}
+        self._batch = 0
+        self._room = 0
+
+    def __call__(self, machine: Consumer, given: Input, effects: Sequence[Effect]) -> None:
+        if isinstance(given, Pulled):
+            self._pulled(given)
+        for effect in effects:
+            if isinstance(effect, Run):
+                for number, one in enumerate(effect.partition.letters):
+                    self._note("chosen", key=one.key, seq=one.delivery.position, pos=number)
+            elif isinstance(effect, Settle):
+                for delivery, verdict in effect.verdicts:
+                    is_free = isinstance(verdict, FreeRequeue)
+                    code = FREE if is_free else type(verdict).__name__.lower()
+                    self._note("returned", seq=delivery.position, code=code)
+        if machine.state is State.COLLECTING:
+            return
+        self._room = 0
+        waits = any(isinstance(effect, Pull) and effect.wait_s for effect in effects)
+        if not machine.braked and (waits or machine.state is State.RUNNING):
+            self._note("rested")
+
+    def _pulled(self, pulled: Pulled) -> None:
+        if pulled.head_starts is not None:
+            for key in {**self._head_starts, **pulled.head_starts}:
+                self._note("ranked", key=key, sent=pulled.head_starts.get(key, 0.0))
+            self._head_starts = pulled.head_starts
+        for one in pulled.letters:
+            if exceeds_max_deliveries(one.delivery):
+                continue
+            if not self._room:
+                self._batch += 1
+                self._room = pulled.options.cap
+            self._room -= 1
+            self._note("queued", key=one.key, seq=one.delivery.position, pos=self._batch,
+                       sent=one.timestamp or 0.0, code=CHAT if one.is_chat else "")  # fmt: skip
