@@ -13,8 +13,8 @@ from crewlet.company.cron import UTC_ZONE, normal
 Scope: TypeAlias = Literal["role", "unit"]
 Target: TypeAlias = Literal["each", "lead"]
 
-TIMEOUT_S: Final = 180.0
-"""The default timeout of a scheduled turn."""
+TIMEOUT_S: Final = 86_400.0
+"""No handler has a longer timeout, so by default a scheduled turn has its handler's."""
 
 MAX_JITTER_S: Final = 3600
 

@@ -119,6 +119,30 @@ def test_the_scheduler_moves_when_its_node_leaves() -> None:
     in_the_morning(play)
 
 
+@pytest.mark.parametrize(("takes_s", "reason"), [(200, ""), (2000, "timeout after 1800 s")])
+def test_a_schedule_without_a_timeout_has_that_of_its_handler(takes_s, reason) -> None:
+    async def play(morning: Morning) -> None:
+        morning.takes_s["ops"] = takes_s
+        node = await morning.node("n1")
+        await asyncio.sleep(takes_s + 100)
+        ended = await morning.recorded(node, "agent_turn_completed")
+        first = next(event for event in ended if event.value("agent_role", str, "") == "ops")
+        assert first.value("reason", str, "") == reason
+
+    in_the_morning(play)
+
+
+@pytest.mark.parametrize(
+    ("key", "allowed_s"), [("", 14400), (", timeout_s: 7200", 7200), (", timeout_s: 20000", 14400)]
+)
+def test_a_nightly_run_may_take_as_long_as_its_program(key, allowed_s) -> None:
+    nightly = f"{{name: nightly, cron: 0 2 * * *, text: Upgrade{key}}}"
+    role = f"{{name: Coder, handler: {{program: claude}}, schedules: [{nightly}]}}"
+    company = parse_company(f"name: T\nroles: [{role}]", env={})
+    (entry,) = company.schedules
+    assert min(entry.timeout_s, company.handler_of(company.seat("coder")).timeout_s) == allowed_s
+
+
 def test_a_scheduled_turn_uses_the_timeout_of_its_schedule() -> None:
     async def play(morning: Morning) -> None:
         node = await morning.node("n1")

@@ -51,7 +51,7 @@ def test_a_fire_is_a_task_and_a_record_of_one_trace() -> None:
         [(record, fired)] = await world.records()
         body = task.read(ScheduledTask)
         assert (task.type, task.source, body.text) == ("task_assigned", "scheduler", "Look around")
-        assert (body.label, body.timeout_s) == ("2026-06-02T09:00+00:00", 180)
+        assert (body.label, body.timeout_s) == ("2026-06-02T09:00+00:00", 86_400)
         assert (fired.outcome, fired.label, fired.agent_role) == ("fired", body.label, "dev")
         assert fired.task_id == task.id and fired.late_s <= TICK_S
         assert record.trace.trace_id == task.trace.trace_id != ""

@@ -11,10 +11,9 @@ from crewlet.company.cron import UTC_ZONE, rule_fault, step_doubt, zones
 from crewlet.company.key import Key
 from crewlet.company.problems import Report, nearest, shown
 from crewlet.company.reader import SectionValues
-from crewlet.company.schedule_entry import MAX_JITTER_S, Schedule, Scope
+from crewlet.company.schedule_entry import MAX_JITTER_S, TIMEOUT_S, Schedule, Scope
 from crewlet.company.section import CompanySection, Field
 from crewlet.company.sections.directory import Directory, Unit
-from crewlet.company.sections.handler import TURN_TIMEOUT_S
 
 SCHEDULING: Final = {
     "timezone": Key(
@@ -47,9 +46,9 @@ SCHEDULE: Final = {
     ),
     "timeout_s": Key(
         shape="number",
-        default="180",
+        default="the handler's",
         minimum=1,
-        maximum=TURN_TIMEOUT_S,
+        maximum=TIMEOUT_S,
         example="600",
         about="Time limit of the turn, in seconds; a lower limit of the handler wins.",
     ),

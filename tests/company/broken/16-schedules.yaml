@@ -13,7 +13,7 @@ roles:
       - {name: there, cron: 0 9 * * *, text: Look there, zone: Europe/Berln}
       - {name: over, cron: 0 9 * * MON, text: Look back}
       - {name: again, cron: 0 9 *  * mon, text: Look back}
-      - {name: whose, cron: 0 9 * * *, text: Look up, target: lead, timeout_s: 3600, jitter_s: -1}
+      - {name: whose, cron: 0 9 * * *, text: Look up, target: lead, timeout_s: 9e99, jitter_s: -1}
 units:
   - name: Desk
     lead: Boss
