@@ -71,6 +71,17 @@ def backup(folder: Path, verify: bool, no_events: bool, data: Path, out: Output)
         _warn(f"the parts are not of one instant: they were copied within {span_s:.1f} s")
 
 
+def _collect(data: Path, folder: Path, *, events: bool) -> Iterator[bytes]:
+    into = str(folder.absolute()).encode(errors="replace").decode()
+    try:
+        yield from ask(data, "backup.collect", {"events": events, "into": into}, follow=True)
+    except Failed as failure:
+        if "`into`" not in str(failure):
+            raise
+        # The backup before an upgrade is asked of a node that does not know `into` yet.
+        yield from ask(data, "backup.collect", {"events": events}, follow=True)
+
+
 def _back_up(data: Path, folder: Path, *, events: bool) -> Manifest:
     from crewlet.storage.statelog.retention import backup as backups
 
@@ -80,7 +91,7 @@ def _back_up(data: Path, folder: Path, *, events: bool) -> Manifest:
     faults: dict[str, str] = {}
     scratch = None
     try:
-        for row in ask(data, "backup.collect", {"events": events}, follow=True):
+        for row in _collect(data, folder, events=events):
             step = json.loads(row)
             scratch, faults[step["part"]] = Path(step["dir"]), step["fault"]
             if sys.stderr.isatty():

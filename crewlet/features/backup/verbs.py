@@ -40,6 +40,12 @@ class Wanted(Struct, frozen=True, forbid_unknown_fields=True):
     events: bool = True
 
 
+class Collect(Wanted, frozen=True):
+    """`into` is the folder to which the caller will move the files. It is only recorded."""
+
+    into: str = ""
+
+
 class Step(Struct, frozen=True, kw_only=True):
     """A finished file in `dir`. `fault` says why the copy of a log does not fit the log."""
 
@@ -69,7 +75,7 @@ class Backups:
     async def stop(self) -> None:
         await cancel_and_wait(self._storing)
 
-    @VERBS.add("backup.collect", Wanted, target=this_node, people_only=True)
+    @VERBS.add("backup.collect", Collect, target=this_node, people_only=True)
     async def collect(self, args: Wanted, caller: Caller) -> Rows:
         """The caller moves the files away, because the node's user may not reach their place."""
         if (state := self._host.state_logs.folder) is None:
@@ -160,7 +166,8 @@ class Backups:
         except OSError as error:
             raise Refused("not_written", f"{folder} cannot be written: {error.strerror}") from None
         finally:
-            body = BackupRequested(dir=str(folder), finished=finished, streams=len(streams))
+            into = args.into if isinstance(args, Collect) else ""
+            body = BackupRequested(dir=into or str(folder), finished=finished, streams=len(streams))
             host.queue.record_soon(
                 Event.new(body.TYPE, at=host.clock.now(), trace=Trace.root(), body=body)
             )
