@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import hashlib
 from pathlib import Path
+from typing import Final
 
 from crewlet.agents.programs.run_folder import RUNS, RunFolder
 from crewlet.agents.services import agents_of
 from crewlet.turns.context import adopted_by, conversation_in
 from crewlet.turns.contract.turn import Turn
+
+HOMES: Final = "programs"
 
 
 def place_of(turn: Turn, branch: str = "") -> str:

@@ -1,0 +1,32 @@
+"""Deletes the homes of programs whose checkout or conversation is gone. A seat's own home stays."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from pathlib import Path
+from typing import Final
+
+from actors.ports import Clock
+from crewlet.agents.log_state import KEPT_FOR
+from crewlet.agents.programs.places import HOMES, place_for
+from crewlet.agents.workspaces.service import Workspaces
+from crewlet.agents.workspaces.tree import remove_tree
+
+GRACE: Final = timedelta(minutes=10)
+"""Spares the home of a checkout that was made after the checkouts were listed."""
+
+
+def delete_unused_homes(data: Path, clock: Clock) -> None:
+    """Blocks, and raises OSError."""
+    checkouts = Workspaces(data, data, clock).records().values()
+    needed = {place_for(record.seat, record.origin.branch) for record in checkouts}
+    for place in (data / HOMES).glob("*~*"):
+        # A run without a checkout works in `work`. Its session lasts as long as its log.
+        kept_for = KEPT_FOR if any(place.glob("*/work")) else GRACE
+        if place.name not in needed and _used_at(place) < (clock.now() - kept_for).timestamp():
+            remove_tree(place)
+
+
+def _used_at(place: Path) -> float:
+    """`clear_home` touches `.done` before each run."""
+    return max(path.stat().st_mtime for path in (place, *place.glob("*.aside/.done")))
