@@ -7,6 +7,7 @@ import secrets
 import shlex
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -117,6 +118,7 @@ def _print_answer(
     handle: str, sent: dict[str, Any], timeout_s: float | None, data: Path, out: Output
 ) -> None:
     """Wait for the end of the task. Raises Failed unless a turn has answered it."""
+    _say_what_it_waits_for(handle, sent["event_id"], data)
     result = _result(handle, sent["event_id"], timeout_s, data)
     if out.format != "table":
         out.one(encode({**sent, **result}))
@@ -135,6 +137,13 @@ def _print_answer(
         raise Failed(_outcome_text(handle, result))
     if not result["answer"] and out.format == "table":
         click.echo(f"crewlet: {handle} finished the task without an answer", err=True)
+
+
+def _say_what_it_waits_for(handle: str, event_id: str, data: Path) -> None:
+    with suppress(Failed):  # the task is stored, also if the seat's node is silent or older
+        for row in map(json.loads, ask(data, "seat.waiting", {"handle": handle})):
+            if row["event_id"] == event_id and row["waits_for"]:
+                click.echo(f"crewlet: {visible(row['waits_for'])}", err=True)
 
 
 def _result(handle: str, event_id: str, timeout_s: float | None, data: Path) -> dict[str, Any]:

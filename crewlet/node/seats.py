@@ -196,10 +196,10 @@ async def _state(sources: SeatSources, seat: Seat) -> str:
     if described is None:
         return "absent"
     box = next(box for box in described.boxes if box.box == INBOX)
-    if turn := sources.turns.running(seat.handle):
-        if turn.overdue:
-            return f"stuck ({turn.turn_id}: {turn.overdue})"
-        return f"working ({turn.conversation})"
+    if turns := sources.turns.all_of(seat.handle):
+        if stuck := next((turn for turn in turns if turn.overdue), None):
+            return f"stuck ({stuck.turn_id}: {stuck.overdue})"
+        return f"working ({', '.join(turn.conversation for turn in turns)})"
     outage = sources.outages.holding(seat.handle)
     if outage is not None and outage.hold in box.holds:
         return f"{box_state(box)}: {outage_text(outage)}"

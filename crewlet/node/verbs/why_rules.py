@@ -67,6 +67,12 @@ class Facts(Struct, frozen=True, kw_only=True):
     waker: Waker | None = None
     dead: tuple[DeadLetter, ...] = ()
     dead_shared: int = 0
+    later_turns: tuple[RunningTurn, ...] = ()
+
+    @property
+    def turns(self) -> tuple[RunningTurn, ...]:
+        """All running turns. `turn` is the oldest, and has run for `turn_s`."""
+        return () if self.turn is None else (self.turn, *self.later_turns)
 
 
 class Reason(Struct, frozen=True):
@@ -140,8 +146,7 @@ def _attachment(facts: Facts) -> Iterator[Reason]:
 
 
 def _turn(facts: Facts) -> Iterator[Reason]:
-    turn = facts.turn
-    if turn is not None and turn.overdue:
+    for turn in (one for one in facts.turns if one.overdue):
         since = f"{turn.started_at:%Y-%m-%d %H:%M:%S} UTC"
         text = f"turn {turn.turn_id} started at {since} and does not end: {turn.overdue}"
         hint = (
@@ -177,7 +182,8 @@ def _hold(facts: Facts, hold: str) -> Reason:
     match hold:
         case _ if hold == PAUSED:
             who = f"{pause.by} paused it at {pause.at:%Y-%m-%d %H:%M:%S} UTC" if pause else "paused"
-            return Reason("paused", f"{who}: `crewlet seat resume {handle}`")
+            why = f" ({pause.reason})" if pause and pause.reason else ""
+            return Reason("paused", f"{who}{why}: `crewlet seat resume {handle}`")
         case _ if hold == UNCONFIRMED:
             why = f"{facts.node} cannot confirm its session"
             return Reason(
@@ -245,9 +251,10 @@ def _retries(facts: Facts) -> Iterator[Reason]:
 
 
 def _working(facts: Facts) -> Iterator[Reason]:
-    if (turn := facts.turn) is not None and not turn.overdue:
+    for turn in (one for one in facts.turns if not one.overdue):
         asked = f", and {turn.stopped_by} asked it to stop" if turn.stopped_by else ""
-        for_s = f"{facts.turn_s:.0f} s"
+        later_s = (turn.started_at - facts.turns[0].started_at).total_seconds()
+        for_s = f"{facts.turn_s - later_s:.0f} s"
         text = f"it works: turn {turn.turn_id} of {turn.conversation}, for {for_s}{asked}"
         yield Reason("working", "; it ".join([text, *turn.doing.values()]))
 

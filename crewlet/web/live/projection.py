@@ -93,8 +93,13 @@ class Projection:
         seat = self._seats.get(row.seat)
         if seat is None:
             return
+        at_work = seat.detail.split(", ") if seat.state == "working" else []
+        others = [conversation for conversation in at_work if conversation != row.conversation]
         if event.type == types.AGENT_TURN_STARTED:
-            self._turn(seat, row, "working", row.conversation)
+            self._turn(seat, row, "working", ", ".join([*others, row.conversation]))
+        elif event.type == types.AGENT_TURN_COMPLETED and len(at_work) > 1:
+            self._turn(seat, row, "working", ", ".join(others))
+            self._stale[seat.handle] = None  # the end of another turn may have been missed
         elif event.type == types.AGENT_TURN_COMPLETED:
             outcome = event.value("outcome", str, "")
             reason = event.value("reason", str, "") if row.failed else ""

@@ -8,6 +8,7 @@ import { fileItem, useMayFile } from "../overlays.js";
 import { nameOf } from "../roster.js";
 import { href, navigate } from "../router.js";
 import { causeOf } from "../states.js";
+import { subjectHref } from "./parts/bits.js";
 import { useSeats } from "./parts/status.js";
 import { Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./parts/thread.js";
 import { TurnEntry, useConversation, useTurnTexts } from "./parts/thread.js";
@@ -17,6 +18,7 @@ const TURNS = 20;
 const MAX_TURNS = 500;
 const EARLIER = 8;
 const EVERY_S = 10;
+const WAITING_EVERY_S = 3;
 const TITLE_CHARS = 120;
 const NEAR_END_PX = 160;
 
@@ -66,6 +68,21 @@ function useFollowsEnd() {
   return element;
 }
 
+/** The seat's messages that have no turn yet. Only a seat that is not idle can have any. */
+function useWaiting(handle) {
+  const isBusy = (useSeats().get(handle)?.state ?? "idle") !== "idle";
+  const path = isBusy ? `/seats/${encodeURIComponent(handle)}/waiting` : null;
+  const { data } = useGet(path, null, { every: WAITING_EVERY_S });
+  return (isBusy && data?.rows) || [];
+}
+
+function WaitsFor({ handle, row }) {
+  const to = row.working_on.map(subjectHref).find(Boolean) ?? href("seats", handle);
+  return html`<p class="muted small" role="status">
+    ${row.waits_for}. ${row.working_on.length > 0 && html`<a href=${to}>Steer that work</a>`}
+  </p>`;
+}
+
 export function Conversation({ agent, name, isNew, onSent }) {
   const [limit, setLimit] = useState(TURNS);
   const [sent, setSent] = useState([]);
@@ -82,8 +99,14 @@ export function Conversation({ agent, name, isNew, onSent }) {
   const retry = () => send({ text: TRY_AGAIN });
   const onInputs = (ids) => setTaken((old) => [...old, ...ids]);
   const last = (view) => ({ at: Number.MAX_SAFE_INTEGER, view });
-  const queued = ({ id, text, at }) =>
-    html`<${Message} key=${id} by=${sender} at=${at} about=" · queued">
+  const waiting = useWaiting(handle).filter(
+    (row) => row.conversation === PREFIX + name && !taken.includes(row.event_id),
+  );
+  const sentEarlier = waiting
+    .filter((row) => !sent.some(({ id }) => id === row.event_id))
+    .map((row) => ({ ...row, id: row.event_id, by: row.sender || "operator" }));
+  const queued = ({ id, text, at, by = sender }) =>
+    html`<${Message} key=${id} by=${by} at=${at} about=" · queued">
       <${Markdown} text=${text} />
     <//>`;
   const entries = [
@@ -93,6 +116,7 @@ export function Conversation({ agent, name, isNew, onSent }) {
         onInputs=${onInputs} />`,
     })),
     ...rows.map((row) => last(html`<${RequestEntry} key=${row.id} row=${row} />`)),
+    ...sentEarlier.map((one) => last(queued(one))),
     ...sent.filter(({ id }) => !taken.includes(id)).map((one) => last(queued(one))),
   ];
   const operator = useOperator();
@@ -107,6 +131,8 @@ export function Conversation({ agent, name, isNew, onSent }) {
       ${operator ? "It has its tools, and remembers this conversation." : "A viewer cannot write."}
     <//>`}
     <${Thread} entries=${entries} />
+    ${!seat?.held && waiting[0]?.waits_for &&
+    html`<${WaitsFor} handle=${handle} row=${waiting[0]} />`}
     ${seat?.held && !rows.length &&
     html`<p class="banner warn" role="status">
       ${causeOf(seat.state)}, so messages wait.${" "}
@@ -119,9 +145,10 @@ export function Conversation({ agent, name, isNew, onSent }) {
 
 function Earlier({ row, seat, current }) {
   const name = row.key.slice(PREFIX.length);
-  const text = useTurnTexts({ id: row.last_turn })?.input[0]?.text;
+  const text = useTurnTexts(row.last_turn ? { id: row.last_turn } : null)?.input[0]?.text;
   return html`<a href=${href("chat", { seat, name })} aria-current=${name === current || null}>
-    <span dir="auto">${text?.slice(0, 100) ?? "…"}</span><${Time} at=${row.last_at} ago />
+    <span dir="auto">${(row.text ?? text)?.slice(0, 100) ?? "…"}</span>
+    <${Time} at=${row.last_at} ago />
   </a>`;
 }
 
@@ -134,7 +161,10 @@ function Chats({ agents, query }) {
   else if (!fresh.current.startsWith(`${seat}:`)) fresh.current = newName(seat);
   const name = query.name || fresh.current;
   const earlier = useGet("/conversations", { seat, limit: 200 }, { every: EVERY_S }).data?.rows;
-  const chats = (earlier ?? []).filter(({ key }) => key.startsWith(PREFIX)).slice(0, EARLIER);
+  const asChat = (row) => ({ key: row.conversation, last_at: row.at, text: row.text });
+  const waiting = useWaiting(seat).map(asChat);
+  const byKey = new Map([...waiting, ...(earlier ?? [])].map((row) => [row.key, row]));
+  const chats = [...byKey.values()].filter(({ key }) => key.startsWith(PREFIX)).slice(0, EARLIER);
   const onSent = () => navigate(href("chat", { seat, name }), { replace: true });
   const choose = (event) => navigate(href("chat", { seat: event.target.value }));
   const option = (one) => html`<option value=${one.handle}>${one.name ?? one.handle}</option>`;

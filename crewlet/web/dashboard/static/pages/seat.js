@@ -58,16 +58,27 @@ function Pause({ seat: { handle, paused_at } }) {
   if (paused_at) {
     return html`<${ActButton} verb="seat.resume" args=${{ handle }} label="Resume" primary />`;
   }
-  const args = ({ stop }) => ({ handle, stop_running: Boolean(stop) });
+  const args = ({ stop, reason }) => ({ handle, reason, stop_running: Boolean(stop) });
   return html`<${ActButton} verb="seat.pause" args=${args} label="Pause" confirm="Pause ${handle}">
     <p>The seat starts no turn, on any node, until it is resumed. Its mail waits.</p>
+    <label class="field"><span>Why (optional)</span><input name="reason" maxlength="200" /></label>
     <label class="check"><input type="checkbox" name="stop" />Also stop its running turn</label>
   <//>`;
+}
+
+function TurnChoice({ handle }) {
+  const turns = useGet("/turns", { seat: handle, limit: 200 }).data?.rows ?? [];
+  const running = turns.filter((turn) => turn.outcome === "running");
+  const option = (turn) => html`<option value=${turn.id}>${turn.conversation || turn.id}</option>`;
+  return running.length > 1 && html`<label class="field">
+    <span>Turn</span><select name="turn_id">${running.map(option)}</select>
+  </label>`;
 }
 
 function Acts({ seat, working }) {
   const { handle } = seat;
   const withText = ({ text }) => ({ handle, text });
+  const toTurn = ({ text, turn_id }) => ({ handle, text, turn_id });
   const release = (reason) =>
     html`<${ActButton} key=${reason} verb="seat.release" args=${{ handle, reason }}
       label="Release ${reason}" primary />`;
@@ -81,12 +92,13 @@ function Acts({ seat, working }) {
       </label>
     <//>
     <${Move} seat=${seat} />
-    <${ActButton} verb="seat.tell" args=${withText} label="Tell" confirm="Tell ${handle}">
+    <${ActButton} verb="seat.tell" args=${toTurn} label="Tell" confirm="Tell ${handle}">
       <p>
         ${working
           ? "The running turn reads your note at its next round."
           : "A note goes to a running turn, and this seat has none now. A task starts one."}
       </p>
+      <${TurnChoice} handle=${handle} />
       <${Message} label="Note" />
     <//>
     <${ActButton} verb="send" args=${withText} label="Send a task" confirm="New task for ${handle}"
@@ -212,6 +224,7 @@ function Summary({ handle, seat }) {
       ["Dead letters", now?.dead ? dead : number(now?.dead)],
       ["Last turn", seat.last_turn && html`<${Time} at=${seat.last_turn} ago />`],
       ["Paused by", seat.paused_by],
+      ["Reason", seat.pause_reason || null],
     ]} />
   </div>`;
 }

@@ -7,10 +7,13 @@ import { nameOf } from "../../roster.js";
 import { causeOf } from "../../states.js";
 import { isOpen } from "./work.js";
 
+// A seat fetches ahead, so messages in flight beyond the first may be waiting too.
+const hasQueue = (seat) => seat?.waiting > 0 || seat?.in_flight > 1;
+
 /** The live seats, but a component renders again only if a state or a queue's emptiness changes. */
 export function useSeats() {
   const [, setSeen] = useState("");
-  const mark = ({ handle, state, waiting }) => `${handle} ${state} ${waiting > 0}`;
+  const mark = (seat) => `${seat.handle} ${seat.state} ${hasQueue(seat)}`;
   const changed = () => setSeen([...(live.get()?.seats.values() ?? [])].map(mark).join());
   useEffect(() => {
     changed();
@@ -37,7 +40,7 @@ export function statusOf(item, { rows = [], turns = [], seats }) {
     return { tone: "warn", text: `${nameOf(seat.handle)} cannot work`, why: causeOf(seat.state) };
   }
   const isNews = !last || Date.parse(item.changed_at) > Date.parse(last.started_at);
-  if (seat?.waiting > 0 && isNews && item.changed_by !== item.assignee) {
+  if (hasQueue(seat) && isNews && item.changed_by !== item.assignee) {
     return { tone: "", text: "Queued" };
   }
   if (last?.outcome === "stopped") return { tone: "", text: "Stopped" };
