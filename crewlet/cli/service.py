@@ -19,12 +19,31 @@ from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import NoNode, ask
 from crewlet.cli.options import company_argument, data_option, examples, output_option
-from crewlet.cli.output import Output, encode
+from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import group
 from crewlet.cli.terminal import visible
 
 STOP_S: Final = 45
 """More than the default `drain_timeout_s`."""
+
+LIFECYCLE: Final = f"""\
+# Signal only the node, which stops its broker and lets running turns finish. The runners of agent
+# programs stay for the next start; every other child ends with the node.
+KillMode=process
+KillSignal=SIGTERM
+# Longer than drain_timeout_s (default 30 s), plus time to requeue messages.
+TimeoutStopSec={STOP_S}
+# A restart does not fix an invalid file (exit 2) or a refusal (exit 3).
+Restart=on-failure
+RestartSec=2
+RestartPreventExitStatus=2 3
+"""
+"""examples/crewlet.service has the same text, which a test checks."""
+
+_OF_SESSION: Final = frozenset({"HOME", "USER", "LOGNAME", "SHELL", "TERM", "TMPDIR"})
+"""The service manager sets these, or they end with the terminal."""
+
+_PASSWORD: Final = re.compile(r"(?i)(_proxy(?:=|</key>\s*<string>)(?:\w+://)?)\S*@")
 
 _UNIT: Final = """\
 [Unit]
@@ -33,14 +52,9 @@ Description=crewlet in {folder}
 [Service]
 Type=exec
 WorkingDirectory={folder}
-Environment={path}
+{environment}
 ExecStart=:{command}
-KillMode=mixed
-TimeoutStopSec={stop_s}
-Restart=on-failure
-RestartSec=5
-RestartPreventExitStatus=2 3
-
+{lifecycle}
 [Install]
 WantedBy=default.target
 """
@@ -70,10 +84,9 @@ class Service:
         return Path.home() / "Library/Logs" / f"{self.name}.log"
 
     def text(self, argv: list[str], folder: Path) -> str:
-        """The PATH is the shell's, because agent programs are seldom on a service's."""
-        path = os.pathsep.join(entry for entry in os.get_exec_path() if entry.startswith("/"))
-        if not "".join([*argv, path]).isprintable():
-            raise Failed("a service's paths cannot contain control characters", USAGE)
+        variables = _variables()
+        if not "".join([*argv, *variables.values()]).isprintable():
+            raise Failed("a service's paths and variables cannot contain control characters", USAGE)
         if syscalls.MACOS:
             import plistlib
 
@@ -81,7 +94,8 @@ class Service:
                 "Label": self.name,
                 "ProgramArguments": argv,
                 "WorkingDirectory": str(folder),
-                "EnvironmentVariables": {"PATH": path},
+                "EnvironmentVariables": variables,
+                "AbandonProcessGroup": True,
                 "RunAtLoad": True,
                 "KeepAlive": {"SuccessfulExit": False},
                 "ExitTimeOut": STOP_S,
@@ -91,9 +105,11 @@ class Service:
             return plistlib.dumps(job).decode()
         return _UNIT.format(
             folder=f"{folder}/".replace("%", "%%"),
-            path=_quoted(f"PATH={path}"),
+            environment="\n".join(
+                "Environment=" + _quoted("=".join(one)) for one in variables.items()
+            ),
             command=" ".join(map(_quoted, argv)),
-            stop_s=STOP_S,
+            lifecycle=LIFECYCLE,
         )
 
     def start(self) -> None:
@@ -108,6 +124,18 @@ class Service:
             _run("launchctl", "bootout", f"gui/{os.getuid()}/{self.name}", also_good=(3, 113))
         else:
             _run("systemctl", "--user", "disable", "--now", self.file.name)
+
+
+def _variables() -> dict[str, str]:
+    """Return what the node needs of this shell to find its programs and to reach the network."""
+    from crewlet import network
+    from crewlet.agents.processes.environment import absolute_path, child_environment
+
+    names = {*child_environment("basic"), *network.VARIABLES} - _OF_SESSION
+    found = {name: os.environ[name] for name in sorted(names) if os.environ.get(name)}
+    for name in found.keys() & network.TRUST_VARIABLES:
+        found[name] = os.pathsep.join(map(os.path.abspath, found[name].split(os.pathsep)))
+    return found | {"PATH": absolute_path()}
 
 
 def _quoted(word: str) -> str:
@@ -140,7 +168,8 @@ def _run(*argv: str, also_good: tuple[int, ...] = ()) -> None:
 def install(company: Path, node: Path | None, dry_run: bool, data: Path, out: Output) -> None:
     """Run this company now, at each login and after a crash.
 
-    The service belongs to your user. It gets its keys from .env, not from this shell.
+    The service belongs to your user. It gets this shell's PATH, locale, proxy and certificates.
+    Its keys come from .env.
     """
     service, company = Service(data.resolve()), company.absolute()
     argv = [sys.executable, "-m", "crewlet", "up", str(company), "--data", str(service.data)]
@@ -148,6 +177,7 @@ def install(company: Path, node: Path | None, dry_run: bool, data: Path, out: Ou
     text = service.text(argv, company.parent)
     _check_without_the_shell(company)
     if dry_run:
+        text = _PASSWORD.sub(r"\1***@", text)
         _print(out, {"name": service.name, "file": str(service.file), "text": text}, text)
         return
     if service.file.exists():
@@ -156,6 +186,8 @@ def install(company: Path, node: Path | None, dry_run: bool, data: Path, out: Ou
         _refuse_a_running_node(data)
     try:
         service.file.parent.mkdir(parents=True, exist_ok=True)
+        service.file.touch(0o600)
+        service.file.chmod(0o600)  # a proxy's URL may have a password
         service.file.write_text(text, encoding="utf-8")
     except OSError as error:
         raise Failed(f"{service.file} cannot be written: {error.strerror}") from None
@@ -191,7 +223,7 @@ def _check_without_the_shell(company: Path) -> None:
     from crewlet.company import FileRefused, env_file, load_company
 
     own = {name: os.environ[name] for name in ("HOME", "USER", "PATH") if name in os.environ}
-    stored = env_file.read(company.parent) | own
+    stored = env_file.read(company.parent) | own | _variables()
     hint = "a service does not get this shell's variables; `crewlet secret set NAME` stores one"
     try:
         loaded = load_company(company, env=stored)
@@ -201,6 +233,10 @@ def _check_without_the_shell(company: Path) -> None:
         for name in default_keys(loaded, seat, dict(os.environ) | stored):
             if name in os.environ and name not in stored:
                 raise Failed(f"{seat.handle} needs {name}, but {hint}", USAGE)
+        handler = loaded.handler_of(seat)
+        for name in handler.program.pass_env if handler and handler.program else ():
+            if name in os.environ and name not in stored:
+                note(f"{seat.handle} passes on {name}, but {hint}")
 
 
 def _refuse_a_running_node(data: Path) -> None:

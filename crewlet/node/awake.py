@@ -1,0 +1,67 @@
+"""Keeps a laptop from falling asleep while turns run."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from actors import syscalls
+from crewlet.agents.processes.environment import child_environment
+
+LOOK_S: Final = 5.0
+"""It looks instead of being told, so that a turn costs nothing more."""
+
+IDLE_LOOKS: Final = 6
+"""A machine that is overdue for sleep would take the first gap between two turns."""
+
+log = structlog.get_logger(__name__)
+
+
+def inhibitors() -> list[list[str]]:
+    """Return the commands to try. `cat` ends with its input, and so with a node that is killed."""
+    if syscalls.MACOS:
+        return [["caffeinate", "-i", "cat"]]
+    if not Path("/run/systemd/system").is_dir():
+        return []
+    # A process outside a login session may not be allowed to block sleep itself.
+    about = ["--who=crewlet", "--why=An agent is working"]
+    return [["systemd-inhibit", f"--what={what}", *about, "cat"] for what in ("idle:sleep", "idle")]
+
+
+async def keep_awake(is_busy: Callable[[], object], commands: Sequence[Sequence[str]]) -> None:
+    """Run until cancelled, or until each command has failed."""
+    for command in commands:
+        try:
+            while True:
+                await asyncio.sleep(LOOK_S)
+                if is_busy():
+                    await _inhibit(is_busy, command)
+        except OSError as error:
+            log.info("sleep_not_prevented", command=" ".join(command[:2]), error=str(error))
+
+
+async def _inhibit(is_busy: Callable[[], object], command: Sequence[str]) -> None:
+    child = await asyncio.create_subprocess_exec(
+        *command,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        env=child_environment("basic"),
+        start_new_session=True,  # without a terminal, it cannot ask for a password
+    )
+    assert child.stdin is not None
+    try:
+        idle = 0
+        while idle < IDLE_LOOKS:
+            await asyncio.sleep(LOOK_S)
+            if child.returncode is not None:
+                raise ChildProcessError(f"exit code {child.returncode}")
+            idle = 0 if is_busy() else idle + 1
+    finally:
+        child.stdin.close()
+        await child.wait()
