@@ -143,7 +143,7 @@ def test_a_rate_limit_is_obeyed_and_loses_nothing(monkeypatch):
     [
         ("github: {poll: [acme/app]}", "also needs `token`"),
         ('github: {poll: [acme/..], token: "${T}"}', "like acme/app"),
-        ('github: {poll: [a/b], token: "${T}", secret: "${T}"}', "would arrive twice"),
+        ('github: {poll: [a/b], token: "${T}", extra_secrets: "${T}"}', "also needs `secret`"),
         ('github: {token: "${T}", secret: "${T}"}', "also needs `poll`"),
         ('gitea: {poll: [a/b], token: "${T}"}', "api_urls.gitea"),
     ],

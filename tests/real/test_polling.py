@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.end_to_end.harness import Company, json_lines, until
+from tests.end_to_end.harness import SECRET, Company, json_lines, until
 from tests.real.gitea import gitea, gitea_server  # noqa: F401 - fixtures
 from tests.real.test_gitea import ECHO
 
@@ -56,3 +56,36 @@ def test_changes_arrive_once_also_those_made_while_the_node_was_down(gitea, tmp_
     assert count == len(wanted) and "Also on phones" in events["issue_comment.created"]["body"]
     assert "changes_requested" in str(review) and "Add a test" in review["body"]
     assert source == "github" or "Why?" in review["body"]
+
+
+@pytest.mark.parametrize("content_type", ["json", "form"])
+def test_beside_a_webhook_only_what_was_missed_is_fetched(gitea, tmp_path, content_type):
+    company = COMPANY.replace("SOURCE", "gitea").replace("API", gitea.url)
+    acme = Company(tmp_path, company.replace("every_s: 1", 'secret: "${T_HOOK}"'))
+    (tmp_path / "echo.py").write_text(ECHO)
+    env = gitea.env | {"T_POLL": gitea.tokens["triage"], "T_HOOK": SECRET}
+
+    def heard():
+        facts = (event["metadata"] for event in json_lines(tmp_path / "events.jsonl"))
+        return sorted((one["number"], one["action"]) for one in facts)
+
+    node = acme.start(env=env)
+    try:
+        gitea.hook(f"{node.url}/webhooks/gitea", content_type=content_type)
+        gitea.open_issue("ada", "Before", "@fixer look")
+        until(heard)
+        gitea.comment("ada", 1, "Also on phones")
+        gitea.api("ada", "PATCH", "issues/1", {"state": "closed"})
+        until(lambda: len(heard()) == 3)
+    finally:
+        node.end()
+    gitea.comment("ada", 1, "And on tablets")
+    gitea.api("ada", "PATCH", "issues/1", {"state": "open"})
+    gitea.open_issue("ada", "During", "@fixer look")
+    node = acme.start(env=env)
+    try:
+        until(lambda: {(1, "reopened"), (2, "opened")} <= set(heard()), 90)
+    finally:
+        node.end()
+    actions = ["closed", "created", "created", "opened", "reopened"]
+    assert heard() == [*((1, action) for action in actions), (2, "opened")]

@@ -36,7 +36,7 @@ MAX_POLLED: Final = 20
 
 
 class PolledIntegration(Integration, frozen=True, kw_only=True):
-    """GitHub or Gitea without a webhook: the node asks for changes. `secret` is empty."""
+    """The node asks GitHub or Gitea for changes; with a `secret`, only for what it has missed."""
 
     poll: tuple[str, ...]
     token: Secret
@@ -212,7 +212,7 @@ _POLLED: Final = {
         "poll": Key(
             shape="lines",
             example="[acme/app]",
-            about="Repositories whose changes the node asks for, in place of a webhook.",
+            about="Repositories whose changes the node asks for; with a webhook, the missed ones.",
         ),
         "token": Key(
             shape="secret",
@@ -352,8 +352,8 @@ def _polled(record: SectionValues, report: Report) -> PolledIntegration | None:
         report.add(*record.at("poll"), f"list 1 to {MAX_POLLED} repositories, like acme/app")
     if not record.has("token"):
         report.add(*record.at("poll"), "`poll` also needs `token`")
-    for key in filter(record.has, ("secret", "extra_secrets")):
-        report.add(*record.at(key), "with a webhook and `poll`, each change would arrive twice")
+    if record.has("extra_secrets") and not record.has("secret"):
+        report.add(*record.at("extra_secrets"), "`extra_secrets` also needs `secret`")
     return (
         record.onto(PolledIntegration(secret=Secret(""), poll=(), token=token)) if token else None
     )

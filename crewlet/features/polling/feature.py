@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
@@ -23,7 +25,12 @@ from crewlet.sources.body import RECEIVED
 from crewlet.sources.skip_reasons import SOURCE_DISCONNECTED
 
 if TYPE_CHECKING:
+    from crewlet.features.outbound.api import VendorApi
     from crewlet.features.polling.deliveries import Delivery
+    from crewlet.features.polling.received import Received
+
+GAP_S: Final = 5.0
+"""A round that is this late follows a sleep or a fault, which may have lost webhooks."""
 
 log = structlog.get_logger(__name__)
 
@@ -43,6 +50,7 @@ class VendorPoller:
         self._revised = asyncio.Event()
         self._start = host.clock.now()
         self._faults: dict[str, str] = {}
+        self._caught_up: dict[str, datetime] = {}
 
     def settings(self, company: Company) -> PolledIntegration | None:
         found = company.integrations.of(self.vendor)
@@ -53,6 +61,10 @@ class VendorPoller:
         self._revised.set()  # it may have a new token
 
     async def run(self, lease: SeatLease) -> None:
+        if (settings := self.settings(self._host.company())) and settings.secret:
+            # The port may not be open yet, so the first poll does not close the gap.
+            await asyncio.sleep(max(GAP_S, await self._poll(settings)))
+        self._caught_up.clear()
         while True:
             self._revised.clear()
             settings = self.settings(self._host.company())
@@ -69,15 +81,24 @@ class VendorPoller:
         """Return the seconds for which the vendor asks to be left alone."""
         from crewlet.features.outbound.api import VendorApi, open_client
         from crewlet.features.polling.poller import RepositoryPoller
+        from crewlet.features.polling.received import Received
 
         host, login = self._host, f"Bearer {settings.token.reveal()}"
         url = host.company().posting.url(self.vendor)
+        received = Received(host, self.vendor) if settings.secret else None
         for repo in settings.poll:
+            began = host.clock.now()
+            last = self._caught_up.pop(repo, None)
+            has_gap = last is None or (began - last).total_seconds() > settings.every_s + GAP_S
             try:
                 async with open_client(url) as http:
                     api = VendorApi(self.vendor, url, login, http, host.clock)
-                    poller = RepositoryPoller(api, repo, host.store, host.clock, self._publish)
-                    await poller.poll(self._start)
+                    publish = partial(self._publish_missed, received, api)
+                    poller = RepositoryPoller(api, repo, host.store, host.clock, publish)
+                    if received is None or has_gap:
+                        await poller.poll(self._start)
+                    else:
+                        await poller.skip()
             except PostFailed as failure:
                 fix = f"; check `integrations.{self.vendor}`" * (failure.kind != "outage")
                 self._report(repo, f"{failure}{fix}")
@@ -87,7 +108,14 @@ class VendorPoller:
                 log.warning("poll_not_stored", repo=repo, error=str(error))
             else:
                 self._faults.pop(repo, None)
+                self._caught_up[repo] = began
         return 0.0
+
+    async def _publish_missed(
+        self, received: Received | None, api: VendorApi, one: Delivery
+    ) -> None:
+        if received is None or not await received.has(one, api.skew.total_seconds()):
+            await self._publish(one)
 
     async def _publish(self, one: Delivery) -> None:
         vendor, now, id = self.vendor, self._host.clock.now(), f"poll-{one.id}"

@@ -90,8 +90,17 @@ class RepositoryPoller:
                 cursor.done[version] = changed_at
             if new:
                 await self._save(cursor)
-        since = max(cursor.since, began - OVERLAP_S)
+        await self._advance(cursor, began)
+
+    async def _advance(self, cursor: Cursor, now: float) -> None:
+        since = max(cursor.since, now - OVERLAP_S)
         await self._save(Cursor(since, {id: at for id, at in cursor.done.items() if at >= since}))
+
+    async def skip(self) -> None:
+        """Move the cursor without a request, over a time in which webhooks could arrive."""
+        if (entry := await self._store.get(POLLS, self._key)) is not None:
+            cursor = msgspec.json.decode(entry.value, type=Cursor)
+            await self._advance(cursor, self._clock.now().timestamp())
 
     async def _history(self, issue: Payload, since: str) -> list[Delivery]:
         number, is_pull = fields.number(issue, "number"), bool(issue.get("pull_request"))
