@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from crewlet.company import Company
 from crewlet.events import types
 from crewlet.inbound.recipients import UNKNOWN_SENDER, CompanyLike
+from crewlet.sources.ci import is_failed_run
 from crewlet.sources.generic_rule import PREFIX
 from crewlet.sources.native import FROM_OUTSIDER, is_native
 from crewlet.sources.registry import accounts
@@ -46,5 +48,16 @@ def _is_insider(event: TurnEvent, company: CompanyLike) -> bool:
     # Only the exact account: `NAME` and `NAME[bot]` may have different owners.
     exact = accounts(event.source, event.sender)[:1]
     seat = company.by_contact(*exact[0]) if exact else None
+    if seat and event.addressed and is_failed_run(event.source, event.event_type, event.metadata):
+        return _only_insiders_push(seat.handle, company)
     # A chat's incoming webhook posts any text under the account of the person who created it.
     return seat is not None and not (seat.kind == "human" and event.metadata.get("bot") is True)
+
+
+def _only_insiders_push(handle: str, company: CompanyLike) -> bool:
+    """Otherwise an outsider could gain the tools by having the seat push code that fails CI."""
+    if not isinstance(company, Company) or (seat := company.seat(handle)) is None:
+        return False
+    handler = company.handler_of(seat)
+    workspace = company.workspaces.get(handle)
+    return bool(handler and handler.agent and workspace and workspace.tools == "insiders")

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from crewlet.company import Company
 from crewlet.events import Event, types
-from crewlet.inbound.recipients import SeatLike, seat_of
+from crewlet.inbound.recipients import SeatLike, failed_pusher, seat_of
 from crewlet.sources import Notification, native
 from crewlet.sources.generic_rule import PREFIX
 
@@ -36,6 +36,7 @@ class Act(Struct, frozen=True, kw_only=True):
     verified. `is_talk`: it changes no state. `said` is the text of a new message that the sender
     wrote, else empty: an edit or a deletion may show the words of another user.
     `operator` is the name of an operator without a seat who acted in the tracker or the pages.
+    `failed_ci`: a push of `agent` has failed CI, which wakes that agent.
     """
 
     id: str
@@ -45,6 +46,7 @@ class Act(Struct, frozen=True, kw_only=True):
     is_talk: bool = False
     said: str = ""
     operator: str = ""
+    failed_ci: bool = False
 
 
 def act_of(event: Event, company: Company, *, if_said: bool = False) -> Act | None:
@@ -72,6 +74,7 @@ def act_in(found: Notification, company: Company, delivery: str = "") -> Act:
         person=seat.handle if seat is not None and seat.kind == "human" and verified else "",
         is_bot=is_bot,
         is_talk=_is_talk(found),
+        failed_ci=bool(failed_pusher(found, company)),
         said=_said(found),
     )
 

@@ -46,6 +46,7 @@ ASKS_WITHIN: Final = timedelta(seconds=30)
 """If the seat that the row names has not asked by then, another seat asks."""
 
 _ASKER: Final = "asks "
+_FAILED_CI: Final = "ci "
 
 log = structlog.get_logger(__name__)
 
@@ -56,7 +57,8 @@ class Wake(Struct, frozen=True, kw_only=True):
     `cause` is the comment or the asking turn of an agent; wakes with one cause count once.
     `resets`: a person acted or the state changed. `person` is the human seat or the operator that
     acted, and `outsider` a vendor's user without a seat. `by_bot`: another company's bot has
-    commented, which counts if it follows an agent's comment.
+    commented, which counts if it follows an agent's comment. `keeps_ci`: an agent or a bot changed
+    the state. Failed CI runs stay counted then, because a push comes before each of them.
     """
 
     conversation: str = ""
@@ -65,6 +67,7 @@ class Wake(Struct, frozen=True, kw_only=True):
     person: str = ""
     outsider: bool = False
     by_bot: bool = False
+    keeps_ci: bool = False
 
 
 def wake_of(event: Event, company: Company) -> Wake:
@@ -81,18 +84,30 @@ def wake_of(event: Event, company: Company) -> Wake:
     act = act_of(event, company)
     if act is None or (act.is_bot and act.is_talk and not act.agent):
         return Wake(conversation=conversation, by_bot=act is not None)
+    if act.failed_ci:
+        return Wake(conversation=conversation, cause=_FAILED_CI + act.id)
     if act.agent and act.is_talk:
         return Wake(conversation=conversation, cause=act.id)
     person = act.person or act.operator
     outsider = not (act.agent or person or act.is_bot)
-    return Wake(conversation=conversation, resets=True, person=person, outsider=outsider)
+    return Wake(
+        conversation=conversation,
+        resets=True,
+        person=person,
+        outsider=outsider,
+        keeps_ci=not (person or outsider),
+    )
 
 
 def counted(causes: Sequence[str], wakes: Sequence[Wake], limit: int) -> tuple[list[str], bool]:
     """Return the conversation's causes after a turn for `wakes`, and whether it may run."""
-    if any(wake.resets for wake in wakes):
+    if any(wake.resets and not wake.keeps_ci for wake in wakes):
         return [], True
-    new = [wake.cause for wake in wakes if wake.cause and wake.cause not in causes]
+    failures = [wake for wake in wakes if wake.cause.startswith(_FAILED_CI)]
+    if any(wake.resets for wake in wakes):
+        causes = [cause for cause in causes if cause.startswith(_FAILED_CI)]
+        wakes = failures
+    new = [wake.cause for wake in failures or wakes if wake.cause and wake.cause not in causes]
     if new and len(causes) >= limit:
         return list(causes), False
     return [*causes, *new[-1:]], True
@@ -243,11 +258,11 @@ class LoopGuard:
             conversation_identity=conversation,
             traceparent=last.trace.traceparent,
         )
-        text = (
-            f"Agents woke one another {company.approvals.loop_guard} times in {conversation} "
-            f"without a person's act or a change of state, so they are held there. "
-            "Yes resumes them; no drops the messages that wait."
-        )
+        times = f"{company.approvals.loop_guard} times in {conversation} without a person's act"
+        what = f"Agents woke one another {times} or a change of state"
+        if wake_of(last, company).cause.startswith(_FAILED_CI):
+            what = f"CI has failed again. Agents were woken {times}"
+        text = f"{what}, so they are held there. Yes resumes them; no drops the messages that wait."
         run_id = run_id_of("loop", seat.handle, conversation)
         of = company.approvers_of(seat.handle)
         return await self._runs.ask_person(
