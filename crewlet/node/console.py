@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shlex
 import shutil
@@ -10,12 +11,15 @@ from collections import deque
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from actors.admin import Caller, Refused
+from actors.tasks import Tasks
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.phases import Spend
+from crewlet.features.domains.verbs import READ, DomainCall
 from crewlet.node.node import Node
 from crewlet.sources import vendors
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
@@ -31,6 +35,11 @@ OLD_QUESTIONS: Final = 10
 """The most open questions that are shown at the start."""
 
 REMEMBERED_QUESTIONS: Final = 100
+
+TITLE_CHARS: Final = 50
+READ_S: Final = 1.0
+
+_HOLDS: Final = ("unavailable", "misconfigured", "over_budget")
 
 
 class Console:
@@ -66,6 +75,8 @@ class Progress:
         self._node = node
         self._data = data
         self._shown: deque[tuple[str, str, datetime]] = deque(maxlen=REMEMBERED_QUESTIONS)
+        self._outcomes: dict[str, str] = {}
+        self._reading = Tasks()
 
     def banner(self, secret: str) -> None:
         """`secret` describes a generated webhook secret, if there is one."""
@@ -112,13 +123,35 @@ class Progress:
         seat, outcome = event.value("agent_role", str, ""), event.value("outcome", str, "")
         spend = str(event.value("spend", Spend, Spend()))
         run = self._asking(event, "suspended")
+        is_another_try = outcome in _HOLDS and self._outcomes.get(seat) == outcome
+        self._outcomes[seat] = outcome
+        if is_another_try:
+            return
+        item = event.value("work_item", dict, {})
         if run is not None and run.request is not None:
             self._question(run, spend)
+        elif item.get("backend") == "tracker":
+            self._reading.start(self._ended_on_item(event, spend, item["id"]))
         else:
-            text = event.value("answer", str, "") or event.value("reason", str, "")
-            self._console.step(event.timestamp, seat, word("outcome", outcome), text, spend)
-            if work := event.value("work", str, ""):
-                self._console.step(event.timestamp, seat, "work", work)
+            self._ended(event, spend)
+
+    async def _ended_on_item(self, event: Event, spend: str, key: str) -> None:
+        about = key
+        call = DomainCall("work.show", {"key": key, "comments": 1, "read_level": "stale"})
+        with suppress(Refused, TimeoutError):
+            async with asyncio.timeout(READ_S):
+                item: Any
+                async for item in self._node.parts.features.verbs[READ].run(call, Caller(0, "")):
+                    about = f"{key} {item['title'][:TITLE_CHARS]} [{item['state']}]"
+        self._ended(event, spend, about)
+
+    def _ended(self, event: Event, spend: str, about: str = "") -> None:
+        seat = event.value("agent_role", str, "")
+        outcome = word("outcome", event.value("outcome", str, ""))
+        text = event.value("answer", str, "") or event.value("reason", str, "")
+        self._console.step(event.timestamp, seat, outcome, f"{about} {text}", spend)
+        if work := event.value("work", str, ""):
+            self._console.step(event.timestamp, seat, "work", work)
 
     def _asking(self, event: Event, field: str) -> Run | None:
         run_id, runs = event.value(field, str, ""), self._node.runs
@@ -134,6 +167,9 @@ class Progress:
             return
         kind = "question" if run.request is None else run.request.kind
         text = f"for {waits_for(run)} to {'approve' if kind == 'approval' else 'answer'}: "
+        source, _, key = run.origin.conversation_identity.partition(":")
+        if source == "tracker":
+            text = f"on {key} {text}"
         self._console.step(run.question.at, run.handle, "waits", text + run.question.text, spend)
         if is_repeat:
             return
