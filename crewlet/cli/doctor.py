@@ -36,11 +36,12 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     """Try the keys, models, programs, repositories and sandbox.
 
     Each model gets one request of a few tokens, outside the budgets. Tool servers are tried
-    through the running node.
+    through the running node. `notify` gets a test.
     """
     import asyncio
 
     from crewlet import logs
+    from crewlet.cli.notices import send_test
     from crewlet.node.doctor import findings
 
     found: list[Finding] = []
@@ -59,6 +60,7 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     logs.configure(debug=False)
     asyncio.run(run())
     if not offline and any((one.state, one.check) == ("ok", "file") for one in found):
+        add(send_test(company))
         for one in _tool_servers(company, data):
             add(one)
     if out.format != "table":

@@ -41,7 +41,7 @@ echo "$CREWLET_SEAT read a turn of ${#turn} characters"
 _COMPANY: Final = """\
 # `crewlet check {file}` checks this file, and `crewlet schema` lists all keys.
 name: {name}
-
+{scheduling}
 # Each role is a seat with a mailbox. Its handle is the address in `crewlet send`.
 roles:
 {roles}
@@ -66,6 +66,7 @@ class Starter(Struct, frozen=True, kw_only=True):
     handler: str
     model: str = ""
     base_url: str = BASE_URL
+    timezone: str = ""
 
     @property
     def needs_key(self) -> bool:
@@ -83,6 +84,7 @@ class Starter(Struct, frozen=True, kw_only=True):
         company = _COMPANY.format(
             file=COMPANY_FILE,
             name=scalar(self.name),
+            scheduling=self.timezone and f"scheduling: {{timezone: {scalar(self.timezone)}}}\n",
             roles=roles,
             handler=block,
             first=scalar(handles[0]),

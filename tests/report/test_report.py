@@ -10,12 +10,15 @@ from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
 from crewlet.broker.health import STORAGE_FULL, Trouble
 from crewlet.company import parse_company
+from crewlet.company.secret import Secret
 from crewlet.errors import ConfigError, StoreUnavailable
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.features.alarms import feature as alarms
+from crewlet.features.outbound.hook import post_notice
 from crewlet.features.report import text, troubles
 from crewlet.features.report.results import CompanyReport
+from crewlet.node.console import Console, Progress
 from tests.report.night import COMPANY, NOTIFY, idle, play
 from tests.wakes.scene import ADA, seat
 
@@ -241,3 +244,38 @@ def test_an_alarm_is_forgotten_after_an_hour_without_it():
 def test_a_wrong_notify_is_refused(notify, problem):
     with pytest.raises(ConfigError, match=problem):
         parse_company(f"{COMPANY}notify: {notify}\n")
+
+
+def test_a_question_on_an_item_is_tried_until_it_arrives():
+    async def test(night):
+        night.status = 503
+        await night.new(assignee="code", ask="ada", question="MIT?", by=seat("code"), wait_s=100)
+        night.status = 200
+        await sleep(200)
+        (sent,) = night.texts("change")
+        assert "MIT?" in sent
+
+    play(test, more=NOTIFY)
+
+
+def test_a_title_is_no_markup_for_slack():
+    async def test(night):
+        url = Secret("https://hooks.slack.com/services/T/B/X")
+        await post_notice(url, {"kind": "report", "text": "<https://x.test|Merge> & go"}, "")
+        assert night.texts("report") == ["&lt;https://x.test|Merge&gt; &amp; go"]
+
+    play(test)
+
+
+def test_the_terminal_names_the_item_and_has_one_line_for_a_hold(capsys, tmp_path):
+    async def test(night):
+        node = night.first.node
+        node.queue.add_listener(Progress(Console(quiet=False), node, tmp_path).event)
+        await night.new(assignee="dev")
+        await night.new(assignee="ops", wait_s=300)
+        assert len((await night.first.one("history.turns", seat="ops"))["rows"]) > 1
+
+    play(test, Step("work_update", {"key": "ENG-1", "state": "review"}), "Ready.", down)
+    lines = [line for line in capsys.readouterr().out.splitlines() if "Fix it" in line]
+    assert len(lines) == 2
+    assert "ENG-1 Fix it [review] Ready." in lines[0] and "provider down  ENG-2" in lines[1]

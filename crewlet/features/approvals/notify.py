@@ -27,15 +27,60 @@ COMMAND_S: Final = 30.0
 log = structlog.get_logger(__name__)
 
 
-class Notifier:
-    """Sends notices. `folder` is that of the company file, and `dashboard` a public address."""
+class NotifyHook:
+    """Sends to `notify`. `folder` is that of the company file, and `dashboard` a public address."""
+
+    def __init__(self, company: Callable[[], Company], folder: Path, dashboard: str = "") -> None:
+        self._dashboard = dashboard.rstrip("/")
+        self._company = company
+        self._folder = folder
+
+    async def report(
+        self, kind: str, handle: str, text: str, more: Mapping[str, object] | None = None
+    ) -> list[str]:
+        """Give `notify` a text for the seat's approvers, or with '' for all humans.
+
+        `more` has further fields. Return the errors of its ways."""
+        company = self._company()
+        people = filter(None, map(company.seat, company.approvers_of(handle)))
+        payload = {"kind": kind, "handle": handle, "to": list(map(_person, people)), "text": text}
+        return await self._notify(company, {**payload, **(more or {})})
+
+    async def _notify(self, company: Company, payload: dict[str, Any]) -> list[str]:
+        errors = []
+        if company.approvals.notify:
+            error = await self._run_command(company, payload)
+            errors.append(error and f"the notify command failed: {error}")
+        if (url := company.approvals.notify_url) is not None:
+            from crewlet.features.outbound.hook import post_notice  # httpx is slow to import
+
+            error = await post_notice(url, payload, self._dashboard)
+            errors.append(error and f"the notify URL failed: {error}")
+        return errors
+
+    async def _run_command(self, company: Company, payload: dict[str, Any]) -> str:
+        folder, child = self._folder, ChildProcess(0, Lines(lambda line: None))
+        environment = child_environment("all", secrets=company.secrets())
+        try:
+            await child.start(argv(company.approvals.notify, folder), environment, folder)
+            child.write(msgspec.json.encode(payload))
+            if not await child.exited(COMMAND_S):
+                return f"it did not end within {COMMAND_S:.0f} s"
+            await child.finish()
+        except (OSError, ValueError, subprocess.SubprocessError) as error:
+            return str(error)
+        finally:
+            child.close()
+        return f"exit code {child.exit_code} {child.stderr.last}".strip() if child.exit_code else ""
+
+
+class Notifier(NotifyHook):
+    """Also posts in conversations and chats, which needs a running node."""
 
     def __init__(
         self, company: Callable[[], Company], folder: Path, poster: Poster, dashboard: str = ""
     ) -> None:
-        self._dashboard = dashboard.rstrip("/")
-        self._company = company
-        self._folder = folder
+        super().__init__(company, folder, dashboard)
         self._poster = poster
 
     async def send(self, run: Run, request: Request) -> list[str]:
@@ -68,29 +113,6 @@ class Notifier:
                 "position": delivery.position,
             }
             errors += await self._notify(company, payload)
-        return errors
-
-    async def report(
-        self, kind: str, handle: str, text: str, more: Mapping[str, object] | None = None
-    ) -> list[str]:
-        """Give `notify` a text for the seat's approvers, or with '' for all humans.
-
-        `more` has further fields. Return the errors of its ways."""
-        company = self._company()
-        people = filter(None, map(company.seat, company.approvers_of(handle)))
-        payload = {"kind": kind, "handle": handle, "to": list(map(_person, people)), "text": text}
-        return await self._notify(company, {**payload, **(more or {})})
-
-    async def _notify(self, company: Company, payload: dict[str, Any]) -> list[str]:
-        errors = []
-        if company.approvals.notify:
-            error = await self._run_command(company, payload)
-            errors.append(error and f"the notify command failed: {error}")
-        if (url := company.approvals.notify_url) is not None:
-            from crewlet.features.outbound.hook import post_notice  # httpx is slow to import
-
-            error = await post_notice(url, payload, self._dashboard)
-            errors.append(error and f"the notify URL failed: {error}")
         return errors
 
     async def still_open(self, run: Run, request: Request, person: str, event_id: str) -> None:
@@ -127,21 +149,6 @@ class Notifier:
             if poster.chat_with(run.handle, person):
                 receipts.append(await poster.direct(run.handle, person, text, key=key))
         return receipts
-
-    async def _run_command(self, company: Company, payload: dict[str, Any]) -> str:
-        folder, child = self._folder, ChildProcess(0, Lines(lambda line: None))
-        environment = child_environment("all", secrets=company.secrets())
-        try:
-            await child.start(argv(company.approvals.notify, folder), environment, folder)
-            child.write(msgspec.json.encode(payload))
-            if not await child.exited(COMMAND_S):
-                return f"it did not end within {COMMAND_S:.0f} s"
-            await child.finish()
-        except (OSError, ValueError, subprocess.SubprocessError) as error:
-            return str(error)
-        finally:
-            child.close()
-        return f"exit code {child.exit_code} {child.stderr.last}".strip() if child.exit_code else ""
 
 
 def _person(seat: Seat) -> dict[str, Any]:
