@@ -65,11 +65,17 @@ class NoteQueue:
         """Take over saved notes, and save each change. From now on, saved notes do not expire."""
         with self._lock:
             self._save = save
-            self._set([*earlier, *self._waiting])
+            self._set(list({note.id: note for note in (*earlier, *self._waiting)}.values()))
+
+    def has(self, note_id: str) -> bool:
+        """Whether this note is queued and unread."""
+        return any(note.id == note_id for note in self._waiting)
 
     def add(self, note: Note) -> bool:
         """Queue a note. False if MAX_WAITING notes are unread."""
         with self._lock:
+            if self.has(note.id):
+                return True
             if len(self._waiting) >= MAX_WAITING:
                 return False
             self._set([*self._waiting, note])

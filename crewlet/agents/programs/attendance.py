@@ -179,6 +179,7 @@ class Attendance:
 
     async def _admit(self) -> None:
         await self._run.fence()
+        await self._run.refuse_if_stopped()
         self._run.progressed()
 
     async def _pushed(self, results: Mapping[str, str]) -> None:

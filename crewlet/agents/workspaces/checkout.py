@@ -21,7 +21,7 @@ from crewlet.agents.workspaces import refs, submodules
 from crewlet.agents.workspaces.branch import Branch, changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
-from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.tree import PUSHED, Damaged, Tree, quoted, remove_tree
 from crewlet.wording import counted
@@ -222,6 +222,26 @@ class Checkout:
         """A folder stands for its files, if it has no tracked one."""
         options = ("-z", "--others", "--exclude-standard", "--directory", "--no-empty-directory")
         return (await (await self._reclaimed()).git("ls-files", *options)).split("\0")[:-1]
+
+    async def commit_edits(self, message: str) -> None:
+        """Commit all changed and new files. An unfinished merge or rebase stays as it is."""
+        tree = await self._reclaimed()
+        await remove_stale_locks(tree.git_dir, self.path)
+        is_merging = await tree.commit_of("MERGE_HEAD") or await tree.git("ls-files", "--unmerged")
+        if is_merging or not await tree.succeeds("symbolic-ref", "HEAD"):
+            return
+        # `git add` and `git commit` would run git in nested repositories, whose configuration the
+        # turn has written, outside the sandbox. Each entry here is two letters, a space and a name.
+        flags = ("-z", "--branch", "-uall", "--no-renames", "--ignore-submodules=all")
+        _, *entries = (await tree.git("status", "--porcelain", *flags)).split("\0")
+        names = [entry[3:] for entry in entries if entry and not entry.endswith("/")]
+        if not names:
+            return
+        staging = ("update-index", "--add", "--remove", "--replace", "-z", "--stdin")
+        await git(tree.git_dir, *staging, tree=self.path, stdin=os.fsencode("\0".join(names)))
+        parent = ("-p", "HEAD") if await tree.commit_of("HEAD") else ()
+        commit = await tree.git("commit-tree", *parent, "-m", message, await tree.git("write-tree"))
+        await tree.git("update-ref", "HEAD", commit)
 
     async def head(self) -> str:
         """The commit of a checkout that has just been updated; empty if it has none."""

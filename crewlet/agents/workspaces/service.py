@@ -169,6 +169,17 @@ class Workspaces:
         checkout = self._open[workspace.path]
         return await checkout.branch(credentials(checkout.origin.url, await self.token_of(spec)))
 
+    async def commit_edits(self, turn: Turn, message: str) -> None:
+        """Commit what a turn has left in its conversation's checkout, which it must have closed."""
+        for path, record in (await asyncio.to_thread(self.records, turn.seat.handle)).items():
+            if record.conversation != conversation_of(turn) or not path.exists():
+                continue
+            try:
+                async with self._lock(path):
+                    await self._checkout(path, record).commit_edits(message)
+            except (GitFailed, Damaged, SeatBlocked, OSError) as error:  # the files stay
+                log.warning("workspace_not_committed", path=str(path), error=str(error))
+
     async def token_of(self, spec: WorkspaceSpec) -> str:
         """It is asked for before each turn and each push, because it may have been renewed."""
         return "" if spec.token is None else await self._reveal(spec.token)

@@ -38,3 +38,12 @@ def own_seat(by: Author) -> str:
     if not by.seat:
         raise Rejected("no_seat", f"{by.name} has no seat in the company: name a handle")
     return by.seat
+
+
+def has_model(company: Company, handle: str, runs_model: bool = True) -> bool:
+    """Whether the seat is an `agent` or a `program`, whose every turn costs money.
+
+    `runs_model` is false if code that embeds the node has put a function in the agent's place."""
+    seat = company.seat(handle)
+    spec = None if seat is None else company.handler_of(seat)
+    return spec is not None and bool(spec.program or (spec.agent and runs_model))

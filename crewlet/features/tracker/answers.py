@@ -5,16 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from crewlet.company import Company
 from crewlet.errors import CrewletError
+from crewlet.features.domains.seats import has_model
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.redaction import redacted_for_storage
-from crewlet.storage.statelog.envelope import SEAT, Author
+from crewlet.storage.statelog.envelope import SEAT, SYSTEM, Author
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.storage.statelog.service import StateLogService
+
+if TYPE_CHECKING:
+    from crewlet.features.tracker.results import CommentView
+
+NODE: Final = Author(name="crewlet", role=SYSTEM)
 
 MAX_SKEW: Final = timedelta(seconds=2)
 """A comment's time is the broker's, cut to the second."""
@@ -31,6 +37,7 @@ class ItemComments:
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
         from crewlet.features.tracker import colleagues, queries, questions
+        from crewlet.features.tracker.comments import option_in
 
         with _as_post_failure():
             shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
@@ -40,29 +47,32 @@ class ItemComments:
             for one in comments
             if one.turn in turns and datetime.fromisoformat(one.at) >= since - MAX_SKEW
         ]
-        if all(part in own for part in parts):
-            return True
-        if any(one.split() == text.split() for one in own):
-            return False
-        asked = (
-            one.number
+        asked = [
+            one
             for one in comments
             if one.ask == handle and not one.answered_in and datetime.fromisoformat(one.at) <= since
-        )
-        by, last_asked = (
-            Author(name=handle, role=SEAT, seat=handle, turn=turns[0]),
-            max(asked, default=None),
-        )
-        for index, part in enumerate(parts):
-            await self._add(
-                by,
-                derived_op_id(since, marker, step=f"answer{index or ''}"),
-                key,
-                part,
-                answers=last_asked if index == len(parts) - 1 else None,
-                mentions=colleagues.mentioned(self._company(), (part,)),
-            )
-        return True
+        ]
+        is_posted = all(part in own for part in parts)
+        is_said = is_posted or any(one.split() == text.split() for one in own)
+        lacks_choice = asked and asked[-1].options and not option_in(text, asked[-1].options)
+        if not is_said:
+            by = Author(name=handle, role=SEAT, seat=handle, turn=turns[0])
+            answers = asked[-1].number if asked and not lacks_choice else None
+            for index, part in enumerate(parts):
+                await self._add(
+                    by,
+                    derived_op_id(since, marker, step=f"answer{index or ''}"),
+                    key,
+                    part,
+                    answers=answers if index == len(parts) - 1 else None,
+                    mentions=colleagues.mentioned(self._company(), (part,)),
+                )
+        if lacks_choice and has_model(self._company(), handle):
+            again = _asking_again(asked[-1])
+            if all(one.text != again for one in comments):
+                op_id = derived_op_id(since, marker, step="again")
+                await self._add(NODE, op_id, key, again, mentions=(handle,))
+        return is_posted or not is_said
 
     async def notice(self, handle: str, key: str, text: str, marker: str) -> None:
         # The mentions in the text address no seat: the notifier tells those people itself.
@@ -99,6 +109,13 @@ class ItemComments:
             return
         if written.outcome == "unknown":
             raise PostFailed("outage", "the broker did not confirm the comment", unknown=True)
+
+
+def _asking_again(question: CommentView) -> str:
+    return (
+        f"@{question.ask} the question in comment {question.number} is still open. "
+        f"Answer with one of its options and nothing else: {' | '.join(question.options)}"
+    )
 
 
 @contextmanager

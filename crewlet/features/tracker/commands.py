@@ -22,7 +22,7 @@ from crewlet.features.tracker.arguments import (
     TurnCost,
     UpdateByPerson,
 )
-from crewlet.features.tracker.comments import check_answer
+from crewlet.features.tracker.comments import only_question, with_choice
 from crewlet.features.tracker.edits import MAX_ENTRIES
 from crewlet.features.tracker.items import (
     BLOCKERS,
@@ -53,6 +53,7 @@ from crewlet.features.tracker.records import (
     TurnRecord,
 )
 from crewlet.features.tracker.schema import NAME
+from crewlet.features.tracker.standing import STOPPED, check_not_overruled
 from crewlet.sources.mentions import mentions
 from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
 from crewlet.storage.statelog.envelope import SEAT
@@ -65,11 +66,18 @@ class CreateItem(CreateByPerson, kw_only=True):
 
 
 class UpdateItem(UpdateByPerson, kw_only=True):
+    """With `by_model` it may not undo a person's decision. `stopped` records a person's Stop."""
+
     mentions: tuple[str, ...] = ()
+    by_model: bool = False
+    stopped: str = ""
 
 
 class AddComment(Comment, kw_only=True):
+    """With `replies`, it answers the item's open question to its author, if there is only one."""
+
     mentions: tuple[str, ...] = ()
+    replies: bool = False
 
 
 def _project_of(tables: Tables, args: CreateItem) -> str:
@@ -124,6 +132,8 @@ def _update(tables: Tables, args: UpdateItem, deciding: Deciding) -> Draft | Unc
     item = by_key(tables, args.key)
     check_version(item, args.if_match)
     changed = _changed_fields(tables, item, args, deciding)
+    if args.by_model and not changed.keys().isdisjoint(("state", "assignee")):
+        check_not_overruled(tables, item, deciding.by.seat)
     added, removed = _changed_blockers(tables, item, args)
     tags = _tag_edits(args)
     if not (changed or added or removed or args.comment or _tags_differ(tables, item, tags)):
@@ -231,6 +241,8 @@ def _tag_edits(args: UpdateItem) -> dict[str, SetEdit]:
     """Return the edits as given. They rest on nothing, so only `apply` knows their effect."""
     given = {"labels": args.labels, "followers": args.followers, "references": args.references}
     edits = {kind: SetEdit(**structs.asdict(edit)) for kind, edit in given.items() if edit}
+    if args.stopped:
+        edits[STOPPED] = SetEdit(set=(args.stopped,))
     return edits if args.budget_usd is UNSET else edits | budgets.edit_for(args.budget_usd)
 
 
@@ -259,8 +271,10 @@ def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
         choice=args.choice,
         mentions=args.mentions,
     )
+    if args.replies:
+        record = structs.replace(record, answers=only_question(tables, item, deciding.by.seat))
     if record.answers:
-        check_answer(tables, item, record)
+        record = with_choice(tables, item, record)
     return _draft(COMMENT, item.id, record, item.paths, [])
 
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import msgspec
+from msgspec.structs import replace
 
 from crewlet.features.tracker.change import Change, name_of
 from crewlet.features.tracker.items import Item
@@ -53,3 +56,37 @@ def check_answer(tables: Tables, item: Item, comment: CommentRecord) -> str:
         message = f"{comment.choice!r} is not an option of {name}; {offered}"
         raise Rejected("no_such_option", message, options=options)
     return str(seat)
+
+
+def only_question(tables: Tables, item: Item, seat: str) -> int:
+    """Return the number of the one open question to the seat; 0 if there are none or several."""
+    sql = "SELECT number FROM comment WHERE item = ? AND ask = ? AND ask != '' AND answered_in = 0"
+    rows = tables.all(sql, (item.id, seat))
+    return int(rows[0][0]) if len(rows) == 1 else 0
+
+
+def with_choice(tables: Tables, item: Item, comment: CommentRecord) -> CommentRecord:
+    """Let only a choice close a question with options. Any other text is a comment to the asker.
+
+    The writer decides this, because nodes of every release must apply a record alike."""
+    asker = check_answer(tables, item, comment)
+    sql = "SELECT options FROM comment WHERE item = ? AND number = ?"
+    [(encoded,)] = tables.all(sql, (item.id, comment.answers))
+    options = msgspec.json.decode(encoded, type=list[str])
+    if comment.choice or not options:
+        return comment
+    if choice := option_in(comment.text, options):
+        return replace(comment, choice=choice)
+    return replace(comment, answers=0, mentions=tuple(filter(None, (*comment.mentions, asker))))
+
+
+def option_in(text: str, options: Sequence[str]) -> str:
+    """Return the option that the text is, apart from case, emphasis and a full stop; or ''."""
+    if text in options:
+        return text
+    found = [option for option in options if _bare(option) == _bare(text)]
+    return found[0] if len(found) == 1 else ""
+
+
+def _bare(text: str) -> str:
+    return text.strip(" \t\r\n*_`\"'.!").casefold()

@@ -47,6 +47,7 @@ from crewlet.features.tracker.results import (
     TurnView,
 )
 from crewlet.features.tracker.schema import NAME, time_text, token
+from crewlet.features.tracker.standing import STANDING
 from crewlet.storage.statelog.domain import Question, Row, Tables, Value
 
 MAX_CHILDREN: Final = 100
@@ -251,6 +252,7 @@ QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
     SEARCH,
     COST,
     LIMITS,
+    STANDING,
     PRIORITY_OF,
     SHOW,
     HISTORY,

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 from crewlet.company import Company
+from crewlet.features.domains.seats import has_model
 from crewlet.sources.native import (
     BY_MACHINE,
+    FOLLOWED,
     OUTSIDERS_SEAT,
     TRACKER,
     UNBLOCKED,
@@ -18,6 +22,11 @@ from crewlet.storage.statelog.domain import Wake
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import Position
 
+# Nodes of every release must store the same wakes, so these facts are only in the tracker's text:
+# a line about the item, then a line for each changed field.
+_STOP: Final = re.compile(r".*\nstopped: .*")
+_UNASSIGNED: Final = re.compile(r"(?:.+\n)+assignee: \S+ -> \(none\)$", re.MULTILINE)
+
 
 def delivery_of(
     source: str, position: Position, by: Author, wakes: Sequence[Wake], company: Company
@@ -28,11 +37,12 @@ def delivery_of(
             event_type=wake.event_type,
             subject=wake.subject,
             text=wake.text,
-            to=_without_author(wake.to, by) or _lead(source, wake, company),
+            to=_recipients(source, wake, by, company),
             progress=wake.progress,
             metadata=_metadata(wake, by),
         )
         for wake in wakes
+        if not (source == TRACKER and _STOP.fullmatch(wake.text))
     )
     sender = by.seat or f"{by.role}:{by.name}"
     return Delivery(position=str(position), sender=sender, role=by.role, changes=changes)
@@ -52,7 +62,8 @@ def _metadata(wake: Wake, by: Author) -> Mapping[str, str | tuple[str, ...]]:
     metadata = {**wake.metadata, BY_MACHINE: "yes"} if is_no_person else wake.metadata
     if by.guest or (by.assistant and by.seat):
         return {name: value for name, value in metadata.items() if name != "said"}
-    return {**metadata, OUTSIDERS_SEAT: by.seat} if by.outsider else metadata
+    seat = by.seat or str(wake.metadata.get("assignee", ""))  # the node writes without a seat
+    return {**metadata, OUTSIDERS_SEAT: seat} if by.outsider else metadata
 
 
 def _without_author(to: Mapping[str, str], by: Author) -> Mapping[str, str]:
@@ -67,3 +78,39 @@ def _without_author(to: Mapping[str, str], by: Author) -> Mapping[str, str]:
 def _lead(source: str, wake: Wake, company: Company) -> Mapping[str, str]:
     area = (company.projects if source == TRACKER else company.spaces).get(wake.lead_of)
     return {area.lead: UNCLAIMED} if area is not None and area.lead else {}
+
+
+def _recipients(source: str, wake: Wake, by: Author, company: Company) -> Mapping[str, str]:
+    to = _without_author(wake.to, by) or _lead(source, wake, company)
+    if source != TRACKER or set(to.values()) - {FOLLOWED} or not _needs_assignee(wake):
+        return to
+    if any(route.covers(source, wake.event_type) and not route.where for route in company.routes):
+        return to  # the company file says who sorts new work
+    taker = taker_of(company, str(wake.metadata["project"]))
+    return {**to, taker: UNCLAIMED} if taker and taker != by.seat else to
+
+
+def _needs_assignee(wake: Wake) -> bool:
+    """Followers do not take an item, so it needs an assignee also if it has some."""
+    if wake.metadata.get("assignee") != "" or wake.metadata["state"] in ("done", "dropped"):
+        return False
+    return bool(wake.lead_of or wake.event_type == "item.created" or _UNASSIGNED.match(wake.text))
+
+
+def taker_of(company: Company, project: str) -> str:
+    """Return who gets an item without an assignee: the lead, the top agent, a person, or ''.
+
+    Handlers without a model get only the wakes that their code was written for."""
+    if (area := company.projects.get(project)) is None:
+        return ""
+    if area.lead:
+        return area.lead if has_model(company, area.lead) else ""
+    agents = {seat.handle: seat for seat in company.agents()}
+    members = [one for one in agents if not area.unit_path or company.project_of(one) == project]
+    inside = set(members)
+    tops = [one for one in members if inside.isdisjoint(company.managers_of(one))]
+    tops = [one for one in tops if inside.intersection(agents[one].manages)] or tops
+    if len(tops) == 1 and has_model(company, tops[0]):
+        return tops[0]
+    models = (one for one in (*tops, *agents) if has_model(company, one))
+    return next((person for one in models for person in company.approvers_of(one)), "")

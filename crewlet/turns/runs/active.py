@@ -48,6 +48,9 @@ class ActiveRuns:
     def of(self, handle: str) -> Sequence[Run]:
         return [stored.run for stored in self._cache[handle].values()]
 
+    def all(self) -> Sequence[Run]:
+        return [stored.run for runs in self._cache.values() for stored in runs.values()]
+
     def holds(self, handle: str) -> bool:
         return any(run.holds_inbox for run in self.of(handle))
 

@@ -166,6 +166,10 @@ class Runs:
         """The unfinished runs of a local seat, oldest first, from the cache."""
         return sorted(self._active.of(handle), key=lambda run: (run.opened_at, run.run_id))
 
+    def open_requests(self) -> Sequence[Run]:
+        """The runs that wait for a person's verdict, from the cache. A seat may have moved."""
+        return [run for run in self._active.all() if run.request is not None and not run.over]
+
     def holds_of(self, handle: str) -> Sequence[str]:
         """The holds with which a newly acquired seat starts."""
         return (RUN,) if self._active.holds(handle) else ()

@@ -1,0 +1,104 @@
+"""What the board adds to a node. Its other modules need the tracker, and load on first use."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import Final
+
+from actors.consumer.leased_mailbox import is_leased
+from actors.delivery import Defer, FreeDefer
+from actors.ports import BrokerError
+from actors.tasks import cancel_and_wait
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import CrewletError
+from crewlet.features.domains.seats import has_model
+from crewlet.features.feature import Host, Parts
+from crewlet.sources.native import TRACKER
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.build import charge_of
+from crewlet.turns.constituent import whatever_of
+from crewlet.turns.context import node_context
+from crewlet.turns.contract.turn import Outcome, Turn
+from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.state_machine import Run
+
+SWEEP_S: Final = 3.0
+
+
+async def setup_turns(host: Host) -> Parts:
+    """Govern running turns."""
+    return Parts(hooks=TurnHooks(wrap=(partial(_watch, host),)))
+
+
+async def setup(host: Host) -> Parts:
+    """Govern waiting messages, and requests that wait for a person."""
+    hooks = TurnHooks(guards=(partial(_skip_needless, host),))
+    return Parts(hooks=hooks, running=(partial(_sweeping, host),))
+
+
+def _governs(host: Host, handle: str, runs_model: bool = True) -> bool:
+    """Other handlers get every event, and decide for themselves."""
+    return bool(host.company().projects) and has_model(host.company(), handle, runs_model)
+
+
+async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
+    item = turn.work_item
+    context = node_context(turn)
+    if item is None or item.backend != TRACKER or context is None:
+        return await call(turn)
+    if not _governs(host, turn.seat.handle, context.runs_model):
+        return await call(turn)
+    from crewlet.features.board.watch import Watch
+
+    return await Watch(host, turn, context, item.id).run(call)
+
+
+async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
+    # Only its turn can end the program of an adopted run.
+    if work.adopted_turn or not _governs(host, work.seat.handle, work.runs_model):
+        return None
+    item = charge_of([whatever_of(event_of(message)) for message in work.messages]).work_item
+    if item is None or item.backend != TRACKER:
+        return None
+    from crewlet.features.board.board import Board
+
+    try:
+        await Board(host).skip_needless(work, item.id)
+    except CrewletError as error:
+        defer = FreeDefer if is_leased(work.messages[0].delivery) else Defer
+        return defer(f"cannot read {item.id}: {error}", SWEEP_S)
+    return None
+
+
+@asynccontextmanager
+async def _sweeping(host: Host) -> AsyncIterator[None]:
+    task = asyncio.create_task(_sweep_often(host), name="board-sweeper")
+    try:
+        yield
+    finally:
+        await cancel_and_wait(task)
+
+
+async def _sweep_often(host: Host) -> None:
+    """A busy or paused seat reads no mail, and its requests must still leave people's inboxes."""
+    while True:
+        await asyncio.sleep(SWEEP_S)
+        for run in host.runs.open_requests() if host.company().projects else ():
+            with suppress(BrokerError, CrewletError, TimeoutError):  # the next sweep tries again
+                await _sweep(host, run)
+
+
+async def _sweep(host: Host, run: Run) -> None:
+    item = run.origin.work_item
+    if item is None or item.backend != TRACKER or host.fleet.owner_of(run.handle) != host.node_id:
+        return
+    # The node makes a merge itself, so no handler could decide against it.
+    is_merge = run.request is not None and run.request.tool == "workspace.merge"
+    if is_merge or _governs(host, run.handle):
+        from crewlet.features.board.board import Board
+
+        await Board(host).withdraw_if_overruled(run, item.id)

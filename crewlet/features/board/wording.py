@@ -1,0 +1,62 @@
+"""Writes what a model reads about decisions on its item. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from crewlet.features.board.rules import Rules, sentence_of
+from crewlet.features.tracker.items import OPEN_STATES
+from crewlet.features.tracker.results import Detail
+from crewlet.features.tracker.schema import time_text
+from crewlet.features.tracker.standing import Act
+
+MAX_CHARS: Final = 8000
+MAX_COMMENTS: Final = 10
+
+
+def note_about(acts: Sequence[Act], item: Detail, seat: str) -> str:
+    """One write of a person, for a turn that is running."""
+    return "\n".join(line for act in acts for line in _lines(act, item, seat))
+
+
+def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:
+    if act.field == "body":
+        yield f"I have changed the description of {item.key}. It now reads:"
+        yield _quoted(item.body)
+    elif act.field != "comment":
+        yield f"I have changed {item.key}. {act.field}: {act.old or '-'} -> {act.new or '-'}"
+    else:
+        comment = next((one for one in item.comments if str(one.number) == act.new), None)
+        yield _cut(comment.text) if comment else f"Read my comment {act.new} on {item.key}."
+        if comment and comment.options:
+            yield f"Options: {' | '.join(comment.options)}"
+        if comment and comment.ask == seat:
+            yield f"Answer this with work_comment and `answers`: {comment.number}."
+        elif comment and comment.ask:
+            yield f"This question is for {comment.ask}."
+
+
+def recap(rules: Rules, item: Detail, shown: str) -> str:
+    """What the seat has missed while the item woke it for nothing. Its turn has `shown` already."""
+    parts = []
+    if ending := rules.unheard_ending:
+        parts.append(f"At {ending.at:%Y-%m-%d %H:%M} UTC {sentence_of(ending, item.key)}.")
+        if item.state not in OPEN_STATES or item.assignee != rules.item.seat:
+            parts.append("Do not go on with your earlier work on it. Do only what is asked now.")
+    if item.body not in shown:
+        parts.append(f"The description of {item.key}:\n{_quoted(item.body)}")
+    since = time_text(round(rules.item.worked_at.timestamp() * 1e6))
+    for comment in item.comments[-MAX_COMMENTS:]:
+        if comment.at >= since and comment.by != rules.item.seat and comment.text not in shown:
+            parts.append(f"Comment {comment.number}, by {comment.by}:\n{_quoted(comment.text)}")
+    return "\n\n".join(parts)
+
+
+def _quoted(text: str) -> str:
+    """A seat may have written it, and a quotation never counts as a person's own words."""
+    return "\n".join(f"> {line}" for line in _cut(text).splitlines())
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= MAX_CHARS else f"{text[:MAX_CHARS]} [cut; work_get has all of it]"

@@ -1,0 +1,119 @@
+"""What decides whether a seat may work on an item now: its state, and who has changed it."""
+
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.features.tracker.items import Item, by_id, by_key, paths_of_key
+from crewlet.features.tracker.links import is_blocked
+from crewlet.features.tracker.queries import OneItem
+from crewlet.features.tracker.schema import NAME
+from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.domain import Question, Rejected, Tables
+
+STOPPED: Final = "stopped"
+"""The kind of tag, and so the field of the history, that records a stop as `HANDLE TURN_ID`.
+
+It is a tag because nodes of every release apply that alike."""
+
+MAX_ACTS: Final = 200
+
+_DECIDING: Final = f"field IN ('state', 'assignee', '{STOPPED}')"
+_OUTSIDE_TURNS: Final = "turn = '' AND field NOT IN ('followers', 'budget')"
+
+
+class OfSeat(OneItem, kw_only=True):
+    seat: str
+
+
+class Act(Struct, frozen=True):
+    """A row of the item's history. `position` is packed, and a body's texts are cut."""
+
+    at: datetime
+    position: int
+    by: str
+    turn: str
+    field: str
+    old: str
+    new: str
+
+
+class Standing(Struct, frozen=True, kw_only=True):
+    """An item as it concerns `seat`.
+
+    - `is_asked`: a question to the seat is open.
+    - `has_parent`: the item is a part of an open item of the seat.
+    - `worked_at`: when the seat's last turn on it ended with an answer or a question.
+    - `acts`: the latest changes of state and assignee, and those outside turns; the oldest first.
+    """
+
+    key: str
+    seat: str
+    state: str
+    assignee: str = ""
+    changed: int = 0
+    is_blocked: bool = False
+    is_asked: bool = False
+    has_parent: bool = False
+    worked_at: datetime = moment(0)
+    acts: tuple[Act, ...] = ()
+
+
+def _standing(tables: Tables, args: OfSeat) -> Standing:
+    item = by_key(tables, args.key)
+    parent = by_id(tables, item.parent) if item.parent else None
+    both = (item.id, args.seat)
+    asked = tables.one("SELECT 1 FROM comment WHERE item = ? AND ask = ? AND answered_in = 0", both)
+    [(worked_us,)] = tables.all(
+        "SELECT max(at_us) FROM cost WHERE item = ? AND seat = ? AND outcome IN ('ack', 'suspend')",
+        both,
+    )
+    # Two lists, so that no number of comments pushes a decision out.
+    acts = dict.fromkeys([*_acts(tables, item, _DECIDING), *_acts(tables, item, _OUTSIDE_TURNS)])
+    return Standing(
+        key=item.key,
+        seat=args.seat,
+        state=item.state,
+        assignee=item.assignee,
+        changed=item.changed,
+        is_blocked=is_blocked(tables, item),
+        is_asked=asked is not None,
+        has_parent=parent is not None and bool(parent.open) and parent.assignee == args.seat,
+        worked_at=moment(worked_us or 0),
+        acts=tuple(sorted(acts, key=lambda act: act.position)),
+    )
+
+
+def _acts(tables: Tables, item: Item, where: str) -> list[Act]:
+    rows = tables.all(
+        "SELECT at_us, position, author, turn, field, substr(old, 1, 500), substr(new, 1, 500)"
+        f" FROM history WHERE item = ? AND {where} ORDER BY position DESC, n DESC LIMIT {MAX_ACTS}",
+        (item.id,),
+    )
+    return [Act(moment(at_us), *rest) for at_us, *rest in reversed(rows)]
+
+
+def check_not_overruled(tables: Tables, item: Item, seat: str) -> None:
+    """Raise Rejected if a new state or assignee from `seat` would undo a person's decision."""
+    latest = {act.field: act for act in _acts(tables, item, _DECIDING)}
+    closed = latest.get("state")
+    if closed and not closed.turn and not item.open:
+        why = f"{closed.by} has closed {item.key} as {item.state}; only a person can change that"
+        raise Rejected("people_only", why)
+    moved = latest.get("assignee")
+    # Any colleague may judge work that is in review.
+    if moved and not moved.turn and moved.old == seat and item.state != "review":
+        why = f"{moved.by} has taken {item.key} from you; leave its state and its assignee"
+        raise Rejected("people_only", why)
+
+
+def _scope(tables: Tables, args: OfSeat) -> tuple[str, ...]:
+    return paths_of_key(tables, args.key)
+
+
+STANDING: Final = Question(NAME, "standing", OfSeat, Standing, _scope, _standing, point=True)
