@@ -216,3 +216,28 @@ async def test_stale_reads_go_on_while_the_whole_broker_is_down(fleet):
     answer = await a.answer("a", "stale")
     assert (answer.value, answer.lag) == (1, None)
     fleet.broker.down = False
+
+
+async def fail_an_append(fleet):
+    """Use up a sequence without a record, as the server does on a full disk."""
+    await fleet.client.logs.append(STREAM, BARRIER, b"")
+    await fleet.client.logs.purge(STREAM, below=fleet.log.state.last + 1)
+
+
+@pytest.mark.parametrize("case", ["one node", "two nodes", "twice", "the trim comes first"])
+@with_keepers
+async def test_a_failed_append_to_an_unused_log_is_no_loss(fleet, case):
+    a, *_ = await fleet.nodes("ab" if case == "two nodes" else "a")
+    await fail_an_append(fleet)
+    if case == "the trim comes first":
+        await Trimmer(fleet.client.logs, fleet.rows, fleet.clock).trim(NAME, STREAM)
+    if case == "twice":
+        await beats()
+        await fail_an_append(fleet)
+    await beats(2)
+    await a.add(2)
+    await fleet.trim(min_age_days=7)
+    await a.stop()
+    new = await fleet.node("new")
+    assert new.replica.checkpoint.seq == fleet.log.state.last
+    assert not new.keeper.verdict.finding

@@ -96,6 +96,15 @@ def is_lost(seq: int, first: int, floor: Floor) -> bool:
     return seq + 1 < first and (seq + 1 < floor.seq or first > floor.explains)
 
 
+def is_unused(floor: Floor, peers: Sequence[NodePosition]) -> bool:
+    """Whether a log that an empty copy finds trimmed has lost nothing.
+
+    An append that fails on a full disk uses up its sequence, so an empty log then begins at 2.
+    A peer's report counts only once it has seen the gap too: an earlier one may lack its records.
+    """
+    return not floor.seq and all(not peer.seq and peer.finding == "trimmed" for peer in peers)
+
+
 def peer_ahead(
     own: Checkpoint, log: Observed, peers: Sequence[NodePosition], evicted: Collection[str]
 ) -> str:

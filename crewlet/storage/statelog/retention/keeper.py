@@ -8,14 +8,16 @@ from pathlib import Path
 from typing import Final
 
 import structlog
+from msgspec.structs import replace
 
 from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
 from actors.tasks import cancel_and_wait
+from crewlet.broker.coordination.store import Conflict
 from crewlet.broker.logs import LogError, LogMissing
 from crewlet.broker.port import CompanyBroker, Subscription
 from crewlet.errors import StoreUnavailable
-from crewlet.storage.statelog.identity import Verdict, after_finding
+from crewlet.storage.statelog.identity import Verdict, after_finding, is_unused
 from crewlet.storage.statelog.reads import Mode
 from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.retention.adoption import FAILURES, Adoption
@@ -24,7 +26,7 @@ from crewlet.storage.statelog.retention.inspection import Inspection, inspect_lo
 from crewlet.storage.statelog.retention.rows import RetentionRows, now_us
 from crewlet.storage.statelog.retention.transfer import Offer, SnapshotServer, subject_of
 from crewlet.storage.statelog.schema import Checkpoint
-from crewlet.storage.statelog.trim import HEARTBEAT_S, NodePosition
+from crewlet.storage.statelog.trim import HEARTBEAT_S, NodePosition, floor_of
 
 RETRY_S: Final = 2.0
 CONFIRM_S: Final = 1.0
@@ -65,6 +67,7 @@ class LogKeeper:
         self._flushed: Checkpoint | None = None
         self._unread_since: float | None = None
         self._problem = ""
+        self._had_records = False
         replica.check = self._may_follow
         replica.set_floor(None)
         replica.set_mode(mode)
@@ -160,12 +163,22 @@ class LogKeeper:
         at, node = self.replica.checkpoint, self.replica.node_id
         rows = await self.rows.positions(self._domain)
         own = next((row for row in rows if row.node == node), None)
+        self._had_records |= bool(at.seq or (own and own.seq))
         if own is None or (own.generation, own.seq) > at.position.mark:
             await (
                 self._report()
             )  # registered before the floor is read: see crewlet.storage.statelog.trim
         peers = [row for row in rows if row.node != node]
-        return at, await inspect_log(self.replica.logs, self.rows, self._domain, at, peers)
+        found = await inspect_log(self.replica.logs, self.rows, self._domain, at, peers)
+        if found.verdict.finding == "trimmed" and not self._had_records:
+            stored, revision = await self.rows.floor(self._domain)
+            if is_unused(floor := floor_of(stored, found.state.identity), peers):
+                # As with purged barriers, the floor tells every later copy that the gap is no loss.
+                floor = replace(floor, barriers_below=max(floor.barriers_below, found.state.first))
+                with contextlib.suppress(Conflict):
+                    await self.rows.publish(self._domain, floor, revision)
+                found = await inspect_log(self.replica.logs, self.rows, self._domain, at, peers)
+        return at, found
 
     def _is_new_fault(self, found: Inspection) -> bool:
         health = self.replica.health()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Final, TypeVar
 
 import msgspec
@@ -10,6 +11,7 @@ from msgspec import Struct
 from actors.ports import Clock
 from crewlet.broker.coordination.store import Bucket, Entry, Store
 from crewlet.errors import StoreUnavailable
+from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.trim import Floor, NodePosition
 
 T = TypeVar("T")
@@ -77,6 +79,11 @@ class RetentionRows:
     async def last_backup(self, domain: str) -> LastBackup | None:
         entry = await self._store.get(RETENTION, f"backup.{domain}")
         return None if entry is None else _decoded(entry, LastBackup)
+
+    async def backed_up_at(self) -> datetime | None:
+        """When the newest backup of any log was made."""
+        entries = await self._store.list(RETENTION, "backup.")
+        return max((moment(_decoded(one, LastBackup).at_us) for one in entries), default=None)
 
     async def note_backup(self, domain: str, backup: LastBackup) -> None:
         await self._put(f"backup.{domain}", backup)

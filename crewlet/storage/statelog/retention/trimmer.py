@@ -65,6 +65,8 @@ class Trimmer:
         stored, revision = await self._rows.floor(domain)
         published = trim.floor_of(stored, state.identity)
         positions = await self._positions(domain)
+        if state.first > published.explains and not any(row.seq for row in positions or ()):
+            return published  # the nodes decide whether this gap is a loss: `identity.is_unused`
         newest = trim.furthest(positions or (), state.identity)
         generation = max(published.generation, newest.generation if newest else 0)
         if sealed := _sealed(positions, newest):
