@@ -142,3 +142,7 @@ class BudgetExhausted(SeatBlocked):
         super().__init__(reason, fix=fix)
         self.until = until
         self.is_over: Callable[[], Awaitable[bool]] | None = None
+
+
+class TooExpensive(BudgetExhausted):
+    """A call of this conversation may cost more than a whole budget. The seat is not held."""

@@ -99,11 +99,20 @@ class _Reporter(BaseCallbackHandler):
             count_at(used, "input_token_details", "cache_creation"),
         )
         calls = bool(getattr(answer, "tool_calls", ()))
-        _from_thread(self._loop, self._run.meter.end(run_id, usage, calls=calls))
+        _from_thread(
+            self._loop, self._run.meter.end(run_id, usage, calls=calls, written=_text_of(response))
+        )
 
-    def on_llm_error(self, error: BaseException, *, run_id: Any, **_: Any) -> None:
+    def on_llm_error(
+        self, error: BaseException, *, run_id: Any, response: Any = None, **_: Any
+    ) -> None:
         if isinstance(error, Exception):  # a cancelled request is charged when the run ends
-            _from_thread(self._loop, self._run.meter.fail(run_id))
+            _from_thread(self._loop, self._run.meter.fail(run_id, error, _text_of(response)))
+
+
+def _text_of(response: Any) -> str:
+    """After an error in a stream, LangChain passes what had arrived."""
+    return "".join(one.text for row in getattr(response, "generations", ()) for one in row)
 
 
 class _SeatTool(BaseTool):

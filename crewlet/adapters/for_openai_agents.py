@@ -47,8 +47,8 @@ class OpenAiAgents(Adapter):
                 hooks=reporter,
                 **self._options,
             )
-        except Exception:
-            await run.meter.fail(reporter)  # no hook reports a request's error
+        except Exception as error:
+            await run.meter.fail(reporter, error)  # no hook reports a request's error
             raise
         finally:
             if (usage := reporter.usage) is not None:
@@ -88,8 +88,9 @@ class _Reporter(RunHooks[Any]):
             if one.type == "function_call"
         ]
         usage = Usage(used.input_tokens, used.output_tokens, cached)
-        await self._run.meter.end(self, usage, calls=bool(calls))
         text = "".join(ItemHelpers.extract_text(one) or "" for one in output)
+        written = text + "".join(call.arguments for call in calls)
+        await self._run.meter.end(self, usage, calls=bool(calls), written=written)
         await self._run.answered(text, calls, response.to_input_items())
 
 

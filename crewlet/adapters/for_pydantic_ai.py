@@ -81,7 +81,8 @@ class _Reporter(AbstractCapability[Any]):
             Call(one.tool_call_id, one.tool_name, one.args_as_json_str())
             for one in response.tool_calls
         ]
-        await self._run.meter.end(_KEY, usage, calls=bool(calls))
+        written = (response.text or "") + "".join(call.arguments for call in calls)
+        await self._run.meter.end(_KEY, usage, calls=bool(calls), written=written)
         (native,) = parts.ModelMessagesTypeAdapter.dump_python([response], mode="json")
         await self._run.answered(response.text or "", calls, native)
         return response
@@ -89,7 +90,7 @@ class _Reporter(AbstractCapability[Any]):
     async def on_model_request_error(
         self, ctx: Any, *, request_context: Any, error: Exception
     ) -> Any:
-        await self._run.meter.fail(_KEY)
+        await self._run.meter.fail(_KEY, error)
         raise error
 
 

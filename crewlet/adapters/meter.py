@@ -2,29 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from datetime import datetime
+from functools import partial
 
-from msgspec import structs
-
+from crewlet.agents.models.ending import Ending, was_sent
 from crewlet.agents.models.model import OUTPUT_TOKENS
+from crewlet.agents.models.payment import Payment, Request
 from crewlet.agents.models.prices import PriceList, price_list_of
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Usage
-from crewlet.agents.ports import Reservation
-from crewlet.agents.services import agents_of, budgets_for
+from crewlet.agents.services import agents_of
 from crewlet.errors import TurnStopped
-from crewlet.events.phases import Round
-from crewlet.turns.contract.phases import MAX_NAME, Phase
+from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import Turn
-
-
-@dataclass
-class _Request:
-    model: str
-    size_bytes: int
-    prices: PriceList
-    reservation: Reservation | None
-    started_at: datetime
 
 
 class Meter:
@@ -33,8 +21,7 @@ class Meter:
     def __init__(self, turn: Turn, phase: Phase) -> None:
         self._turn = turn
         self._phase = phase
-        self._budgets = budgets_for(turn)
-        self._open: dict[object, _Request] = {}
+        self._open: dict[object, Payment] = {}
         self._failed = False
         self._closed = False
 
@@ -46,36 +33,44 @@ class Meter:
     async def begin(self, key: object, model: str, size_bytes: int, limit: int | None) -> None:
         """Raises BudgetExhausted. `limit` is the agent's own for an answer, in tokens."""
         await self.fail(key)
-        prices, reservation = await self._prices(model), None
-        if self._budgets is not None:
-            most = size_bytes, limit or OUTPUT_TOKENS  # a token is at least one byte long
-            reservation = await self._budgets.reserve(
-                self._turn, tokens=sum(most), usd=prices.most_usd(*most), model=model
-            )
-        self._open[key] = _Request(model, size_bytes, prices, reservation, self._phase.now())
+        request = Request(
+            model=model,
+            prices=await self._prices(model),
+            approx_tokens=size_bytes // BYTES_PER_TOKEN,
+            most_tokens=size_bytes,  # a token is at least one byte long
+            output_limit=limit or OUTPUT_TOKENS,
+        )
+        record = partial(self._phase.append_round, charged=True)
+        payment = Payment(request, self._turn, self._phase.now, record)
+        await payment.reserve(self._phase)
+        self._open[key] = payment
         if self._closed:  # a framework's thread has outlived the run
             await self.fail(key)
             raise TurnStopped("the turn is over")
 
-    async def end(self, key: object, usage: Usage, *, calls: bool) -> None:
-        """Without counts from the provider, the input is estimated."""
-        if (request := self._open.pop(key, None)) is not None:
+    async def end(self, key: object, usage: Usage, *, calls: bool, written: str = "") -> None:
+        """`written` is the answer, which is counted if the provider states no `usage`."""
+        if (payment := self._open.pop(key, None)) is not None:
             self._failed = False
             stop_reason = "tool_use" if calls else "end"
-            made = Round(**structs.asdict(usage), stop_reason=stop_reason)
-            await self._settle(request, made if made.tokens else _estimated(request, made))
+            size = len(written.encode(errors="replace"))
+            await payment.end(Ending(usage=usage, output_bytes=size, stop_reason=stop_reason))
 
-    async def fail(self, key: object) -> None:
-        if (request := self._open.pop(key, None)) is not None:
+    async def fail(
+        self, key: object, error: BaseException | None = None, written: str = ""
+    ) -> None:
+        """`written` is what had arrived of the answer."""
+        if (payment := self._open.pop(key, None)) is not None:
             self._failed = True
-            await self._settle(request, Round(error_kind="exception"))
+            size = len(written.encode(errors="replace"))
+            is_cut = size > 0 or was_sent(error)
+            await payment.end(Ending(output_bytes=size, is_cut=is_cut, error_kind="exception"))
 
     async def close(self) -> None:
-        """A provider may bill a request that was cut off, so its input is charged."""
         self._closed = True
         while self._open:
-            _, request = self._open.popitem()
-            await self._settle(request, _estimated(request, Round(error_kind="cancelled")))
+            _, payment = self._open.popitem()
+            await payment.end(Ending(is_cut=True, error_kind="cancelled"))
 
     def add_rest(self, model: str, input_tokens: int, output_tokens: int) -> None:
         """Charge what the framework's totals have beyond the requests seen: nested agents."""
@@ -93,16 +88,3 @@ class Meter:
     async def _prices(self, model: str) -> PriceList:
         agents = agents_of(self._turn)
         return await price_list_of(model, {} if agents is None else agents.company().models)
-
-    async def _settle(self, request: _Request, made: Round) -> None:
-        ms = max(0.0, (self._phase.now() - request.started_at).total_seconds() * 1000)
-        model = request.model[:MAX_NAME]
-        made = structs.replace(made, model=model, started_at=request.started_at, ms=ms)
-        made = structs.replace(made, cost_usd=request.prices.cost_usd(made) if made.tokens else 0.0)
-        self._phase.append_round(made, charged=True)
-        if self._budgets is not None and request.reservation is not None:
-            await self._budgets.settle(request.reservation, tokens=made.tokens, usd=made.cost_usd)
-
-
-def _estimated(request: _Request, made: Round) -> Round:
-    return structs.replace(made, input_tokens=request.size_bytes // BYTES_PER_TOKEN, estimated=True)

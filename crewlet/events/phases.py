@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Annotated, TypeAlias
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 Count: TypeAlias = Annotated[int, Meta(ge=0, le=10**12)]
 Amount: TypeAlias = Annotated[float, Meta(ge=0, le=1e12)]
@@ -38,6 +38,22 @@ class Round(Struct, frozen=True, kw_only=True):
     @property
     def tokens(self) -> int:
         return self.input_tokens + self.output_tokens
+
+
+def summed_by_model(rounds: Iterable[Round]) -> tuple[Round, ...]:
+    """One round for each model, with the tokens and the cost of all its rounds."""
+    sums: dict[tuple[str, bool], Round] = {}
+    added = ("ms", "input_tokens", "output_tokens", "cached_tokens", "cache_write_tokens")
+    for one in rounds:
+        key = one.model, one.cost_usd is None
+        known = sums.get(key) or Round()
+        sums[key] = structs.replace(
+            one,
+            **{name: getattr(known, name) + getattr(one, name) for name in added},
+            cost_usd=None if one.cost_usd is None else one.cost_usd + (known.cost_usd or 0.0),
+            estimated=known.estimated or one.estimated,
+        )
+    return tuple(sums.values())
 
 
 class ToolUse(Struct, frozen=True, kw_only=True):

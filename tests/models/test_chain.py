@@ -188,8 +188,8 @@ def test_no_request_is_made_that_could_pass_the_budget():
     main = Models(completion({"content": "hi"}, usage=USAGE | {"completion_tokens": 8000}))
 
     async def test(rig, ask):
-        assert (await ask()).text == "hi"  # costs 0.80 USD, and the next may cost 0.83
+        assert (await ask()).text == "hi"  # costs 0.80 USD, and the shortest next one 0.42
         assert await ask() is None and len(main.seen) == 1
         assert (await rig.events("agent_phase_completed"))[1]["error_kind"] == "budget_exhausted"
 
-    play(test, main, more="budget: {day: 1.5 USD}")
+    play(test, main, more="budget: {day: 1.2 USD}")

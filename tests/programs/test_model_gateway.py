@@ -240,7 +240,7 @@ def test_programs_on_three_nodes_and_their_sub_agents_stay_within_one_budget(com
     ("plan", "most"),
     [
         ([{"sub_agents": [1000] * 5}], 3),
-        ([{"requests": [3333] * 5}], 1),
+        ([{"requests": [3333] * 5}], 4),
         ([{"requests": [1000] * 2}, {"requests": [1000] * 5}], 3),
         ([{"requests": [1000] * 3}, {"requests": [1000] * 5}], 3),
     ],

@@ -217,7 +217,8 @@ async def test_a_program_that_wrote_nothing_where_it_was_addressed_is_told_once(
 
 @in_loop
 async def test_the_rest_of_a_budget_is_passed_on_and_a_full_budget_starts_no_program(company):
-    async with company(budget={"day": "0.5 USD"}, more={"max_cost_usd": 0.4}) as acme:
+    more = {"max_cost_usd": 0.4, "pass_env": ["STAND_IN", "CLAUDE_CODE_USE_VERTEX"]}
+    async with company(budget={"day": "0.5 USD"}, more=more) as acme:
         for count in (1, 2):
             await acme.node.send("dev", "work")
             await acme.ended(count)
@@ -227,12 +228,17 @@ async def test_the_rest_of_a_budget_is_passed_on_and_a_full_budget_starts_no_pro
 
 
 @in_loop
-async def test_a_run_at_a_cloud_that_times_out_is_charged_its_reservation(company):
+async def test_a_run_at_a_cloud_that_times_out_is_charged_by_its_time(company):
     more = {"max_cost_usd": 1, "timeout_s": 0.2, "pass_env": ["STAND_IN", "CLAUDE_CODE_USE_VERTEX"]}
-    seat = {"budget": {"day": "1 USD"}, "retry": {"first_s": 0.01}}
+    seat = {"budget": {"day": "1 USD"}, "retry": {"attempts": 1}}
     async with company({"hang": True}, more=more, **seat) as acme:
         await acme.node.send("dev", "work")
-        assert "used up" in await acme.held()
+        await acme.ended(1)
+        (phase,) = await acme.recorded("agent_phase_completed")
+        (budget,) = await acme.ask("budget.ls")
+    (made,) = phase.value("rounds", list, [])
+    assert made["estimated"] and made["output_tokens"] == pytest.approx(made["ms"] / 10, abs=1)
+    assert budget["spent"] == made["cost_usd"] == pytest.approx(made["output_tokens"] * 50 / 1e6)
 
 
 @in_loop

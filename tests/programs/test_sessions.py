@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from crewlet.agents.models.messages import TEMPLATE_TOKENS
 from crewlet.agents.programs.prompt import PROBE
 from crewlet.agents.workspaces.service import branch_of
 from crewlet.events import Trace
@@ -76,7 +75,7 @@ def test_an_unexplained_failure_is_the_messages_only_if_a_run_without_mail_works
 
 
 @pytest.mark.certifies(351)
-def test_a_request_that_is_cut_off_is_charged_its_reservation_and_not_again(company):
+def test_a_request_that_is_cut_off_is_charged_its_input_and_not_again(company):
     async def main():
         plan = {"requests": [1000, 3333], "killed": True}, {"requests": [4000]}
         async with company(*plan, budget={"day": "20 USD"}, retry={"first_s": 0.01}) as acme:
@@ -85,8 +84,8 @@ def test_a_request_that_is_cut_off_is_charged_its_reservation_and_not_again(comp
             return await acme.ask("budget.ls")
 
     (budget,) = asyncio.run(main())
-    reserved = (3333 + TEMPLATE_TOKENS + 100) / 100_000
-    assert budget["spent"] == pytest.approx(0.01 + reserved + 0.04, abs=0.002)
+    sent = 3333 / 4 / 100_000
+    assert budget["spent"] == pytest.approx(0.01 + sent + 0.04, abs=0.002)
 
 
 @pytest.mark.certifies(581)

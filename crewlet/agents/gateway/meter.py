@@ -1,4 +1,8 @@
-"""Reserves, settles and records the model requests of one run of a program."""
+"""Admits the model requests of one run of a program, within its budgets and `max_cost_usd`.
+
+Each request is paid as any other, by a `Payment`. What is special here is that a program makes
+requests side by side, retries what is refused, and may outlive the node that started it.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +15,10 @@ import structlog
 from msgspec import structs
 
 from crewlet.agents.gateway.requests import Parts
+from crewlet.agents.models import payment
 from crewlet.agents.models.model import REASONING_OUTPUT_TOKENS
 from crewlet.agents.models.prices import PriceList, price_list_of
-from crewlet.agents.models.reply import Usage
-from crewlet.agents.ports import Reservation
+from crewlet.agents.ports import Quote, Reservation, Unfinished
 from crewlet.agents.services import agents_of, budgets_for
 from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.events.phases import Round
@@ -22,6 +26,8 @@ from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import Turn, state_of
 
 MAX_MODELS: Final = 32
+"""Of one start. Any command in the sandbox can name a model, and each name costs a lookup."""
+
 MAX_REQUESTS: Final = 50_000
 """Of one start. Each is kept as a round, and no budget stops those that fail."""
 
@@ -35,14 +41,15 @@ class RunStopped(Exception):
 class Allowance:
     """`max_cost_usd`, for all starts of one run.
 
-    `on_change` gets the most that the run may have spent, for a node that adopts it after a kill.
+    `on_change` gets what the run has spent with the input of the requests under way, for a node
+    that adopts it after a kill.
     """
 
     def __init__(self, max_usd: float, on_change: Callable[[float], None]) -> None:
         self.max_usd = max_usd
         self.spent_usd = 0.0
         self._on_change = on_change
-        self._under_way: list[float] = []
+        self._under_way: list[tuple[float, float]] = []
         self._settled = asyncio.Event()
 
     @property
@@ -51,35 +58,47 @@ class Allowance:
 
     @property
     def most_usd(self) -> float:
-        return round(self.spent_usd + sum(self._under_way), 9)
+        return round(self.spent_usd + sum(most for most, _ in self._under_way), 9)
 
-    async def take(self, most_usd: float) -> bool:
-        """Wait while the requests under way might use up the rest. False if there is no rest."""
+    async def take(self, most_usd: float, input_usd: float = 0.0) -> bool:
+        """Wait while the requests under way might use up the rest. False if there is no rest.
+
+        The request's own cost is not checked, or a small allowance would admit none. So one request
+        can pass the allowance, but sub-agents cannot pass it together.
+        """
         while self.left_usd and self.most_usd >= self.max_usd:
             self._settled.clear()
             await self._settled.wait()
         if self.left_usd:
-            self._under_way.append(most_usd)
-            self._on_change(self.most_usd)
+            self._under_way.append((most_usd, input_usd))
+            self._save()
         return bool(self.left_usd)
 
     def charge(self, usd: float, *, taken: float | None = None) -> None:
         if taken is not None:
-            self._under_way.remove(taken)
+            self._under_way.remove(next(one for one in self._under_way if one[0] == taken))
         self.spent_usd = round(self.spent_usd + usd, 9)
-        self._on_change(self.most_usd)
+        self._save()
         self._settled.set()
+
+    def _save(self) -> None:
+        self._on_change(round(self.spent_usd + sum(usd for _, usd in self._under_way), 9))
 
 
 class Meter:
     """After one refusal it admits nothing more, and `stopped` is done.
 
     `refusal` is then the budget's error, or None if the run has spent its allowance. `on_round`
-    is called with each round.
+    is called with each round. `is_detached`: it keeps them for the node that adopts the run.
     """
 
     def __init__(
-        self, turn: Turn, phase: Phase, allowance: Allowance, on_round: Callable[[Round], None]
+        self,
+        turn: Turn,
+        phase: Phase,
+        allowance: Allowance,
+        on_round: Callable[[Round], None],
+        is_detached: bool = False,
     ) -> None:
         self._on_round = on_round
         self.rounds: list[Round] = []
@@ -87,13 +106,14 @@ class Meter:
         """The input tokens of each request with tools. The others are a program's side work."""
         self.stopped: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.refusal: BudgetExhausted | None = None
-        self._held: Reservation | None = None
+        self._is_detached = is_detached
+        self._held: tuple[Reservation, Unfinished] | None = None
+        self._began = time.monotonic()
         self.budgets = budgets_for(turn)
         self.phase = phase
         self._turn = turn
         self.allowance = allowance
         self._prices: dict[str, PriceList] = {}
-        self._counted: dict[str, tuple[Parts, int]] = {}
         self._learning = asyncio.Lock()
 
     @property
@@ -106,53 +126,70 @@ class Meter:
         for made in others:
             self.phase.append_round(made, charged=True)
 
-    async def begin(self, model: str, parts: Parts, output_tokens: int) -> Payment:
+    async def begin(
+        self, model: str, parts: Parts, output_tokens: int, thinking_tokens: int = 0
+    ) -> payment.Payment:
         """Reserve the most that a request may cost. Raises RunStopped."""
-        state_of(self._turn).program_requests += parts.has_tools
+        if parts.has_tools:
+            state_of(self._turn).program_requests += 1
         if len(self.rounds) >= MAX_REQUESTS:
             raise RunStopped(f"a program may make {MAX_REQUESTS:,} requests")
+        # A refused program would go on with smaller requests, and spend the rest on half a job.
         if not self.stopped.done():
+            request = payment.Request(
+                model=model,
+                prices=await self._prices_of(model),
+                approx_tokens=parts.approx_tokens,
+                most_tokens=parts.most_tokens(None),
+                parts=parts,
+                output_limit=output_tokens or REASONING_OUTPUT_TOKENS,
+                thinking_tokens=thinking_tokens,
+                may_lower=True,
+            )
             try:
-                return await self._reserve(model, parts, output_tokens)
+                return await self._reserve(request)
             except BudgetExhausted as error:
-                self.refusal = self.refusal if self.stopped.done() else error
+                if not self.stopped.done():  # the first cause decides the turn's outcome
+                    self.refusal = error
                 self._stop(str(error))
             except TurnStopped as error:
                 self._stop(str(error))
         raise RunStopped(self.stopped.result())
 
     def record(self, made: Round, parts: Parts | None) -> None:
-        """With `parts`, the provider has counted them as the round's input."""
+        """`parts` are those of the round's request."""
         self.rounds.append(made)
         self._on_round(made)
         self.phase.append_round(made, charged=True)
-        if parts is not None and made.input_tokens:
-            self._counted[made.model] = parts, made.input_tokens
-            self.inputs += [made.input_tokens] * parts.has_tools
+        # A fall in these counts means a compaction, so an estimate must not be among them.
+        if parts is not None and parts.has_tools and made.input_tokens and not made.estimated:
+            self.inputs.append(made.input_tokens)
 
     def _stop(self, reason: str) -> None:
         if not self.stopped.done():
             self.stopped.set_result(reason)
 
-    async def _reserve(self, model: str, parts: Parts, output_tokens: int) -> Payment:
-        prices = await self._prices_of(model)
-        most = parts.most_tokens(self._counted.get(model)), output_tokens or REASONING_OUTPUT_TOKENS
-        usd, reservation = prices.most_usd(*most) or 0.0, None
-        if not await self.allowance.take(usd):
+    async def _reserve(self, request: payment.Request) -> payment.Payment:
+        def record(made: Round) -> None:
+            self.allowance.charge(made.cost_usd or 0.0, taken=most_usd)
+            self.record(made, request.parts)
+
+        paid = payment.Payment(request, self._turn, self.phase.now, record)
+        most_usd = paid.most_usd
+        # The allowance comes first: a request that waits for it must not hold other seats' money.
+        if not await self.allowance.take(most_usd, paid.input_usd):
             self._stop(f"the run was stopped at {self.allowance.max_usd:g} USD")
             raise RunStopped(self.stopped.result())
         try:
-            if self.budgets is not None:
-                reservation = await self.budgets.reserve(
-                    self._turn, tokens=sum(most), usd=usd, model=model
-                )
+            # The node that adopts a run publishes its rounds, so the budgets must not do so too.
+            await paid.reserve(None if self._is_detached else self.phase)
         except BaseException:
-            self.allowance.charge(0.0, taken=usd)
+            self.allowance.charge(0.0, taken=most_usd)
             raise
-        return Payment(self, model, parts, prices, usd, reservation)
+        return paid
 
     async def _prices_of(self, model: str) -> PriceList:
-        async with self._learning:
+        async with self._learning:  # or requests side by side would pass MAX_MODELS together
             if model not in self._prices:
                 if len(self._prices) >= MAX_MODELS:
                     raise RunStopped(f"a run may use {MAX_MODELS} models")
@@ -161,9 +198,14 @@ class Meter:
                 if prices.most_usd(1, 1) is None:
                     fix = "give it a `price:` under `models:`"
                     log.warning("program_model_has_no_price", model=model, fix=fix)
-                    await self.hold_money()
                 self._prices[model] = prices
         return self._prices[model]
+
+    async def admit(self, tokens: int) -> None:
+        """Raise BudgetExhausted if a budget is full, which spares the start of a program."""
+        if self.budgets is not None:
+            room = await self.budgets.reserve(self._turn, tokens=tokens, usd=0.01, at_most=True)
+            await self.budgets.settle(room, tokens=0, usd=0.0)
 
     async def room_usd(self, tokens: int) -> float:
         """Return how much of `max_usd` the budgets have. Raises BudgetExhausted if one is full."""
@@ -175,72 +217,49 @@ class Meter:
         await self.budgets.settle(room, tokens=0, usd=0.0)
         return room.usd
 
-    async def hold_money(self) -> None:
-        """Reserve `max_usd` once, for requests that the gateway cannot price or does not see."""
-        if self.budgets is not None and self._held is None:
-            turn, usd = self._turn, self.allowance.max_usd
-            self._held = await self.budgets.reserve(turn, tokens=0, usd=usd, at_most=True)
+    async def hold_money(self, model: str = "") -> None:
+        """Reserve `max_usd` once, for a program whose requests pass no gateway."""
+        if self.budgets is None or self._held is not None:
+            return
+        prices = (await self._prices_of(model)).or_careful(model)
+        rate = prices.most_usd(0, 1) or 0.0
+        sent = Round(model=model[:200], cost_usd=0.0, started_at=self.phase.now())
+        unfinished = Unfinished(sent, payment.MAX_COUNT, rate)
+        held = await self.budgets.reserve(
+            self._turn,
+            tokens=0,
+            usd=self.allowance.max_usd,
+            at_most=True,
+            quote=Quote(unfinished=unfinished),
+        )
+        if rate:  # the estimate stays inside what was granted
+            unfinished = structs.replace(unfinished, output_limit=int(held.usd / rate))
+        self._held = held, unfinished
 
     async def close(self, reported: Round | None) -> None:
-        """Charge what the requests have left open, by the program's own report if it gave one."""
-        unseen, rest = not self.rounds, None
-        unpriced = any(one.tokens and one.cost_usd is None for one in self.rounds)
-        if reported is not None and reported.tokens and (unseen or unpriced):
-            seen_usd = round(sum(made.cost_usd or 0.0 for made in self.rounds), 9)
-            usd = reported.cost_usd and max(0.0, reported.cost_usd - seen_usd)
-            self.allowance.charge(usd or 0.0)
-            rest = reported if unseen else Round(model=reported.model, cost_usd=usd)
-            if rest.tokens or rest.cost_usd:
-                self.phase.append_round(rest, charged=self._held is not None)
-        elif not unpriced and (reported is not None or not unseen):
-            rest = Round(cost_usd=0.0)
+        """Charge what the gateway could not count, by the program's report or else by the time."""
+        rest = Round() if reported is None else self._uncounted(reported)
+        if self._held is not None and reported is None:
+            rest = self._held[1].after(time.monotonic() - self._began)
+            rest = structs.replace(rest, error_kind="")
+        elif self._held is not None and rest.tokens and rest.cost_usd is None:
+            prices = (await self._prices_of(rest.model)).or_careful(rest.model)
+            rest = structs.replace(rest, cost_usd=prices.cost_usd(rest))
+        if rest.tokens or rest.cost_usd:
+            self.allowance.charge(rest.cost_usd or 0.0)
+            self.phase.append_round(rest, charged=self._held is not None)
         if self.budgets is not None and self._held is not None:
-            rest = rest or Round()
-            await self.budgets.settle(self._held, tokens=rest.tokens, usd=rest.cost_usd)
+            await self.budgets.settle(self._held[0], tokens=rest.tokens, usd=rest.cost_usd or 0.0)
 
-
-class Payment:
-    """One request between its reservation and its end."""
-
-    def __init__(
-        self,
-        meter: Meter,
-        model: str,
-        parts: Parts,
-        prices: PriceList,
-        most_usd: float,
-        reservation: Reservation | None,
-    ) -> None:
-        self._meter = meter
-        self._model = model
-        self._parts = parts
-        self._prices = prices
-        self._most_usd = most_usd
-        self._reservation = reservation
-        self._started_at, self._began = meter.phase.now(), time.monotonic()
-        self._ended = False
-
-    async def end(self, usage: Usage | None, *, failed: bool = False) -> None:
-        """Only the first call counts. If the usage is unknown, the reservation is charged."""
-        if self._ended:
-            return
-        self._ended, meter = True, self._meter
-        known = usage is not None and (failed or usage.input_tokens > 0)
-        made = Round(
-            model=self._model,
-            **structs.asdict(usage or Usage()),
-            started_at=self._started_at,
-            ms=(time.monotonic() - self._began) * 1000,
-            stop_reason="error" if failed or usage is None else "stop",
+    def _uncounted(self, reported: Round) -> Round:
+        """The gateway's counts win, because a program's report leaves out what its commands ask."""
+        if not reported.tokens:
+            return Round()
+        if not self.rounds:
+            return reported
+        if not any(one.tokens and one.cost_usd is None for one in self.rounds):
+            return Round()
+        counted_usd = round(sum(one.cost_usd or 0.0 for one in self.rounds), 9)
+        return Round(
+            model=reported.model, cost_usd=max(0.0, (reported.cost_usd or 0.0) - counted_usd)
         )
-        made = structs.replace(
-            made,
-            cached_tokens=min(made.cached_tokens, made.input_tokens),
-            cost_usd=self._prices.cost_usd(made) if known else None,
-        )
-        cost_usd = self._most_usd if made.cost_usd is None else made.cost_usd
-        meter.allowance.charge(cost_usd, taken=self._most_usd)
-        meter.record(made, None if failed else self._parts)
-        if meter.budgets is not None and (held := self._reservation) is not None:
-            tokens, usd = (made.tokens, made.cost_usd) if known else (held.tokens, None)
-            await meter.budgets.settle(held, tokens=tokens, usd=usd)

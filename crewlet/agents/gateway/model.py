@@ -12,10 +12,11 @@ from msgspec import Struct
 
 from actors.tasks import cancel_and_wait
 from crewlet.agents.gateway.exchange import Exchange, Refusal
-from crewlet.agents.gateway.meter import Meter, Payment, RunStopped
+from crewlet.agents.gateway.meter import Meter, RunStopped
 from crewlet.agents.gateway.providers import Api
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.requests import (
+    REFUSED,
     Parts,
     UsageReader,
     most_output,
@@ -25,8 +26,8 @@ from crewlet.agents.gateway.requests import (
     with_limit,
 )
 from crewlet.agents.gateway.upstream import NotSent, Upstream, passed_on
-from crewlet.agents.models.model import REASONING_OUTPUT_TOKENS
-from crewlet.agents.models.reply import Json, Usage
+from crewlet.agents.models.parts import thinking_budget
+from crewlet.agents.models.payment import Payment
 from crewlet.redaction import redacted
 
 MAX_REQUEST_BYTES: Final = 32 * 1024 * 1024
@@ -107,30 +108,31 @@ class ModelRoute:
         if path.groupdict().get("free"):
             await self._forward(exchange, body, None)
             return
-        if self._meter.has_budget and (bounded := self._bounded(request)) is not request:
-            request, body = bounded, json.dumps(bounded).encode()
+        if self._meter.has_budget and (field := unbounded_in(self._api, request)):
+            raise Refusal(400, f"a budget cannot bound a request with `{field}`")
+        limit = most_output(self._api, request)
         try:
             payment = await self._meter.begin(
-                model, Parts(request), most_output(self._api, request)
+                model, Parts(request), limit, thinking_budget(request)
             )
         except RunStopped as stopped:
             raise Refusal(400, str(stopped)) from None
+        reader = UsageReader(self._api)
         try:
-            await self._forward(exchange, body, payment)
+            if self._meter.has_budget and payment.output_limit != limit:
+                body = json.dumps(
+                    with_limit(request, self._api.limit, payment.output_limit)
+                ).encode()
+            await self._forward(exchange, body, (payment, reader))
         except NotSent:
-            await payment.end(Usage(), failed=True)
+            await payment.end(REFUSED)
             raise
         finally:
-            await payment.end(None)
+            await payment.end(reader.ending())
 
-    def _bounded(self, request: Json) -> Json:
-        if field := unbounded_in(self._api, request):
-            raise Refusal(400, f"a budget cannot bound a request with `{field}`")
-        if most_output(self._api, request):
-            return request
-        return with_limit(request, self._api.limit, REASONING_OUTPUT_TOKENS)
-
-    async def _forward(self, exchange: Exchange, body: bytes, payment: Payment | None) -> None:
+    async def _forward(
+        self, exchange: Exchange, body: bytes, paid: tuple[Payment, UsageReader] | None
+    ) -> None:
         api, key = self._api, self._provider.key
         headers = passed_on(exchange.headers, *_ENCODED) | {b"accept-encoding": b"identity"}
         if key:
@@ -146,31 +148,29 @@ class ModelRoute:
             chunks = response.aiter_bytes()
             self.failed_with = response.status_code if response.is_error else 0
             if not response.is_success:
-                if payment is not None:
-                    await payment.end(Usage(), failed=True)
+                if paid is not None:
+                    await paid[0].end(REFUSED)
                 chunks = _error(response)
-            elif payment is not None:
-                chunks = self._metered(chunks, payment)
+            elif paid is not None:
+                chunks = self._metered(chunks, *paid)
             # A redirect would lead the program past the meter.
             answered = passed_on(response.headers.raw, *_ENCODED, b"location")
             await exchange.stream(response.status_code, answered.items(), chunks)
 
     async def _metered(
-        self, chunks: AsyncIterator[bytes], payment: Payment
+        self, chunks: AsyncIterator[bytes], payment: Payment, reader: UsageReader
     ) -> AsyncIterator[bytes]:
         """Settle before the last event goes out, so that the next request finds the room."""
-        reader = UsageReader(self._api)
         async for chunk in chunks:
             try:
                 reader.feed(chunk)
             except ValueError as error:
                 raise Refusal(502, str(error)) from None
             if reader.is_over:
-                await payment.end(reader.usage, failed=reader.failed)
+                await payment.end(reader.ending())
             yield chunk
         reader.end()
-        if reader.is_over:
-            await payment.end(reader.usage, failed=reader.failed)
+        await payment.end(reader.ending())
 
 
 async def _error(response: httpx.Response) -> AsyncIterator[bytes]:

@@ -8,8 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.agents.models.openai.wire import usage_in
-from crewlet.agents.models.reply import Json, Usage, count_at
+from crewlet.agents.models.reply import Json, Usage
 
 
 class Api(Struct, frozen=True, kw_only=True):
@@ -20,7 +19,7 @@ class Api(Struct, frozen=True, kw_only=True):
     - `limit` is where a request limits its output.
     - `unbounded` are fields with which a request's size does not bound its cost, unless they
       are 1. A dot leads into an object.
-    - `counts` returns the usage that an answer or event states, and `usage` reads the sum of them.
+    - `counts` and `usage` are not used: `Arrival` reads the counts of all APIs.
     - `last_events` are the types after which a client may close the stream.
     """
 
@@ -30,28 +29,9 @@ class Api(Struct, frozen=True, kw_only=True):
     paths: re.Pattern[str]
     limit: tuple[str, ...]
     unbounded: tuple[str, ...] = ()
-    counts: Callable[[Json], object]
-    usage: Callable[[Mapping[str, object]], Usage]
+    counts: Callable[[Json], object] | None = None
+    usage: Callable[[Mapping[str, object]], Usage] | None = None
     last_events: tuple[str, ...] = ()
-
-
-def _usage_of(event: Json, inside: str) -> object:
-    inner = event.get(inside)
-    return (inner if isinstance(inner, dict) else event).get("usage")
-
-
-def _anthropic_usage(counts: Mapping[str, object]) -> Usage:
-    kinds = ("input", "output", "cache_read_input", "cache_creation_input")
-    new, output, read, written = (count_at(counts, f"{kind}_tokens") for kind in kinds)
-    return Usage(new + read + written, output, read, written)
-
-
-def _gemini_usage(counts: Mapping[str, object]) -> Usage:
-    def tokens(*kinds: str) -> int:
-        return sum(count_at(counts, f"{kind}TokenCount") for kind in kinds)
-
-    read, written = tokens("prompt", "toolUsePrompt"), tokens("candidates", "thoughts")
-    return Usage(read, written, tokens("cachedContent"))
 
 
 ANTHROPIC: Final = Api(
@@ -59,8 +39,6 @@ ANTHROPIC: Final = Api(
     key_header=b"x-api-key",
     paths=re.compile(r"/v1/messages(?P<free>/count_tokens)?"),
     limit=("max_tokens",),
-    counts=lambda event: _usage_of(event, "message"),
-    usage=_anthropic_usage,
     last_events=("message_stop", "error"),
 )
 
@@ -71,8 +49,6 @@ OPENAI: Final = Api(
     paths=re.compile(r"/responses"),
     limit=("max_output_tokens",),
     unbounded=("previous_response_id", "conversation", "background", "prompt"),
-    counts=lambda event: _usage_of(event, "response"),
-    usage=lambda counts: usage_in(counts, "input_tokens", "output_tokens"),
     last_events=("response.completed", "response.incomplete", "response.failed", "error"),
 )
 
@@ -88,6 +64,4 @@ GEMINI: Final = Api(
         *("cachedContent", "cached_content", "generation_config"),
         *("generationConfig.candidateCount", "generationConfig.candidate_count"),
     ),
-    counts=lambda event: event.get("usageMetadata"),
-    usage=_gemini_usage,
 )

@@ -1,18 +1,21 @@
-"""Reads a model request, bounds its tokens, and finds the usage in its answer. No I/O."""
+"""Reads a model request, and finds the usage in its answer. No I/O."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections import Counter
 from typing import Any, Final
 
+from msgspec import structs
+
 from crewlet.agents.gateway.providers import Api
-from crewlet.agents.models.messages import TEMPLATE_TOKENS
+from crewlet.agents.models.ending import Arrival, Ending
+from crewlet.agents.models.parts import Parts as Parts
 from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.models.streams import EventReader, is_stream, object_in
 
 MAX_ANSWER_BYTES: Final = 64 * 1024 * 1024
+REFUSED: Final = Ending(stop_reason="error", error_kind="rejected")
 _SNIFFED_BYTES: Final = 16
 
 _LOCAL_TOOL: Final = re.compile(
@@ -53,31 +56,6 @@ def with_limit(request: Json, path: tuple[str, ...], tokens: int) -> Json:
     return request | {first: with_limit(inner, tuple(rest), tokens) if rest else tokens}
 
 
-class Parts:
-    """The sizes of a request's fields, messages and tools, by their hashes."""
-
-    def __init__(self, request: Json) -> None:
-        self.has_tools = bool(request.get("tools"))
-        values = (one for v in request.values() for one in (v if isinstance(v, list) else [v]))
-        texts = (json.dumps(one, ensure_ascii=False).encode(errors="replace") for one in values)
-        self._sizes = Counter((hash(text), len(text)) for text in texts)
-
-    def most_tokens(self, earlier: tuple[Parts, int] | None) -> int:
-        """An upper bound: a token is at least one byte long.
-
-        `earlier` is a request to the same model and the provider's count of it, which covers the
-        parts that both have.
-        """
-        most = _bytes(self._sizes)
-        if earlier is not None:
-            most = min(most, earlier[1] + _bytes(self._sizes - earlier[0]._sizes))
-        return most + TEMPLATE_TOKENS
-
-
-def _bytes(sizes: Counter[tuple[int, int]]) -> int:
-    return sum(size * count for (_, size), count in sizes.items())
-
-
 class UsageReader:
     """Follows an answer, streamed or not. `is_over`: its usage is final."""
 
@@ -85,14 +63,22 @@ class UsageReader:
         self.is_over = False
         self.failed = False
         self._api = api
-        self._counts: dict[str, object] = {}
+        self._arrival = Arrival()
         self._events: EventReader | None = None
         self._start = bytearray()
         self._left = MAX_ANSWER_BYTES
 
     @property
     def usage(self) -> Usage:
-        return self._api.usage(self._counts)
+        return self._arrival.usage
+
+    def ending(self) -> Ending:
+        """How the request has ended, if nothing more arrives."""
+        if self.is_over and not self.failed:
+            return self._arrival.whole("stop")
+        if self.failed and not self._arrival.has_begun:
+            return REFUSED
+        return structs.replace(self._arrival.cut("outage"), stop_reason="error")
 
     def feed(self, chunk: bytes) -> None:
         """Raises ValueError if the answer is too long."""
@@ -123,10 +109,11 @@ class UsageReader:
         self.is_over = True
 
     def _add(self, event: Json) -> None:
-        if isinstance(counts := self._api.counts(event), dict):
-            self._counts |= {name: value for name, value in counts.items() if value}
+        self._arrival.add(event)
         kind = event.get("type")
-        self.failed = self.failed or kind == "response.failed" or bool(event.get("error"))
+        self.failed = (
+            self.failed or kind in ("response.failed", "error") or bool(event.get("error"))
+        )
         self.is_over = self.is_over or kind in self._api.last_events
 
 

@@ -166,10 +166,7 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
     blocks, counts, stop = found.get("content"), found.get("usage"), found.get("stop_reason")
     if not isinstance(blocks, list):
         return no_answer(found, settings)
-    read = count_at(counts, "cache_read_input_tokens")
-    written = count_at(counts, "cache_creation_input_tokens")
-    fresh, output = count_at(counts, "input_tokens"), count_at(counts, "output_tokens")
-    usage = Usage(fresh + read + written, output, read, written)
+    usage = usage_in(counts)
     if stop == "model_context_window_exceeded":
         return ModelError(
             "too_long", "the answer filled the model's context", FIX_LONG, usage=usage
@@ -187,3 +184,16 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
     )
     choice = Choice(message, _FINISH_REASONS.get(str(stop), "stop"))
     return Completion((choice,), usage, category=details.get("category") or "")
+
+
+def usage_in(counts: object) -> Usage:
+    read = count_at(counts, "cache_read_input_tokens")
+    written = count_at(counts, "cache_creation_input_tokens")
+    return Usage(
+        count_at(counts, "input_tokens") + read + written,
+        count_at(counts, "output_tokens"),
+        read,
+        written,
+        count_at(counts, "cache_creation", "ephemeral_1h_input_tokens"),
+        count_at(counts, "server_tool_use", "web_search_requests"),
+    )

@@ -18,9 +18,11 @@ import msgspec
 from msgspec import structs
 
 from crewlet.agents.models.connections import Connections, too_large
+from crewlet.agents.models.ending import Arrival, was_sent
 from crewlet.agents.models.errors import FIX_KEY, naming_the_tool
 from crewlet.agents.models.exceptions import classified
 from crewlet.agents.models.openai.wire import Completion, normalised
+from crewlet.agents.models.parts import thinking_budget
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelError, ModelReply, Usage
 from crewlet.agents.models.streams import Assembly, mended
 from crewlet.company.sections.endpoint import ModelEndpoint
@@ -90,6 +92,13 @@ class BaseClient(ABC):
         """Return the context size that the server states, or 0; None during an outage."""
         return 0
 
+    def thinking_tokens(self, limit: int) -> int:
+        """The thinking budget of a request with this output limit."""
+        if not self._endpoint.reasoning_effort:
+            return 0
+        endpoint = structs.replace(self._endpoint, max_completion_tokens=limit)
+        return thinking_budget(self._wire.request(endpoint, [{"role": "user", "content": "."}], ()))
+
     def hold(self) -> None:
         self._users += 1
 
@@ -116,20 +125,24 @@ class BaseClient(ABC):
         *,
         max_tokens: int | None = None,
         final: bool = False,
+        arrival: Arrival | None = None,
     ) -> ModelReply | ModelError:
         """Request the model's next answer. A failure is returned, not raised.
 
         `messages` and `tools` have the shape of chat completions, whichever API the model has.
         `max_tokens` replaces the endpoint's `max_completion_tokens`. `final` forbids tool calls.
+        `arrival` gets each event, so that a caller who is cancelled knows what to pay for.
         """
         tools = tools if self._endpoint.tools else ()
         limit = max_tokens or self._endpoint.max_completion_tokens
         endpoint = structs.replace(self._endpoint, max_completion_tokens=limit)
         async with self.connected():
-            found = await self.load() or await self._exchange(endpoint, messages, tools, final)
+            found = await self.load() or await self._exchange(
+                endpoint, messages, tools, final, arrival
+            )
             if endpoint.stream and _refuses_streams(found):
                 endpoint = structs.replace(endpoint, stream=False)
-                found = await self._exchange(endpoint, messages, tools, final)
+                found = await self._exchange(endpoint, messages, tools, final, arrival)
                 if not isinstance(found, ModelError):
                     self._endpoint = structs.replace(self._endpoint, stream=False)
         names = [tool["function"]["name"] for tool in tools]
@@ -157,7 +170,12 @@ class BaseClient(ABC):
         return None
 
     async def _exchange(
-        self, endpoint: ModelEndpoint, messages: Sequence[Json], tools: Sequence[Json], final: bool
+        self,
+        endpoint: ModelEndpoint,
+        messages: Sequence[Json],
+        tools: Sequence[Json],
+        final: bool,
+        arrival: Arrival | None,
     ) -> Completion | ModelError:
         within_s, clock = endpoint.request_timeout_s, asyncio.get_running_loop().time
         assembly, end, events = self._wire.assembly(), clock() + LONGEST_S, 0
@@ -167,6 +185,8 @@ class BaseClient(ABC):
             nonlocal events
             events += 1
             silence.reschedule(min(clock() + within_s, end))
+            if arrival is not None:
+                arrival.add(event)
             assembly.add(event)
 
         try:
@@ -185,6 +205,8 @@ class BaseClient(ABC):
                 error = structs.replace(error, reason=f"the endpoint's stream {how} s")
         except Exception as raised:
             error = classified(raised, settings, answering=bool(events))
+            if was_sent(raised):
+                error = structs.replace(error, timed_out=True)
         if not events:
             return error
         if assembly.is_complete and error.kind == "outage":  # only the stream's end is missing

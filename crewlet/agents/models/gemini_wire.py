@@ -162,12 +162,7 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
 
     An answer that broke off, as with MALFORMED_FUNCTION_CALL, is empty, and gets another round.
     """
-    counts = found.get("usageMetadata")
-    usage = Usage(
-        count_at(counts, "promptTokenCount") + count_at(counts, "toolUsePromptTokenCount"),
-        count_at(counts, "candidatesTokenCount") + count_at(counts, "thoughtsTokenCount"),
-        count_at(counts, "cachedContentTokenCount"),
-    )
+    usage = usage_in(found.get("usageMetadata"))
     candidate = (found.get("candidates") or [{}])[0]
     stop = candidate.get("finishReason", "STOP")
     if _blocked(found) or stop.endswith(_FILTERED):
@@ -188,3 +183,11 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
         reasoning_items=kept if any(set(part) != {"text"} for part in parts) else None,
     )
     return Completion((Choice(message, "length" if stop == "MAX_TOKENS" else "stop"),), usage)
+
+
+def usage_in(counts: object) -> Usage:
+    return Usage(
+        count_at(counts, "promptTokenCount") + count_at(counts, "toolUsePromptTokenCount"),
+        count_at(counts, "candidatesTokenCount") + count_at(counts, "thoughtsTokenCount"),
+        count_at(counts, "cachedContentTokenCount"),
+    )

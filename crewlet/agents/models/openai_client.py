@@ -12,6 +12,7 @@ import msgspec
 
 from crewlet.agents.models.base_client import MAX_ANSWER_BYTES, BaseClient
 from crewlet.agents.models.connections import Connections, too_large
+from crewlet.agents.models.ending import Arrival
 from crewlet.agents.models.errors import trouble
 from crewlet.agents.models.exceptions import classified
 from crewlet.agents.models.openai import responses, wire
@@ -68,9 +69,12 @@ class Client(BaseClient):
         http: httpx.AsyncClient | None = None,
         max_tokens: int | None = None,
         final: bool = False,
+        arrival: Arrival | None = None,
     ) -> ModelReply | ModelError:
         """See BaseClient. `http` is released and not needed: `connected` reuses connections."""
-        return await super().complete(messages, tools, max_tokens=max_tokens, final=final)
+        return await super().complete(
+            messages, tools, max_tokens=max_tokens, final=final, arrival=arrival
+        )
 
     async def context_tokens(self) -> int | None:
         """Look the model up in `GET /models`. OpenAI's own list has no sizes."""

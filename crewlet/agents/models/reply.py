@@ -20,13 +20,16 @@ BYTES_PER_TOKEN: Final = 4
 class Usage(Struct, frozen=True):
     """Tokens of one request; 0 if the endpoint does not say.
 
-    The input includes the tokens that were read from the cache or written to it.
+    The input includes the tokens that were read from the cache or written to it. Of the written
+    ones, `cache_write_1h_tokens` are kept for an hour, which costs more.
     """
 
     input_tokens: int = 0
     output_tokens: int = 0
     cached_tokens: int = 0
     cache_write_tokens: int = 0
+    cache_write_1h_tokens: int = 0
+    web_searches: int = 0
 
 
 class Call(Struct, frozen=True):

@@ -30,6 +30,7 @@ _HOOKS: Final = ".claude/crewlet-hooks.json"
 _HOOK: Final = "PostToolUse"
 
 _ALLOWED: Final = {"none": "", "edit": ",Bash(git *)", "shell": ",Bash"}
+_LIMIT: Final = "CLAUDE_CODE_MAX_OUTPUT_TOKENS"
 _CACHE: Final = ("cacheReadInputTokens", "cacheCreationInputTokens")
 _VARIABLES: Final = {
     # Without these two, Claude Code may start before the seat's tools are listed, or hide them.
@@ -59,9 +60,12 @@ def _invocation(job: Job) -> Invocation:
         *(("--model", job.spec.model) if job.spec.model else ()),
         *job.spec.args,
     ]
+    variables = _VARIABLES | {"ANTHROPIC_BASE_URL": job.model_url}
+    if _LIMIT not in job.spec.pass_env:
+        variables[_LIMIT] = "32000"  # its own 128,000 would reserve dollars for each request
     return Invocation(
         args=args,
-        variables=_VARIABLES | {"ANTHROPIC_BASE_URL": job.model_url},
+        variables=variables,
         files={
             _SERVERS: json.dumps({"mcpServers": {"crewlet": server}}),
             _HOOKS: json.dumps(hooks_for(_HOOK, job.notes_command)),

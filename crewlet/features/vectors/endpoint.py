@@ -9,12 +9,13 @@ from typing import Final
 import httpx
 import msgspec
 from msgspec import Struct
-from msgspec.structs import replace
 
 from crewlet.agents.models.connections import Connections
+from crewlet.agents.models.ending import Ending
 from crewlet.agents.models.errors import trouble
+from crewlet.agents.models.payment import Payment, Request
 from crewlet.agents.models.prices import PriceList, price_list
-from crewlet.agents.models.reply import Failed, ModelError
+from crewlet.agents.models.reply import BYTES_PER_TOKEN, Failed, ModelError, Usage
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import BudgetExhausted
 from crewlet.events import Event, Trace
@@ -67,30 +68,32 @@ class EndpointEmbedder:
     async def embed(self, texts: Sequence[str]) -> list[list[float]]:
         await self.prepare()
         size = sum(len(text.encode()) for text in texts)
-        most = self._round(size + 2 * len(texts))  # a token has at least one byte
+        assert self._prices is not None
+        request = Request(
+            model=self.model,
+            provider="openai",
+            prices=self._prices,
+            approx_tokens=size // BYTES_PER_TOKEN + 1,
+            most_tokens=size + 2 * len(texts),  # a token has at least one byte
+        )
+        payment = Payment(request, None, self._host.clock.now, self._record, self._budgets)
         try:
-            reservation = await self._budgets.reserve_for_company(
-                tokens=most.tokens, usd=most.cost_usd, model=self.model, within_s=REQUEST_S
-            )
+            await payment.reserve(within_s=REQUEST_S)
         except BudgetExhausted as error:
             if len(texts) > 1:  # a single one may still fit
                 raise TextRefused(str(error)) from None
-            fix = "set `search.embeddings.price`" if most.cost_usd is None else "raise the budget"
-            raise NotEmbedded(f"{error}; {fix}" if error.fix else str(error)) from None
-        # A request that got no answer may still be billed.
-        used = replace(self._round(size // 4 + 1), estimated=True)
+            raise NotEmbedded(f"{error}; raise the budget" if error.fix else str(error)) from None
+        ending = Ending(is_cut=True)
         try:
             response = await self._post(texts)
             vectors, tokens = _vectors(response, len(texts))
-            used = self._round(tokens) if tokens else used
+            ending = Ending(usage=Usage(tokens))
             return vectors
         except (TextRefused, _NotBilled):
-            used = self._round(0)
+            ending = Ending(error_kind="rejected")
             raise
         finally:
-            if used.tokens:
-                self._record(replace(used, started_at=most.started_at))
-            await self._budgets.settle(reservation, tokens=used.tokens, usd=used.cost_usd)
+            await payment.end(ending)
 
     async def _post(self, texts: Sequence[str]) -> bytes:
         key = self._spec.endpoint.key
@@ -111,13 +114,9 @@ class EndpointEmbedder:
         found = trouble(response.status_code, response.headers, response.content, now=now)
         raise (_NotBilled if found.kind in ("outage", "setup") else TextRefused)(_in_words(found))
 
-    def _round(self, tokens: int) -> Round:
-        assert self._prices is not None
-        now = self._host.clock.now()
-        made = Round(model=self.model[:200], provider="openai", input_tokens=tokens, started_at=now)
-        return replace(made, cost_usd=self._prices.cost_usd(made))
-
     def _record(self, used: Round) -> None:
+        if not used.tokens:
+            return
         now, spend = self._host.clock.now(), Spend.of([used])
         started_at = used.started_at or now
         body = AuxiliarySpend(

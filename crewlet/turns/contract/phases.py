@@ -22,7 +22,7 @@ from crewlet.events.bodies import (
     AgentTurnProgress,
     AuxiliarySpend,
 )
-from crewlet.events.phases import Refusal, Round, Spend, ToolUse
+from crewlet.events.phases import Refusal, Round, Spend, ToolUse, summed_by_model
 from crewlet.redaction import redacted
 
 MAX_LISTED: Final = 1000
@@ -292,7 +292,7 @@ class Phase:
             **self._names(),
             started_at=self._started_at,
             duration_s=duration_s,
-            rounds=tuple(self.rounds[:MAX_LISTED]),
+            rounds=self._listed_rounds(),
             tool_calls=tuple(self.tool_calls[:MAX_LISTED]),
             spend=spend,
             failed=bool(self._error_kind),
@@ -310,10 +310,17 @@ class Phase:
             purpose=self.name,
             started_at=self._started_at,
             duration_s=duration_s,
-            rounds=tuple(self.rounds[:MAX_LISTED]),
+            rounds=self._listed_rounds(),
             spend=spend,
             summary=f"{handle}: {self.name} used {spend}",
         )
+
+    def _listed_rounds(self) -> tuple[Round, ...]:
+        """`spend` and `usage` add up the listed rounds, so those that do not fit are summed."""
+        if len(self.rounds) <= MAX_LISTED:
+            return tuple(self.rounds)
+        single = max(0, MAX_LISTED - len(summed_by_model(self.rounds)))
+        return (*self.rounds[:single], *summed_by_model(self.rounds[single:]))[:MAX_LISTED]
 
     def _publish(self, event_type: str, body: Struct, trace: Trace, at: datetime) -> None:
         if self._recorder is not None:

@@ -1,0 +1,116 @@
+"""How a model request ended, and the one rule for what it then counts. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct, structs
+
+from crewlet.agents.models import anthropic_wire, gemini_wire
+from crewlet.agents.models.openai.wire import reported_cost, usage_in
+from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, Usage
+
+_OUTPUT_FIELDS: Final = ("delta", "choices", "candidates", "content", "output")
+"""Where the events and whole answers of the four APIs have what the model wrote."""
+
+_NOT_WRITTEN: Final = frozenset(
+    {"type", "role", "id", "status", "signature", "thoughtSignature", "encrypted_content"}
+    | {"finish_reason", "finishReason", "stop_reason", "safetyRatings", "logprobs"}
+)
+
+_AFTER_SENDING: Final = ("ReadError", "ReadTimeout", "RemoteProtocolError", "TimeoutError")
+_BEFORE_SENDING: Final = ("ConnectError", "ConnectTimeout", "PoolTimeout", "ProxyError")
+
+
+class Ending(Struct, frozen=True, kw_only=True):
+    """What is known when a request is over.
+
+    `usage` and `cost_usd` are what the provider stated, and `output_bytes` is the text that
+    arrived. `is_cut`: the provider may have worked on it, but no whole answer came. A request with
+    an `error_kind` that was not cut was refused, or never sent.
+    """
+
+    usage: Usage = Usage()
+    cost_usd: float | None = None
+    output_bytes: int = 0
+    is_cut: bool = False
+    stop_reason: str = ""
+    error_kind: str = ""
+
+    @property
+    def is_estimated(self) -> bool:
+        return self.is_cut or not (self.error_kind or self.usage.input_tokens)
+
+    def counted(self, sent_tokens: int) -> Usage:
+        """The input as stated, or else `sent_tokens`, and the output that arrived."""
+        if not self.is_estimated:
+            return self.usage
+        return structs.replace(
+            self.usage,
+            input_tokens=self.usage.input_tokens or sent_tokens,
+            # A stream's first event states an output of 1, and only its last corrects that.
+            output_tokens=max(self.usage.output_tokens, self.output_bytes // BYTES_PER_TOKEN),
+        )
+
+
+class Arrival:
+    """What has arrived of an answer, in any of the APIs."""
+
+    def __init__(self) -> None:
+        self._counts: Json = {}
+        self._output_bytes = 0
+
+    def add(self, event: Json) -> None:
+        """Take an event of a stream, or an answer in one piece."""
+        inner = event.get("message") or event.get("response")
+        holder = inner if isinstance(inner, dict) else event
+        if isinstance(counts := holder.get("usage") or holder.get("usageMetadata"), dict):
+            self._counts |= {name: value for name, value in counts.items() if value}
+        left = [event[name] for name in _OUTPUT_FIELDS if name in event]
+        while left:
+            if isinstance(found := left.pop(), str):
+                self._output_bytes += len(found.encode(errors="replace"))
+            elif isinstance(found, list):
+                left += found
+            elif isinstance(found, dict):
+                left += (one for name, one in found.items() if name not in _NOT_WRITTEN)
+
+    @property
+    def has_begun(self) -> bool:
+        return bool(self._counts or self._output_bytes)
+
+    @property
+    def usage(self) -> Usage:
+        counts = self._counts
+        if "promptTokenCount" in counts:
+            return gemini_wire.usage_in(counts)
+        if "prompt_tokens" in counts:
+            return usage_in(counts, "prompt_tokens", "completion_tokens")
+        if "input_tokens_details" in counts:
+            return usage_in(counts, "input_tokens", "output_tokens")
+        return anthropic_wire.usage_in(counts)
+
+    def whole(self, stop_reason: str) -> Ending:
+        return Ending(
+            usage=self.usage,
+            cost_usd=reported_cost(self._counts),
+            output_bytes=self._output_bytes,
+            stop_reason=stop_reason,
+        )
+
+    def cut(self, error_kind: str) -> Ending:
+        return structs.replace(self.whole(""), is_cut=True, error_kind=error_kind)
+
+
+def was_sent(error: BaseException | None) -> bool:
+    """Whether a connection failed only after the request had left, so that it may be billed.
+
+    It goes by names, because each SDK wraps the errors of its own HTTP library.
+    """
+    names: list[str] = []
+    while error is not None and len(names) < 10:
+        names.append(type(error).__name__)
+        error = error.__cause__
+    if any(name in _BEFORE_SENDING for name in names):
+        return False
+    return any(name in _AFTER_SENDING for name in names)
