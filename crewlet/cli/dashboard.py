@@ -33,7 +33,7 @@ _role = click.option(
 @click.option(
     "--person",
     metavar="LOGIN",
-    help="The person to act as, or '' for none. Default: you, or the company's only person.",
+    help="The person to act as, or '' for none. Default: you, else `first_admin`.",
 )
 @remote_options
 def dashboard(role: str | None, person: str | None, data: Path, out: Output) -> None:
@@ -45,24 +45,37 @@ def dashboard(role: str | None, person: str | None, data: Path, out: Output) -> 
 
 
 @click.command(
-    epilog=examples("invite ada", "invite kim --role viewer"),
+    epilog=examples("invite ada", "invite kim --name 'Kim Lee'", "invite bob --role viewer"),
     short_help="Print a login link for another person.",
 )
 @click.argument("person")
+@click.option("--name", metavar="NAME", help="Add PERSON first, with a human seat of this name.")
+@click.option("--email", metavar="ADDRESS", help="A new person's address, for a sign-in.")
 @_role
 @remote_options
-def invite(person: str, role: str | None, data: Path, out: Output) -> None:
+def invite(
+    person: str,
+    role: str | None,
+    data: Path,
+    out: Output,
+    name: str | None = None,
+    email: str | None = None,
+) -> None:
     """Print a link that logs a browser in as PERSON: a login, or without `iam` a human seat.
 
     The link works once, within a day. The session ends 30 days after the last visit, or with
     `crewlet token revoke`.
     """
-    _print_link(ask(data, "invite", given_only({"person": person, "role": role})), out)
+    args = given_only({"person": person, "role": role, "name": name, "email": email})
+    _print_link(ask(data, "invite", args), out)
 
 
 def _print_link(rows: Iterable[bytes], out: Output) -> None:
     for row in rows:
         if out.format == "table":
-            click.echo(json.loads(row)["url"])
+            link = json.loads(row)
+            click.echo(link["url"])
+            for warning in link.get("warnings", ()):
+                click.echo(warning, err=True)
         else:
             out.one(row)

@@ -63,11 +63,23 @@ class Visitor(Struct, frozen=True, kw_only=True):
     joins_as: Literal["viewer", "operator"] | None = None
 
 
+class Teammate(Struct, frozen=True, kw_only=True):
+    """A person to add. `name` is that of their seat."""
+
+    login: str
+    name: str
+    role: Role
+    email: str = ""
+
+
 class People(Protocol):
-    """Both methods raise Refused with the exit code 1 if this node cannot tell."""
+    """The methods raise Refused with the exit code 1 if this node cannot tell."""
 
     async def find(self, by: Lookup, value: str = "", *, fresh: bool = False) -> Person | None:
         """Without `fresh`, the answer may lack the changes of the last seconds."""
 
     async def sign_in(self, visitor: Visitor) -> Person:
         """Return the visitor's active person. Raises Refused `unknown_person` if there is none."""
+
+    async def add(self, new: Teammate, caller: Caller) -> list[str]:
+        """Add the person and, unless they are a viewer, their seat. Return warnings."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Final
+from urllib.parse import urlsplit
 
 from actors.admin import Refused
 from crewlet.company import NodeSettings
@@ -50,6 +51,20 @@ class DashboardPort:
         own = _url(WILDCARDS.get(self.settings.host, self.settings.host), self._server.port)
         return own and (self.settings.url.rstrip("/") or own)
 
+    @property
+    def is_local(self) -> bool:
+        """Whether the address leads here only from this machine."""
+        host = urlsplit(self.url).hostname or ""
+        return host.rpartition(".")[2] in ("localhost", "::1") or host.startswith("127.")
+
+    def check_open(self) -> None:
+        if not self.url:
+            raise Refused(
+                "no_listener",
+                f"{self._node_id} serves no dashboard; write `dashboard: {{enabled: true}}` "
+                "in its node file and restart it",
+            )
+
     async def link(
         self,
         tokens: Tokens,
@@ -63,12 +78,7 @@ class DashboardPort:
         inviter: Holder | None = None,
     ) -> str:
         """Return a link that logs one browser in, if it is opened within `valid_s`."""
-        if not self.url:
-            raise Refused(
-                "no_listener",
-                f"{self._node_id} serves no dashboard; write `dashboard: {{enabled: true}}` "
-                "in its node file and restart it",
-            )
+        self.check_open()
         if not holder.person_id:  # only a person can be an admin
             role = lower(role, "operator")
         code = await tokens.login_code(

@@ -51,7 +51,7 @@ def test_each_human_seat_gets_an_operator_once():
         await one.one("apply", text=COMPANY.replace("{name: Ops}", "{name: Kim, kind: human}"))
         await asyncio.sleep(5)
         assert [p["login"] for p in (await iam(two, "ls"))["people"]] == ["ada"]
-        remedy = "crewlet iam add kim --role operator --seat kim"
+        remedy = "crewlet invite kim --name NAME"
         assert remedy in (await one.refused("invite", person="kim")).message
         trail = [(e["act"], e["on"]) for e in (await iam(two, "trail"))["entries"]]
         assert trail == [("remove", "bob"), ("adopt", "bob"), ("adopt", "ada")]

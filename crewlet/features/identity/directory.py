@@ -7,12 +7,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from actors.admin import Refused
+from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.errors import NodeRefused
 from crewlet.features.domains.parts import Access
 from crewlet.features.domains.verbs import refused
-from crewlet.features.people import Lookup, Person, Visitor
+from crewlet.features.feature import Host
+from crewlet.features.people import Lookup, Person, Teammate, Visitor
 from crewlet.storage.statelog.answers import Surface
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
@@ -26,7 +27,10 @@ STREAM: Final = "CREWLET_IAM_LOG"
 class Directory:
     """Implements `People`. The domain is imported on first use, as most of its code is rules."""
 
-    def __init__(self, service: StateLogService, company: Callable[[], Company]) -> None:
+    def __init__(
+        self, service: StateLogService, company: Callable[[], Company], host: Host | None = None
+    ) -> None:
+        self._host = host
         self._service = service
         self._company = company
         self._cache: dict[tuple[str, str], Person | None] = {}
@@ -70,6 +74,13 @@ class Directory:
             why = f"{email[:100]} has no access" if email else "the account has no verified address"
             raise Refused("unknown_person", f"{why}; ask an admin of this company")
         return person
+
+    async def add(self, new: Teammate, caller: Caller) -> list[str]:
+        from crewlet.features.identity import teammate
+
+        assert self._host is not None
+        with _cannot_tell():
+            return await teammate.add(self._host, new, caller)
 
     def _login_for(self, email: str) -> str:
         """Never a seat's handle, because others would take the person for that seat."""

@@ -28,4 +28,4 @@ LOG: Final = StateLog(
 
 @with_log(LOG)
 async def setup(host: Host) -> Parts:
-    return Parts(people=Directory(host.state_logs, host.company))
+    return Parts(people=Directory(host.state_logs, host.company, host))

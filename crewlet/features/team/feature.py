@@ -56,7 +56,8 @@ VERBS: Final = Verbs[Service]()
 
 
 async def setup(host: Host) -> Parts:
-    return Parts(verbs=VERBS.bound(Service(host)))
+    service = Service(host)
+    return Parts(verbs=VERBS.bound(service), provides=(service.editor,))
 
 
 @VERBS.add("company.show", Nothing, route="GET /company", about="The org chart", row=Chart)

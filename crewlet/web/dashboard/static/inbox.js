@@ -29,7 +29,8 @@ export const HEADLINES = new Map([
 
 /** Whether the node would take this session's answer to a row of /todo. */
 export function isMine({ kind, people }) {
-  const { person } = session.get();
+  const { person, login, role } = session.get();
+  if (login && !person && role !== "admin") return kind === "failed"; // no request can name them
   const forAnyone = kind === "failed" || (kind === "question" && !people.length);
   return !person || forAnyone || people.includes(person);
 }

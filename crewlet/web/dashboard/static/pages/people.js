@@ -30,7 +30,7 @@ const capital = (word = "") => word.charAt(0).toUpperCase() + word.slice(1);
 const pathOf = (login) => `/iam/people/${encodeURIComponent(login)}`;
 
 /** Shows a value that cannot be read again. */
-function Secret({ title, label, value, hint, onClose }) {
+function Secret({ title, label, value, hint, warnings = [], onClose }) {
   const copy = () =>
     navigator.clipboard.writeText(value).then(
       () => notify("Copied."),
@@ -40,6 +40,7 @@ function Secret({ title, label, value, hint, onClose }) {
     <div class="stack">
       <${TextField} label=${label} initial=${value} hint=${hint} readonly
         onFocus=${(event) => event.target.select()} />
+      ${warnings.map((text) => html`<p class="banner" role="status">${text}</p>`)}
       <div class="actions">
         ${navigator.clipboard &&
         html`<button type="button" class="primary" onClick=${copy}>Copy</button>`}
@@ -49,16 +50,34 @@ function Secret({ title, label, value, hint, onClose }) {
   <//>`;
 }
 
+async function invite(open, args) {
+  const { rows: [{ url, warnings }] } = await request("POST", "/iam/invitations", args);
+  const hint = `It is for ${args.person} alone, and works once, within a day.`;
+  open(Secret, { title: `Login link for ${args.person}`, label: "Link", value: url, hint, warnings });
+}
+
+function InviteForm({ open, onClose }) {
+  async function run({ name, login, role, email }) {
+    await invite(open, { person: login.trim(), name, role, email });
+    refresh();
+  }
+  return html`<${Confirm} title="Invite a person" label="Invite" run=${run} onClose=${onClose}>
+    <${TextField} label="Name" name="name" required maxlength="200" />
+    <${TextField} label="Login" name="login" required maxlength="63" autocapitalize="off"
+      hint="Lower-case letters, digits and hyphens. Others mention them by it." />
+    <${SelectField} label="Role" name="role" options=${ROLES} initial="operator"
+      hint="Operators and admins get a seat in the team." />
+    <${TextField} label="E-mail address" name="email" inputmode="email"
+      hint="Their first sign-in finds them by it. No mail is sent." />
+  <//>`;
+}
+
 function PersonForm({ person, people, write, onClose }) {
   const taken = new Set(people.map(({ seat }) => seat));
   const humans = [...roster.use().values()].filter(({ kind }) => kind === "human");
   const free = humans.map(({ handle }) => handle).filter((handle) => !taken.has(handle));
-  const seats = [person?.seat, ...free].filter(Boolean).map((handle) => [handle, nameOf(handle)]);
-  async function run({ login, role, seat, email, active, unlink }) {
-    if (!person) {
-      await write("POST", "/iam/people", { login: login.trim(), role, seat, email });
-      return notify(`Added ${login}.`);
-    }
+  const seats = [person.seat, ...free].filter(Boolean).map((handle) => [handle, nameOf(handle)]);
+  async function run({ role, seat, email, active, unlink }) {
     // Only what was edited is sent, so that another admin's change to the rest stays.
     const edited = Object.entries({ role, seat, email }).filter(([key, to]) => to !== person[key]);
     if (Boolean(active) !== (person.state === "active")) edited.push(["disabled", !active]);
@@ -66,19 +85,14 @@ function PersonForm({ person, people, write, onClose }) {
     await write("PATCH", pathOf(person.login), Object.fromEntries(edited));
     notify(`Saved ${person.login}.`);
   }
-  return html`<${Confirm} title=${person ? `Edit ${person.login}` : "Add a person"}
-    label=${person ? "Save" : "Add"} run=${run} onClose=${onClose}>
-    ${!person &&
-    html`<${TextField} label="Login" name="login" required maxlength="63" autocapitalize="off"
-      hint="Lower-case letters, digits, dots, hyphens and underscores." />`}
-    <${SelectField} label="Role" name="role" options=${ROLES} initial=${person?.role ?? "operator"} />
+  return html`<${Confirm} title="Edit ${person.login}" label="Save" run=${run} onClose=${onClose}>
+    <${SelectField} label="Role" name="role" options=${ROLES} initial=${person.role} />
     <${SelectField} label="Seat" name="seat" options=${[["", "None"], ...seats]}
-      initial=${person?.seat ?? ""} hint="They comment, take work and approve as this seat." />
-    <${TextField} label="E-mail address" name="email" inputmode="email" initial=${person?.email}
+      initial=${person.seat} hint="They comment, take work and approve as this seat." />
+    <${TextField} label="E-mail address" name="email" inputmode="email" initial=${person.email}
       hint="Their first sign-in finds them by it." />
-    ${person &&
-    html`<${CheckField} label="May log in" name="active" initial=${person.state === "active"} />`}
-    ${person?.subject &&
+    <${CheckField} label="May log in" name="active" initial=${person.state === "active"} />
+    ${person.subject &&
     html`<${CheckField} label="Forget the account that they signed in with" name="unlink" />`}
   <//>`;
 }
@@ -99,17 +113,13 @@ function People({ people, query, open, write }) {
   const { role, login: own } = session.use();
   const wanted = (query.text ?? "").toLowerCase();
   const rows = people.filter((one) => `${one.login} ${one.seat} ${one.email}`.includes(wanted));
-  async function invite({ login }) {
-    const { rows: [{ url }] } = await request("POST", "/iam/invitations", { person: login });
-    const hint = `Send it to ${login} alone. It works once, within a day.`;
-    open(Secret, { title: `Login link for ${login}`, label: "Link", value: url, hint });
-  }
   const actions = (person) => html`<div class="actions">
     <${IconButton} icon="pencil" label="Edit ${person.login}"
       onClick=${() => open(PersonForm, { person, people, write })} />
     ${person.state === "active" &&
     html`<${IconButton} icon="link" label="Login link for ${person.login}"
-        onClick=${() => invite(person).catch((error) => notify(error.message, "bad"))} />
+        onClick=${() => invite(open, { person: person.login })
+          .catch((error) => notify(error.message, "bad"))} />
       <${IconButton} icon="log-out" label="Log ${person.login} out everywhere"
         onClick=${() => open(Ending, { person, write })} />`}
     <${IconButton} icon="trash" label="Remove ${person.login}"
@@ -224,7 +234,7 @@ function WithIdentity({ query }) {
     html`<button type="button" class="primary" onClick=${() => open(View, props)}>${text}</button>`;
   const people = reading.data?.rows ?? [];
   const actions = {
-    people: role === "admin" && button("Add a person", PersonForm, { people, write }),
+    people: role === "admin" && button("Invite", InviteForm, { open }),
     tokens: button("New token", TokenForm, { open }),
   };
   return html`<${Page} title="People" about="Who may log in, and what each may do."
