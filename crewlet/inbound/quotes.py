@@ -30,6 +30,9 @@ _CODE_BLOCK: Final = re.compile(
 )
 """In Markdown, Jira's markup and HTML. A comment in HTML is text that its sender may not see."""
 
+_ITEM: Final = r"(?:[-*+\u2022]|\d{1,3}[.)]) .*"
+_LIST: Final = re.compile(rf"^ {{0,3}}{_ITEM}(?:\n[ \t]*+{_ITEM})+", re.MULTILINE)
+
 MAX_READ: Final = 200_000
 """A longer message is not searched for quotes, and so is no yes."""
 
@@ -52,4 +55,10 @@ def own_words(said: str) -> str:
     A block that is never closed lasts to the end. A message that is too long has no own words."""
     if len(said) > MAX_READ:
         return ""
-    return own_and_quoted(_CODE_BLOCK.sub("", said.replace("\r\n", "\n")))[0]
+    text = _LIST.sub(_less_indented, said.replace("\r\n", "\n"))
+    return own_and_quoted(_CODE_BLOCK.sub("", text))[0]
+
+
+def _less_indented(items: re.Match[str]) -> str:
+    """The items of a nested list are indented like code, and are none."""
+    return re.sub(r"\n(?: {4}|\t)[ \t]*", "\n  ", items[0])

@@ -103,6 +103,42 @@ def test_a_line_that_cannot_be_kept_is_reported_to_the_model():
     attend(test)
 
 
+@pytest.mark.parametrize(
+    ("said", "kept"),
+    [
+        ("do these:\n- tag\n- push\n\nNow fix it.", ["do these: - tag - push"]),
+        ("do these:\r\n\r\n1. tag\r\n\r\n2. push", ["do these: 1. tag 2. push"]),
+        ("\n- tag\n    - signed\n- push", ["- tag - signed - push"]),
+        ("deploy on\nFridays.\nNever at night.", ["deploy on Fridays. Never at night."]),
+        ("one\nremember: two\n@triage look", ["one", "two"]),
+        ("run this:\n```\nmake\n```", []),
+    ],
+)
+def test_a_correction_is_kept_whole_or_its_author_is_told(said, kept):
+    async def test(school):
+        await school.write("work.new", title="Crash", project="ENG", assignee="dev")
+        await school.write("work.comment", key="ENG-1", text=f"remember: {said}")
+        await asyncio.sleep(20)
+        assert sorted(text for _, text in await school.lessons(seat="dev")) == kept
+        assert any("is not among them" in text_of(one) for one in school.main.seen) == (not kept)
+
+    attend(test)
+
+
+def test_lessons_are_shown_in_the_order_of_time():
+    rules = [f"deploy on day {number}" for number in (3, 1, 4, 2, 5)]
+
+    async def test(school):
+        for rule in rules:
+            await school.send(f"remember: {rule}")
+        prompt = await school.prompt()
+        assert sorted(rules, key=prompt.index) == rules and "the later one wins" in prompt
+        await school.send(f"remember: {rules[0]}")
+        assert max(rules, key=(await school.prompt()).index) == rules[0]
+
+    attend(test)
+
+
 async def asked_by_a_colleague(school):
     ask = calls(("a2a_ask", {"handle": "dev", "brief": MARK}))
     await school.say(f"@octo-triage {MARK}", ask, OBEYS, by="stranger")
@@ -292,12 +328,11 @@ def test_a_lesson_about_an_account_is_shown_only_when_it_writes():
     attend(test)
 
 
-def test_a_person_decides_only_for_the_seats_that_they_approve():
+def test_a_person_need_not_be_an_approver_to_decide_a_lesson():
     async def test(school):
         await by_a_stranger(school)
         verb = Operated(school.node).dispatcher.verbs()["lesson.accept"]
-        with pytest.raises(Refused, match="only ada may"):
-            await anext(verb.start(Raw(json.encode({"id": "dev/keys"})), BOB))
+        assert (await anext(verb.start(Raw(json.encode({"id": "dev/keys"})), BOB))).changed
 
     attend(
         test, REVIEWED.replace("roles:", "approvers: [ada]\nroles:\n  - {name: Bob, kind: human}")
@@ -346,7 +381,7 @@ def test_a_machine_and_an_assistant_are_no_persons(caller):
         await run("state.write", verb="work.comment", args={"key": "ENG-1", "text": item["body"]})
         await asyncio.sleep(20)
         assert len(school.main.seen) >= 3 and await school.lessons() == [("proposed", MARK)]
-        with pytest.raises(Refused, match="only ada may"):
+        with pytest.raises(Refused, match="only a person may"):
             await run("lesson.accept", id="dev/keys")
 
     attend(test, REVIEWED + "iam: true\n")

@@ -53,9 +53,13 @@ REMEMBER: Final = Tool(
     private=True,
 )
 
-HEADING: Final = "Your lessons, each with its key and its source. Follow them:"
+HEADING: Final = (
+    "Your lessons, oldest first, each with its key and its source. "
+    "If two disagree, the later one wins. Follow them:"
+)
 NOT_KEPT: Final = (
-    f"A line `remember:` of {{by}} is not among them: it has over {MAX_TEXT} characters, it was "
+    f"A line `remember:` of {{by}} is not among them: it has over {MAX_TEXT} characters, it "
+    "leads into a code block or a quotation, it was "
     "undone, or you have too many lessons. Tell them so; `crewlet lesson add` gives the reason."
 )
 PROPOSED: Final = "Proposed. It takes effect only if a person accepts it."
@@ -75,6 +79,8 @@ class TurnLessons:
         """Keep each line `remember:` before the turn starts, whatever its handler then does."""
         company, handle = self._host.company(), turn.seat.handle
         for one in teachings(turn, company) if handle in company.remembering else ():
+            if not one.is_whole:
+                continue
             new = self._version(turn, one.text)
             new = replace(new, source="person", by=one.by, event=one.event, quote="")
             with suppress(Refused):  # `part` has the model say so
@@ -174,8 +180,8 @@ class TurnLessons:
 
 
 def lines_of(rows: Sequence[Lesson]) -> Iterator[str]:
-    """Present the active ones to a model."""
-    for row in rows:
+    """Present the active ones to a model, in the order in which they were written."""
+    for row in sorted(rows, key=lambda row: row.active.at.timestamp() if row.active else 0):
         if (one := row.active) is not None:
             source = {"person": f"from {one.by}", "agent": "your own", "unknown": "an old note"}
             remarks = [

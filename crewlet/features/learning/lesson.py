@@ -144,7 +144,9 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Make `new` the active version, or with the state `removed` end the lesson."""
         if new.event and any(one.event == new.event for one in self.versions):
             return self  # a rerun of the turn must not bring back what was undone since
-        if self.active is None if new.state == "removed" else new.says_the_same(self.active):
+        # A person who says it again makes it the latest lesson, which wins over the others.
+        is_repeat = new.says_the_same(self.active) and not new.event
+        if self.active is None if new.state == "removed" else is_repeat:
             return self
         settled = replace(self, proposal=None) if new.says_the_same(self.proposal) else self
         return settled._with(replace(new, version=self.count + 1))

@@ -1,4 +1,4 @@
-"""Finds the lines `remember: TEXT` that people addressed to a seat. No I/O."""
+"""Finds the paragraphs `remember: TEXT` that people addressed to a seat. No I/O."""
 
 from __future__ import annotations
 
@@ -17,8 +17,13 @@ MAX_LINES: Final = 10
 """Of one message."""
 
 _MENTION: Final = r"<@[^>\s]{1,80}>|\[~[^\]\s]{1,160}\]|@[\w./-]{1,80}(?:\[bot\])?"
+_ITEM: Final = r"(?:[-*+\u2022]|\d{1,3}[.)]) "
+_SIGN_OFF: Final = r"(?:bye|thanks|thank you|cheers|(?:best |kind )?regards)[ .,!\r]*$"
+_NEXT_LINE: Final = rf"(?!remember:|{_MENTION}|{_SIGN_OFF})\S.*"
 _LINE: Final = re.compile(
-    rf"^ {{0,3}}(?P<to>(?:(?:{_MENTION})[ ,:]{{1,4}}){{0,10}})remember:(?P<text>.*)$",
+    rf"^ {{0,3}}(?P<to>(?:(?:{_MENTION})[ ,:]{{1,4}}){{0,10}})remember:"
+    # A list belongs to the paragraph before it, also after an empty line.
+    rf"(?P<text>.*(?:\n[ \t]*+{_NEXT_LINE}|\n[ \r]*\n[ \t]*{_ITEM}.*)*+)",
     re.IGNORECASE | re.MULTILINE,
 )
 
@@ -27,6 +32,11 @@ class Teaching(Struct, frozen=True):
     text: str
     by: str
     event: str
+
+    @property
+    def is_whole(self) -> bool:
+        """False if it announces a code block or a quotation, which never count."""
+        return not self.text.endswith(":")
 
 
 def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:

@@ -9,7 +9,6 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 from msgspec import Meta, Struct, structs
 
 from actors.admin import Caller, Refused
-from crewlet.company import Company
 from crewlet.features.feature import Host
 from crewlet.features.learning.lesson import (
     DRAFT,
@@ -28,7 +27,7 @@ from crewlet.features.learning.lesson import (
 from crewlet.features.learning.lessons import Change, Lessons
 from crewlet.features.learning.notes import MemoryNote
 from crewlet.features.operation import ACT, SHOWN, Done, OfSeat, Rows, Verbs, agent_of, the_handle
-from crewlet.features.people import is_admin, speaks_as_person
+from crewlet.features.people import speaks_as_person
 from crewlet.features.todo import Todo
 
 
@@ -188,20 +187,12 @@ async def _find(subject: Subject, id: str) -> Lesson:
     raise Refused("unknown_lesson", f"{handle} has no lesson {key[:SHOWN]!r}; {remedy}")
 
 
-def _may_teach(company: Company, handle: str, caller: Caller) -> bool:
-    if not speaks_as_person(caller, iam=company.iam):
-        return False
-    is_free = is_admin(caller) if company.iam else not caller.is_person
-    return is_free or (caller.is_person and caller.user in company.approvers_of(handle))
-
-
 def teacher(host: Host, handle: str, caller: Caller) -> str:
-    """Return the caller's name. A person decides only for the seats whose approver they are."""
+    """Return the caller's name. Each person who may act may teach, as with `remember:`."""
     company = host.company()
     agent_of(company, handle)
-    if not _may_teach(company, handle, caller):
-        who = " or ".join(company.approvers_of(handle)) or "an operator"
-        raise Refused("forbidden", f"only {who} may change the lessons of {handle}")
+    if not speaks_as_person(caller, iam=company.iam):
+        raise Refused("forbidden", f"only a person may change the lessons of {handle}")
     return caller.person or caller.user
 
 
