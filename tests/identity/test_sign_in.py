@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import hashlib
-from functools import partial
 from urllib.parse import parse_qsl
 
 import httpx
@@ -47,9 +46,7 @@ class Provider:
     def __init__(self, monkeypatch):
         self.codes, self.key, self.userinfo, self.down = {}, KEY, {}, False
         transport = httpx2.MockTransport(self.answer)
-        monkeypatch.setattr(
-            oidc, "AsyncOAuth2Client", partial(oidc.AsyncOAuth2Client, transport=transport)
-        )
+        monkeypatch.setattr(oidc.network.Route, "transport", lambda *_: transport)
 
     def answer(self, request):
         if self.down:
@@ -141,6 +138,12 @@ def test_a_wrong_token_or_an_unknown_account_gets_no_session(monkeypatch, config
         assert await provider.sign_in(node, {**ADA, "email": "new@y.z"}) == "ada"
         assert await provider.sign_in(node, {**ADA, "sub": "2"}) == "unknown_person"
         await iam(node, "set", login="ada", unlink=True)
+        entra = {"sub": "3", "email": ADA["email"]}
+        for wrong in ({}, {"xms_edov": "0"}, {"xms_edov": True, "email_verified": False}):
+            assert await provider.sign_in(node, {**entra, **wrong}) == "unknown_person", wrong
+        for verified in (True, "1"):
+            assert await provider.sign_in(node, {**entra, "xms_edov": verified}) == "ada"
+            await iam(node, "set", login="ada", unlink=True)
         assert await provider.sign_in(node, {**ADA, "sub": "2"}) == "ada"
         await iam(node, "set", login="ada", disabled=True)
         assert await provider.sign_in(node, {**ADA, "sub": "2"}) == "unknown_person"

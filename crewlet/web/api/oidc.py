@@ -92,7 +92,7 @@ class Provider:
                 claims = await _get(client, metadata.userinfo_endpoint, with_token=True)
             if claims.get("sub") != sub or not _SUB.fullmatch(str(sub)):
                 raise Refused("unauthorized", "the provider named no valid account")
-            email = claims.get("email") if claims.get("email_verified") in (True, "true") else ""
+            email = claims.get("email") if _is_verified(claims) else ""
             usable = isinstance(email, str) and len(email) <= LONGEST_EMAIL
             return f"{metadata.issuer} {sub}", str(email) if usable else ""
 
@@ -158,6 +158,11 @@ class Provider:
             raise ValueError("one of its endpoints does not use https")
         self._known = (now + METADATA_S, metadata)
         return metadata
+
+
+def _is_verified(claims: dict[str, Any]) -> bool:
+    """Microsoft Entra has no `email_verified`. Its `xms_edov` vouches for the address's domain."""
+    return claims.get("email_verified", claims.get("xms_edov")) in (True, "true", "1")
 
 
 async def _get(client: Any, url: str, *, with_token: bool = False) -> Any:
