@@ -68,6 +68,9 @@ def import_skills(data: Path, out: Output, folder: Path, encoding: str) -> int:
     first: dict[str, LocalSkill] = {}
     for number, local in enumerate(found):
         terminal.progress("importing", number, len(found))
+        if local.left_out:
+            rows.append(_refused(local.path.name, local.left_out) | {"action": "skipped"})
+            continue
         twin = first.setdefault(local.name, local)
         problem = local.problem or (f"{twin.path} has the same name" if twin is not local else "")
         rows.append(_refused(local.path.resolve().name, problem) if problem else _put(data, local))
@@ -101,7 +104,7 @@ def _finish(terminal: Terminal, out: Output, rows: list[Row]) -> int:
     terminal.say(f"crewlet: {summary or 'there are no skills'}")
     out.rows(map(encode, rows), COLUMNS)
     for row in rows if out.format == "table" else ():  # the table may cut a long reason
-        if row["action"] == "refused":
+        if row["action"] in ("refused", "skipped"):
             terminal.say(f"crewlet: {row['skill']}: {row['note']}")
     return OK if not counts["refused"] else PARTIAL if len(counts) > 1 else REFUSED
 

@@ -38,16 +38,16 @@ def test_tools_and_seats_are_read_in_each_usual_form(lines):
         ("# Only a heading", "is missing"),
         ("---\nname: a\n", "no closing line"),
         (front("name: a"), "needs a `description`"),
-        (front("name: a", "description: Use when: always"), "line 3: .* double quotes"),
+        (front("name: a", "metadata: when: always"), "line 3: .* double quotes"),
         (front("name: a", "description: [b]"), "one text"),
-        (front("name: a", f"description: {'b' * 1025}"), "1,025 characters"),
+        (front("name: a", f"description: {'b' * 2049}"), "2,049 characters"),
         (front(*NAMED, "name: b"), "given twice"),
         (front(*NAMED, "metadata: text"), "indented"),
         (front(*NAMED, "crewlet-seats: dev"), "below `metadata:`"),
         (front(*NAMED, "Metadata:", "  crewlet-seats: dev"), "below `metadata:`"),
         (front(*NAMED, "metadata:", "  crewlet_seats: dev"), "not understood"),
         (front(*NAMED, "metadata:", "  crewlet-seats:"), "is empty"),
-        (skill("a", "x" * 20_000), "the limit is 20,000"),
+        (skill("a", "x" * 100_000), "the limit is 100,000"),
         *((skill(name), "not a name") for name in ("A", "a--b", "a-", "a_b", "../a", "a" * 65)),
     ],
 )
@@ -94,3 +94,26 @@ def test_a_folder_gives_its_markdown_and_names_what_it_skips(tmp_path):
 def test_no_title_leads_an_export_out_of_its_folder_or_onto_the_skill(title):
     folder, name = file_of(title, "0123", ()).split("/")
     assert folder == "references" and not name.startswith(".") and "\\" not in name
+
+
+@pytest.mark.parametrize("about", ["Use it. Keywords: a, b", "`git` help", '"A" or b', "[x] y"])
+def test_a_description_that_is_not_yaml_is_read_as_its_author_meant(about):
+    text = skill("a", "description: x: y", about)
+    assert (parse(text).description, parse(text).body) == (about, "description: x: y\n")
+    assert parse(portable(text)) == parse(text) and portable(text) != text
+
+
+def test_skills_are_found_as_installers_leave_them(tmp_path):
+    def found(root):
+        return sorted((one.path.name, bool(one.left_out)) for one in skills_in(tmp_path / root))
+
+    places = ".agents/skills/one .claude/skills/two .codex/skills/two x/.old/three .crewlet/four"
+    for place in map(tmp_path.joinpath, places.split()):
+        place.mkdir(parents=True)
+        (place / "SKILL.md").write_text(skill(place.name))
+    (tmp_path / ".claude/skills/one").symlink_to("../../.agents/skills/one")
+    (tmp_path / ".claude/skills/circle").symlink_to(".")
+    (tmp_path / ".codex/skills/gone").symlink_to("nowhere")
+    assert found(".claude/skills") == [("one", False), ("two", False)]
+    assert found("") == [("gone", True), ("one", False), ("three", True), ("two", False)]
+    assert found("x") == [("three", False)]

@@ -95,7 +95,7 @@ def test_no_write_of_a_person_leaves_an_invalid_skill(monkeypatch):
         await school.write("page.new", space="skills", parent="release", title="More", body="Text.")
         changes = [
             {"page": "skills/release", "edits": [{"old": "description", "new": "about"}]},
-            {"page": "skills/release", "append": "x" * 20_000},
+            {"page": "skills/release", "append": "x" * 100_000},
             {"page": "skills/release", "title": "shipping"},
             {"page": "skills/More", "parent": None},
             {"page": "docs/Plain", "space": "skills"},
@@ -213,4 +213,27 @@ def test_a_load_that_cannot_be_counted_still_returns_the_skill(monkeypatch):
         raise StoreUnavailable("no quorum")
 
     monkeypatch.setattr(ageing, "update_row", down)
+    attend(test, SKILLED)
+
+
+def test_a_long_skill_is_loaded_whole_and_names_the_files_that_it_lacks():
+    async def test(school):
+        body = "Run scripts/fill.py on [it](form.pdf); see [a](./a.md). " + "x " * 30_000 + "End."
+        await shelve(school, "forms", body)
+        await school.ask("skill.put", name="forms", file="a.md", text="Details.")
+        await school.send("go", load("forms"))
+        assert body in school.result
+        assert "Not stored with this skill: form.pdf, scripts/fill.py." in school.result
+
+    attend(test, SKILLED)
+
+
+def test_a_skill_that_is_not_for_a_model_to_choose_is_listed_only_on_request():
+    async def test(school):
+        await shelve(school, "deploy", about="Ship.\ndisable-model-invocation: true")
+        await school.send("deploy scripts/deploy")
+        assert "deploy: Ship." not in text_of(school.main.seen[-1])
+        await school.send("please /deploy now")
+        assert "deploy: Ship." in text_of(school.main.seen[-1])
+
     attend(test, SKILLED)

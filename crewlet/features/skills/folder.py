@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from crewlet.features.pages.folder import page_file
 from crewlet.features.pages.folder.page_file import BadFile
@@ -17,6 +17,12 @@ from crewlet.features.skills import skill_file
 from crewlet.features.skills.skill_file import BadSkill
 
 SKILL_MD: Final = "SKILL.md"
+
+_NOT_ENTERED: Final = (".git", ".crewlet", ".venv", ".tox", ".cache")
+"""These hold the files of others, such as checkouts that a seat has written."""
+
+_PUT_ASIDE: Final = re.compile(r"/\.[^/]++(?!/skills?/)")
+"""A hidden folder, unless it is a program's place for skills, such as `.claude/skills`."""
 
 _PART: Final = r"[^./\\:\s][^/\\:]{0,99}"
 _PATH: Final = re.compile(rf"({_PART}/)*{_PART}\.(md|markdown)", re.I)
@@ -30,6 +36,8 @@ class LocalSkill(Struct, frozen=True, kw_only=True):
     texts: dict[str, str] = {}
     skipped: tuple[str, ...] = ()
     problem: str = ""
+    left_out: str = ""
+    """Why it is only named, although it may be valid."""
 
 
 def is_reference(path: str) -> bool:
@@ -46,15 +54,46 @@ def file_of(title: str, id: str, taken: Collection[str]) -> str:
 
 
 def skills_in(root: Path, encoding: str = "utf-8") -> Iterator[LocalSkill]:
-    """Yield each folder with a SKILL.md. Links to folders and hidden folders are not entered."""
-    for folder, below, names in os.walk(root):
+    """Yield each folder with a SKILL.md once, also if installers have linked or copied it."""
+    found = {
+        f"/{one.path.relative_to(root)}/".removeprefix("/./"): one for one in _walk(root, encoding)
+    }
+    all_aside = all(map(_PUT_ASIDE.search, found))
+    first: dict[str, LocalSkill] = {}
+    for place in sorted(found, key=lambda one: (bool(_PUT_ASIDE.search(one)), "/." in one)):
+        skill = found[place]
+        twin = first.setdefault(skill.name or place, skill)
+        if twin is not skill and twin.texts == skill.texts:
+            continue
+        if _PUT_ASIDE.search(place) and not all_aside:
+            skill = structs.replace(skill, left_out=f"it is hidden; import {skill.path} by name")
+        elif twin is not skill and "/." in place:
+            skill = structs.replace(skill, left_out=f"{skill.path} differs from {twin.path}")
+        yield skill
+
+
+def _walk(root: Path, encoding: str) -> Iterator[LocalSkill]:
+    for top, below, names in os.walk(root, followlinks=True):
+        folder = Path(top)
         main = next((name for name in sorted(names) if name.lower() == SKILL_MD.lower()), None)
-        below[:] = [] if main else sorted(name for name in below if not name.startswith("."))
+        below[:] = [] if main else sorted(one for one in below if _is_entered(folder / one))
         if main:
             try:
-                yield _read(Path(folder), main, encoding)
+                yield _read(folder, main, encoding)
             except BadSkill as error:
-                yield LocalSkill(path=Path(folder), problem=str(error))
+                yield LocalSkill(path=folder, problem=str(error))
+        elif folder == root or folder.name == "skills":
+            for path in (folder / name for name in names if not os.access(folder / name, os.F_OK)):
+                yield LocalSkill(path=path, left_out=f"the link {path} leads nowhere")
+
+
+def _is_entered(folder: Path) -> bool:
+    """A link is followed only to a skill or a folder of skills, and never in a circle."""
+    if not folder.is_symlink():
+        return folder.name not in _NOT_ENTERED
+    if folder.resolve() in (parent.resolve() for parent in folder.parents):
+        return False
+    return any(any(folder.glob(f"{depth}[Ss][Kk][Ii][Ll][Ll].md")) for depth in ("", "*/"))
 
 
 def _read(folder: Path, main: str, encoding: str) -> LocalSkill:

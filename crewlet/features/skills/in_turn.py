@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -17,7 +18,6 @@ from crewlet.features.pages.hooks import PageHooks
 from crewlet.features.skills import ageing
 from crewlet.features.skills.folder import SKILL_MD
 from crewlet.features.skills.shelf import Library, Skill
-from crewlet.features.skills.skill_file import MAX_CHARS
 from crewlet.features.skills.tool_rules import Rule, ToolRules, matches
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import LogRefusal
@@ -27,8 +27,22 @@ from crewlet.turns.contract.turn import Turn
 MAX_LISTED: Final = 30
 DESCRIPTION_CHARS: Final = 200
 FILES_CHARS: Final = 4000
+WHOLE_CHARS: Final = 20_000
+"""A longer file beside SKILL.md is read in pieces."""
+
+_FILE: Final = re.compile(
+    r"\b(?:scripts|assets|references?|templates|examples)/[\w./-]{1,200}\.\w{1,8}\b"
+    r"|(?<![\w./:-])[\w./-]{1,200}\.(?:py|sh|ps1)\b"
+    r"|(?<=\]\()[\w./-]{1,200}\.\w{1,8}(?=\))"
+)
+"""How a skill names its own files: in the standard's folders, as a script, or in a link."""
 
 HEADING: Final = "Your skills. If one fits your task, read it with `skill_load` before you act:"
+
+
+def _asks_for(turn: Turn, name: str) -> bool:
+    command = re.compile(rf"(?<![\w/.])/{re.escape(name)}(?![\w/-])")
+    return any(command.search(event.body) for event in turn.events)
 
 
 class TurnSkills:
@@ -47,6 +61,7 @@ class TurnSkills:
         order = dict.fromkeys([*self._library.matching(query_for(turn.events)), *skills])
         files = (skills[name].file for name in order if name in skills)
         current = [one for one in files if one and ages.get(one.name) != "archived"]
+        current = [one for one in current if not one.is_on_request or _asks_for(turn, one.name)]
         listed = sorted(current, key=lambda one: ages.get(one.name) == "stale")[:MAX_LISTED]
         lines = [f"- {one.name}: {one.description[:DESCRIPTION_CHARS]}" for one in listed]
         text = "\n".join([HEADING, *lines]) if lines else ""
@@ -73,6 +88,14 @@ class TurnSkills:
         if skill.references:
             files = shortened(", ".join(sorted(skill.references)), FILES_CHARS)
             parts.append(f"Its other files, which `skill_load` reads with `file`: {files}")
+        named = {
+            one.removeprefix("./").lstrip("/") for one in _FILE.findall(file.body if file else "")
+        }
+        if missing := sorted(named - {SKILL_MD, *skill.references}):
+            parts.append(
+                f"Not stored with this skill: {shortened(', '.join(missing), FILES_CHARS)}. If a "
+                "step needs one that your workspace lacks, do it another way, or say so."
+            )
         parts += ["\n".join(["Your lessons for this skill:", *lessons])] if lessons else []
         return "\n\n".join(filter(None, parts))
 
@@ -111,4 +134,4 @@ class TurnSkills:
         if page.unreviewed or page.trashed:
             return ToolResult(f"{file} waits for a person's review, or was removed.", failed=True)
         self._host.use(PageHooks).read(turn, "skill_loaded", {id: f"{page.space}/{page.title}"})
-        return ToolResult(page.body, whole=len(page.body) <= MAX_CHARS)
+        return ToolResult(page.body, whole=len(page.body) <= WHOLE_CHARS)

@@ -6,6 +6,7 @@ import json
 import re
 import unicodedata
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 import yaml
@@ -14,15 +15,19 @@ from msgspec.structs import replace
 
 from crewlet.features.pages.folder.page_file import BadFile, front_matter
 
-MAX_CHARS: Final = 20_000
+MAX_CHARS: Final = 100_000
 MAX_NAME: Final = 64
-MAX_LENGTHS: Final = {"description": 1024, "compatibility": 500}
+MAX_LENGTHS: Final = {"description": 2048, "compatibility": 500}
+"""The standard allows a description half as long, but published skills exceed that."""
 
 TOOLS: Final = "crewlet-tools"
 SEATS: Final = "crewlet-seats"
 
 _METADATA: Final = "metadata"
 _STANDARD: Final = ("name", "description", "license", "compatibility", "allowed-tools")
+_PROSE: Final = re.compile(
+    r"^((?:description|compatibility|license|argument-hint|when_to_use):) (.+)$(?!\n[ \t])", re.M
+)
 _NOT_STRICT: Final = (
     yaml.FlowMappingStartToken,
     yaml.FlowSequenceStartToken,
@@ -59,6 +64,11 @@ class SkillFile(Struct, frozen=True):
     def seats(self) -> tuple[str, ...]:
         return tuple(one.removeprefix("@").lower() for one in _words(self.metadata.get(SEATS, "")))
 
+    @property
+    def is_on_request(self) -> bool:
+        """Its author wants it used only when a person asks for it."""
+        return self.metadata.get("disable-model-invocation", "").lower() in ("true", "yes", "on")
+
     def is_for(self, handle: str) -> bool:
         return not self.seats or handle in self.seats
 
@@ -80,7 +90,7 @@ def parse(text: str) -> SkillFile:
         fix = "move details into other Markdown files of the skill"
         raise BadSkill(f"it has {len(text):,} characters, and the limit is {MAX_CHARS:,}; {fix}")
     try:
-        _, entries, body = front_matter(text)
+        _, entries, body = front_matter(_with_quotes(text))
     except BadFile as error:
         raise BadSkill(f"line {error.line}: {error}") from None
     given = _mapping(entries)
@@ -96,9 +106,31 @@ def parse(text: str) -> SkillFile:
     return skill
 
 
+def _with_quotes(text: str) -> str:
+    """Quote each value of one line that YAML refuses, such as `Use it for: a, b`.
+
+    Other programs read such a value as text, so published skills have them."""
+
+    def quoted(entry: re.Match[str]) -> str:
+        try:
+            front_matter(f"---\n{entry[0]}\n---\n")
+        except BadFile:
+            return f"{entry[1]} {_scalar(entry[2].strip())}"
+        return entry[0]
+
+    with suppress(BadFile):
+        front_matter(text)
+        return text
+    end = text.find("\n---", text.find("---"))
+    return _PROSE.sub(quoted, text[:end], count=10) + text[end:]
+
+
 def portable(text: str) -> str:
     """Return the text as the standard's validator accepts it; unchanged if it does already."""
-    skill, (block, entries, _) = parse(text), front_matter(text)
+    skill = parse(text)
+    if _with_quotes(text) != text:
+        return skill.text()
+    block, entries, _ = front_matter(text)
     is_strict = (
         text.startswith("---")
         and "---" not in block
