@@ -195,6 +195,13 @@ def import_file(
     stores = {one["store"]: one for one in call.read("data.ls")["stores"]}
     present = stores.get(store.lower(), {"columns": {}, "row_count": 0})
     sheet = _sheet(file, present["columns"], given(options))
+    if sheet.respelled and present["row_count"]:
+        # The store may have a row that is really called 1.0.
+        reader = StateCall(call.data, False, {})
+        held_ids = {row["id"] for row in _selected(reader, {"store": store})["rows"]}
+        for row in sheet.rows:
+            if sheet.respelled.get(row.id) in held_ids:
+                row.id = sheet.respelled[row.id]
     for line in (*sheet.notes, f"columns: {_described(sheet.columns)}"):
         note(visible(line))
     if dry_run:

@@ -93,6 +93,13 @@ def test_a_page_runs_its_scripts_and_reaches_no_other_server(node, open_tab, sec
     assert (second_server.paths, answered) == (["/control"], [])
 
 
+def test_a_second_import_adds_no_row(node):
+    node.text("data", "import", "twice", "-", typed="ID,Name\n1,a\n2.0,b\n2.1,c\n")
+    node.text("data", "import", "twice", "-", typed="ID,Name\n1.0,x\n2.0,y\n")
+    (found,) = node.call("state.read", verb="data.get", args={"store": "twice"})
+    assert [row["values"] for row in found["rows"]] == [{"Name": name} for name in "xyc"]
+
+
 def test_a_person_finds_an_artifact_in_its_item_adds_a_version_and_shares_it(node, open_tab, axe):
     key = node.cli("work", "new", "Report on March")["key"]
     files = {"README.md": "# March\n\nSales **rose**.", "sales.csv": "a,b\n1,2\n"}

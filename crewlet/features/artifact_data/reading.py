@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from msgspec import MsgspecError, Struct, field, json
+from msgspec import MsgspecError, Struct, field, json, structs
 
 from crewlet.features.artifact_data import columns as limits
 from crewlet.features.artifact_data import spelling
@@ -35,6 +35,7 @@ NO_KEY: Final = "\0"
 _FENCED: Final = re.compile(r"```\w*(\r?\n.*\n)```", re.DOTALL)
 _JSON: Final = re.compile(r'(?:\s*(?:#|//)[^\n]*\n){0,20}\s*(?:\[\s*)?\{\s*["}]')
 _TOTAL: Final = re.compile(r"(grand )?(totals?|sum|summe|gesamt):?", re.IGNORECASE)
+_WHOLE: Final = re.compile(r"(-?\d+)(?:[.,]00?)?")
 _NOT_TEXT: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x8b")
 
 
@@ -59,11 +60,15 @@ class SheetRow(Struct):
 
 
 class Sheet(Struct):
-    """`notes` tells the user what was skipped or renamed."""
+    """`notes` tells the user what was skipped or renamed. `guessed_key` is a column such as `ID`.
+
+    `respelled` has the ids as the file wrote them, such as `1.0`, by the row's id."""
 
     columns: Columns = field(default_factory=dict)
     rows: list[SheetRow] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    guessed_key: str = ""
+    respelled: dict[str, str] = field(default_factory=dict)
 
 
 def read_sheet(data: bytes, options: Options) -> Sheet:
@@ -76,6 +81,12 @@ def read_sheet(data: bytes, options: Options) -> Sheet:
         _read_csv(text, options, sheet)
     if len(sheet.rows) > limits.MAX_ROWS:
         raise Rejected("too_many", f"a store has at most {limits.MAX_ROWS} rows; the file has more")
+    ids = [row.id for row in sheet.rows if row.id]
+    if sheet.guessed_key and len(set(ids)) < len(ids):
+        plain = read_sheet(data, structs.replace(options, key=NO_KEY))
+        plain.notes.append(f"{sheet.guessed_key!r} repeats values, so each row gets a new id")
+        return plain
+    _respell_whole_ids(sheet, ids)
     lines: dict[str, int] = {}
     for row in sheet.rows:
         if row.id and lines.setdefault(row.id, row.line) != row.line:
@@ -86,6 +97,33 @@ def read_sheet(data: bytes, options: Options) -> Sheet:
         if len(json.encode(list(row.values.values()))) > limits.MAX_ROW_BYTES:
             raise bad_file(row.line, f"a row has at most {limits.MAX_ROW_BYTES // 2**10} KiB")
     return sheet
+
+
+def _respell_whole_ids(sheet: Sheet, ids: Sequence[str]) -> None:
+    """Spreadsheets and pandas save the id 1 as 1.0. Beside 1.1 it is a name, and stays."""
+    whole = {id: found[1] for id in ids if (found := _WHOLE.fullmatch(id))}
+    if len(set(whole.values())) == len(ids):
+        sheet.respelled = {new: old for old, new in whole.items() if new != old}
+        for row in sheet.rows:
+            row.id = whole.get(row.id, "")
+
+
+def _key_of(names: list[str], options: Options, sheet: Sheet) -> int | None:
+    """Return the place of the column with the ids. Its case counts only if that decides."""
+    wanted = options.key or ID
+    if wanted in names:
+        return names.index(wanted)
+    name = next((one for one in names if one.casefold() == wanted.casefold()), None)
+    if name is None and options.key not in ("", NO_KEY):
+        raise Rejected("bad_file", f"--key names no column; there are: {', '.join(names)}")
+    if name is None:
+        return None
+    if not options.key:
+        if ID in map(str.casefold, options.known):  # the store's rows may have other ids
+            sheet.notes.append(f"{name!r} is a plain column here; --key {name} takes ids from it")
+            return None
+        sheet.guessed_key = name
+    return names.index(name)
 
 
 def _text_of(data: bytes, encoding: str, notes: list[str]) -> str:
@@ -121,9 +159,9 @@ def _names(given: Sequence[str], options: Options, sheet: Sheet) -> tuple[list[s
 
     A name that differs from a known one only in case is that column."""
     spaced = [re.sub(r"[\x00-\x1f\x7f]+", " ", name).strip(" ") for name in given]
-    if options.key not in ("", NO_KEY, *spaced):
-        raise Rejected("bad_file", f"--key names no column; there are: {', '.join(spaced)}")
-    key = spaced.index(options.key or ID) if (options.key or ID) in spaced else None
+    key = _key_of(spaced, options, sheet)
+    if key is not None and sheet.guessed_key:
+        spaced[key] = ID
     known = {name.casefold(): name for name in options.known if name not in spaced}
     names: list[str] = []
     for at, name in enumerate(spaced):

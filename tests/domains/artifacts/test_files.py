@@ -157,3 +157,21 @@ def test_an_export_imports_to_the_same_values(store):
             sheet = read_sheet(write(columns, rows), Options(known=known))
             assert [(row.id, row.values) for row in sheet.rows] == rows
             assert sheet.columns == columns or (write is as_json_lines and not known)
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "ids", "columns"),
+    [
+        ("ID,Name\n1,a\n2,b", {}, ["1", "2"], ["Name"]),
+        ("id,Name\n1.0,a\n2.0,b", {}, ["1", "2"], ["Name"]),
+        ("Id;Name\n1,00;a\n2,00;b", {}, ["1", "2"], ["Name"]),
+        ('{"ID": 1.0, "Name": "a"}', {}, ["1"], ["Name"]),
+        ("Email,Name\nx,a", {"key": "email"}, ["x"], ["Email", "Name"]),
+        ("id,Name\n1.0,a\n1.1,b", {}, ["1.0", "1.1"], ["Name"]),
+        ("ID,Name\n1,a\n1,b", {}, ["", ""], ["ID", "Name"]),
+        ("ID,Name\n1,a", {"known": {"ID": "integer"}}, [""], ["ID", "Name"]),
+    ],
+)
+def test_a_row_has_one_id_however_its_file_spells_it(text, options, ids, columns):
+    sheet = read_sheet(text.encode(), Options(**options))
+    assert ([row.id for row in sheet.rows], list(sheet.columns)) == (ids, columns)
