@@ -169,7 +169,10 @@ def publish(call: StateCall, out: Output, paths: tuple[Path, ...], **args: Any) 
     """Publish files, or the contents of a folder."""
     upload = replace(call, options={})
     files = [_sent(upload, path, data) for path, data in _read(paths).items()]
-    out.written(call("artifact.publish", {**given(args), "files": files}), WRITTEN)
+    reply = call("artifact.publish", {**given(args), "files": files})
+    for warning in reply.get("warnings", ()):
+        note(visible(warning))
+    out.written(reply, WRITTEN)
 
 
 def _read(paths: tuple[Path, ...]) -> Mapping[str, bytes]:

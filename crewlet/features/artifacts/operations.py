@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import secrets
 from contextlib import suppress
@@ -13,7 +14,7 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from actors.failpoints import reached
 from crewlet.errors import StoreUnavailable
-from crewlet.features.artifacts import commands, contents, names, questions
+from crewlet.features.artifacts import commands, contents, names, page_check, questions
 from crewlet.features.artifacts.arguments import (
     AddVersion,
     GivenFile,
@@ -58,6 +59,7 @@ async def publish(access: Access, args: Publish) -> Written:
         files[file.path], sizes[file.path], given = await _content(access, file)
         wanted[files[file.path]] = given
         names.check_sizes(sizes)
+    warnings = await _warnings(access, {path: wanted[sha256] for path, sha256 in files.items()})
     _check_staged(await contents.stage(access, wanted))
     reached("after_artifact_staged")
     version = AddVersion(
@@ -70,9 +72,22 @@ async def publish(access: Access, args: Publish) -> Written:
         files=files,
     )
     written = await access.write(commands.ADD_VERSION, version)
+    if warnings:
+        written = _with(written, warnings=warnings[: page_check.MAX_WARNINGS])
     if "id" in written.result and (dashboard := access.use(Hosting).dashboard_url):
         return _with(written, url=f"{dashboard}/#/artifacts/{written.result['id']}")
     return written
+
+
+async def _warnings(access: Access, files: dict[str, bytes | Content]) -> list[str]:
+    found: list[str] = []
+    if "text/html" not in map(names.type_of, files):
+        return found
+    for path, given in files.items():
+        if path.lower().endswith(page_check.CHECKED):
+            data = given if isinstance(given, bytes) else await contents.read(access, path, given)
+            found += await asyncio.to_thread(page_check.problems, path, data, files)
+    return found
 
 
 async def _content(access: Access, file: GivenFile) -> tuple[str, int, bytes | Content]:
@@ -213,5 +228,5 @@ def _digest(token: str) -> str:
     return hashlib.sha256(token.encode(errors="replace")).hexdigest()
 
 
-def _with(written: Written, **more: str) -> Written:
+def _with(written: Written, **more: object) -> Written:
     return replace(written, result={**written.result, **more})

@@ -215,6 +215,30 @@ def test_a_link_ends_with_its_authors_right_to_share(verb, args):
     on_fleet(test)
 
 
+@pytest.mark.parametrize(
+    ("page", "named"),
+    [
+        ("<script>localStorage.x</script>", "uses localStorage"),
+        ('<script type="module" src="/assets/a.js"></script>', "only relative paths"),
+        ("<link href=https://cdn.example/a.css rel=stylesheet>", "cannot reach the network"),
+        ("<script>fetch('/data.json')</script>", "only relative paths"),
+        ("<form onsubmit=go()>", "never submitted"),
+        ("<script>f.addEventListener('submit', go)</script>", "never submitted"),
+        ('<img src="logo.png">', "not among the published"),
+        ('<button onclick="confirm(1)">', "uses confirm"),
+        ('<script src="./assets/a.js?v=1"></script><a href="https://x.example">localStorage', ""),
+        ('<!-- <img src="old.png"> --><img src="data:image/png;base64,AA">', ""),
+    ],
+)
+def test_publishing_names_what_a_page_cannot_do(page, named):
+    async def test(fleet):
+        answer = await publish(await start(fleet), {"index.html": page, "assets/a.js": "1"})
+        warnings = answer.json().get("warnings", [])
+        assert [named in one for one in warnings] == ([True] if named else [])
+
+    on_fleet(test)
+
+
 def _records(fleet):
     return fleet.logs._logs[names.STREAM].entries
 
