@@ -48,6 +48,18 @@ def embedder(running):
     return next(one for one in children if "local_model.py" in " ".join(one.cmdline()))
 
 
+def test_the_local_model_is_not_asked_about_a_script_that_it_does_not_know():
+    pages = ("Как откатить выпуск", "如何回滚版本", "Το μεσημεριανό φαγητό", "سياسة الإجازات")
+    node = f"search: {{model_dir: {need('minilm')}}}\n"
+    with site.running(COMPANY + "search: {embeddings: local}\n", node) as running:
+        for text in pages:
+            running.call("state.write", verb="page.new", args={"title": text, "body": text})
+        fill(running)
+        for query in ("Завтра будет дождь", "明天下雨", "Αύριο βρέχει", "ستمطر غدا", "выпуск"):
+            (found,) = running.call("state.read", verb="page.search", args={"query": query})
+            assert (found["ranking"], len(found["hits"])) == ("words", query == "выпуск")
+
+
 @pytest.mark.certifies(671)
 def test_the_local_model_finds_other_words_and_its_process_is_replaced():
     node = f"search: {{model_dir: {need('minilm')}}}\n"

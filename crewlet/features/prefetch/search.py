@@ -11,7 +11,7 @@ from crewlet.features.pages import questions
 from crewlet.features.pages.arguments import SearchPages
 from crewlet.features.pages.results import PageHit
 from crewlet.storage.statelog.corpus import Ranking
-from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS, terms
+from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS, symbol_names, terms
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import TurnEvent
 
@@ -63,7 +63,8 @@ class Search:
 
 def _all_words(subject: str) -> str:
     """Quotes make each word required, so the index does not rank all pages that have one."""
-    return " ".join(f'"{term.text}"' for term in terms(subject.replace('"', " ")))
+    words = [term.text for term in terms(subject.replace('"', " "))]
+    return " ".join(f'"{word}"' for word in (*words, *symbol_names(subject)))
 
 
 def _subject(event: TurnEvent) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import unicodedata
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -42,6 +43,13 @@ HAND_OFF_S: Final = 120.0
 DISCARD_S: Final = 600.0
 """Without embeddings no duty removes the vectors of purged pages. So the log is emptied after this
 time, in which a mistaken revision can be undone at no cost."""
+
+
+def is_latin(text: str) -> bool:
+    """The local model knows no other script, and finds all texts in such a script alike."""
+    letters = [char for char in text if char.isalpha()]
+    latin = sum("LATIN" in unicodedata.name(char, "") for char in letters)
+    return latin >= 0.8 * len(letters)
 
 
 class Coverage(Struct, frozen=True, kw_only=True):
@@ -169,6 +177,8 @@ class Vectors:
 
     async def _similar(self, domain: str, text: str) -> Similarities | None:
         if self._meaning is None or self._settings is None or not text.strip():
+            return None
+        if self._settings.model is None and not is_latin(text):
             return None
         return await self._meaning.similar(domain, text, self._settings.min_similarity)
 

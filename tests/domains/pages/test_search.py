@@ -181,3 +181,14 @@ def test_the_work_of_a_search_is_bounded(wiki, monkeypatch):
         patch.setattr(index_module, "SEARCH_CPU_S", -1)
         wiki.found("a")
     assert wiki.found("p7") == ["eng/p7"]
+
+
+@pytest.mark.parametrize("name", ["C++", "C#", ".NET", "A*", "Notepad++", "$PATH"])
+def test_a_symbol_that_belongs_to_a_name_counts(wiki, name):
+    bare = name.strip("+#.*$")
+    wiki.new(f"Plan {bare}", f"The style of plan {bare}.")
+    wiki.new("Guide", f"Not {bare}.\n" + "Other words.\n" * 30 + f"Our style for ({name}).")
+    for query in (name, f"{name.lower()} style", f"{name} zebra"):
+        assert wiki.found(query)[0] == "eng/Guide", query
+    assert name in wiki.read(questions.SEARCH, query=name).hits[0].snippet
+    assert len(wiki.found(bare)) == 2

@@ -18,9 +18,16 @@ from crewlet.storage import sqlite
 from crewlet.storage.statelog.corpus import Corpus, Found, Match
 from crewlet.storage.statelog.domain import Rejected, Row, Tables
 from crewlet.storage.statelog.search.meaning import DEPTH, ByWords, Indexed, Similarities, hybrid
-from crewlet.storage.statelog.search.text import as_typed, attempts, indexed, name_parts, terms
+from crewlet.storage.statelog.search.text import (
+    as_typed,
+    attempts,
+    indexed,
+    name_parts,
+    terms,
+    with_symbols,
+)
 
-FORMAT: Final = f"2/{unicodedata.unidata_version}"
+FORMAT: Final = f"3/{unicodedata.unidata_version}"
 """An index of another format is built again. Folding depends on Python's Unicode tables."""
 
 STEP_ROWS: Final = 500
@@ -81,12 +88,18 @@ def _by_words(
             for id, bm25 in db.execute(_SEARCH.format(table), values):
                 hits.setdefault(id, ByWords(-bm25, has_all))
 
-    add(_STEMS, whole)
+    if symbols := with_symbols(text):
+        add(_STEMS, f"{whole} {symbols}")
+    # Beside a document with C++, one that has only C has not all words.
+    is_best = not hits
+    add(_STEMS, whole, has_all=is_best)
     has_whole_words = bool(hits)
-    add(_SPELLED, f"{typed} AND {beginnings}")
+    add(_SPELLED, f"{typed} AND {beginnings}", has_all=is_best)
     if not has_whole_words:
         add(_SPELLED, beginnings)
         add(_STEMS, beginnings)
+    if symbols and '"' not in text:  # a quoted phrase stays required
+        add(_STEMS, f"{symbols} AND ({' OR '.join([symbols, *loose])})", has_all=False)
     for query in loose:
         add(_STEMS, query, has_all=False)
     return hits

@@ -8,7 +8,13 @@ from typing import Final
 
 import apsw
 
-from crewlet.storage.statelog.search.text import attempts, indexed, terms
+from crewlet.storage.statelog.search.text import (
+    attempts,
+    indexed,
+    symbol_tokens,
+    terms,
+    with_symbols,
+)
 
 _TABLE: Final = """CREATE VIRTUAL TABLE words USING fts5(body,
   tokenize="porter unicode61 remove_diacritics 0 categories 'L* N* M*'")"""
@@ -21,7 +27,7 @@ class Texts:
         self._db = apsw.Connection(":memory:")
         with self._db:
             self._db.execute(_TABLE)
-            rows = enumerate(map(indexed, texts))
+            rows = enumerate(" ".join([indexed(text), *symbol_tokens(text)]) for text in texts)
             self._db.executemany("INSERT INTO words (rowid, body) VALUES (?, ?)", rows)
 
     def close(self) -> None:
@@ -30,7 +36,10 @@ class Texts:
     def ranked(self, query: str) -> list[int]:
         """Return the indexes of the texts that match, the best first."""
         found: dict[int, None] = {}
-        for _, match in attempts(terms(query)):
+        matches = [match for _, match in attempts(terms(query))]
+        if symbols := with_symbols(query):
+            matches = [one for match in matches for one in (f"{match} AND {symbols}", match)]
+        for match in matches:
             hits = self._db.execute("SELECT rowid FROM words(?) ORDER BY rank, rowid", (match,))
             found |= dict.fromkeys(number for (number,) in hits)
         return list(found)

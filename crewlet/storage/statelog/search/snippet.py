@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.storage.statelog.search.text import fold, pieces, terms
+from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS, fold, pieces, symbol_names, terms
 
 WIDTH: Final = 240
 LEAD: Final = 60
@@ -50,7 +50,8 @@ def snippet_at(body: str, start: int) -> Snippet:
 def _best_offset(folded: str, query: str) -> int:
     """Return where a window with the most words starts. Rare words count more."""
     hits: list[tuple[int, str]] = []
-    for word in dict.fromkeys(piece for term in terms(query) for piece in pieces(term)):
+    words = [piece for term in terms(query) for piece in pieces(term)]
+    for word in dict.fromkeys([*words, *symbol_names(query[:MAX_QUERY_CHARS])]):
         stem = re.escape(_ENDING.sub("", word))
         # The look-behind comes last so that the engine can scan for the literal.
         pattern = f"{stem}(?<![a-z0-9]{stem})" if word.isascii() else stem

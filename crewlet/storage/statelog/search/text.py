@@ -48,6 +48,10 @@ _FILLER: Final = re.compile(
 _NAME: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z][a-z0-9]*+[A-Z][A-Za-z0-9]{1,60}+")
 _HUMP: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
 _ACRONYM: Final = re.compile(r"\b[A-Z]{2,}\b")
+_WITH_SYMBOL: Final = re.compile(
+    r"(?<![\w.*])(?:[a-z][a-z0-9]{0,20}+(?:\+\+|[+#](?![\w+#]))|[a-z]\*(?![\w*])|[.$][a-z]\w{1,20}+)"
+)
+"""Names such as C++, C#, A* and .NET, which are another word without their symbol."""
 
 
 def fold(text: str) -> str:
@@ -71,7 +75,21 @@ def name_parts(text: str) -> str:
     for name in dict.fromkeys(_NAME.findall(text)):
         if 1 < len(words := _HUMP.split(name)) <= MAX_NAME_WORDS:
             found += (*words, *("".join(words[at:]) for at in range(1, len(words) - 1)))
-    return " ".join(found).lower()
+    return " ".join([*found, *symbol_tokens(text)]).lower()
+
+
+def symbol_names(text: str) -> list[str]:
+    return list(dict.fromkeys(_WITH_SYMBOL.findall(text.lower())))
+
+
+def symbol_tokens(text: str) -> list[str]:
+    """Return a token for each name with a symbol. No word begins like one."""
+    return [f"\u01c2{name.encode().hex()}0" for name in symbol_names(text)]
+
+
+def with_symbols(query: str) -> str:
+    """Return an FTS5 query for the names with symbols in a user's query, or ''."""
+    return " ".join(symbol_tokens(query[:MAX_QUERY_CHARS])[:MAX_NAME_WORDS])
 
 
 def _spaced(folded: str) -> str:
