@@ -78,7 +78,8 @@ def test_an_operator_lists_shows_and_calls_tools(tmp_path, monkeypatch):
     async def main():
         async with running(company_text({"t": server}), use_tool) as operated:
             assert starts(tmp_path) == []
-            comment, comments, warning = await operated.ask("tools.ls", handle="dev")
+            place, comment, comments, warning = await operated.ask("tools.ls", handle="dev")
+            assert "`cwd: company`" in place["problem"]
             assert (comment["access"], comment["rules"]) == ("write", ["approve"])
             assert comments["tool"] == "t__comments" and "'typo'" in warning["problem"]
             shown = await operated.one("tools.show", handle="dev", tool="comments")
@@ -159,6 +160,7 @@ def test_ls_says_what_was_fitted_left_unused_or_printed_by_a_failed_server(tmp_p
             return await operated.ask("tools.ls", handle="dev", all=True)
 
     rows = [row for row in asyncio.run(main()) if "problem" in row]
+    rows = [row for row in rows if "it runs in" not in row["problem"]]
     fitted, unused, failed, total, never = rows
     assert (
         fitted["problem"] == "t: the schema of about was fitted to models: `properties` completed"

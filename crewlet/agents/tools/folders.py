@@ -64,6 +64,19 @@ class Folders:
             return spec.address.cwd == "company"
         return spec.per == "seat" and _has_relative_paths(spec.address, self.company)
 
+    def describe(self, spec: ToolServerSpec, seat: str) -> str:
+        """Say where a server's command keeps its files, and which key changes that."""
+        if self.in_company_folder(spec):
+            return f"it runs in {self.company}; `cwd: own` gives it a folder of its own"
+        if spec.per != "seat":
+            where = (
+                "a temporary folder" if spec.address.cwd else "the checkout or a temporary folder"
+            )
+        else:
+            own = Path("tools", ".shared" if spec.shared else seat, spec.name)
+            where = str(self._data.absolute() / own) if self._data else f"{own} of the data folder"
+        return f"it runs in {where}; `cwd: company` runs it in {self.company}"
+
     def exposes_data(self, spec: ToolServerSpec) -> bool:
         """Whether the server is given its current folder, and that holds the node's data."""
         return (

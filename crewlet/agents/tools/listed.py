@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from mcp import types
@@ -34,9 +34,12 @@ def listed_tool(tool: types.Tool, instructions: str) -> ListedTool:
         withheld = f"its schema is nested more than {schemas.MAX_DEPTH} times"
     if tool.execution is not None and tool.execution.task_support == "required":
         withheld = "it runs only as a task, which crewlet does not support"
+    if _is_for_widgets(tool.meta or {}):
+        withheld = "the server lets only its own widgets call it"
+    description = tool.description or tool.title or hints.title or ""
     return ListedTool(
         name=tool.name,
-        description=cut(tool.description or tool.title or hints.title or "", MAX_DESCRIPTION_CHARS),
+        description=cut(description, MAX_DESCRIPTION_CHARS),
         parameters=fitted.schema,
         schema_bytes=size,
         read_only=hints.read_only_hint,
@@ -46,4 +49,14 @@ def listed_tool(tool: types.Tool, instructions: str) -> ListedTool:
         renamed=fitted.renamed,
         instructions=instructions,
         withheld=withheld,
+        description_chars=len(description),
     )
+
+
+def _is_for_widgets(meta: dict[str, Any]) -> bool:
+    """As MCP Apps and OpenAI's Apps SDK mark a tool that no model is to call."""
+    ui = meta.get("ui")
+    visibility = ui.get("visibility") if isinstance(ui, dict) else None
+    if isinstance(visibility, list | str):
+        return "model" not in visibility
+    return meta.get("openai/visibility") == "private"

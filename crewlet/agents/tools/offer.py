@@ -10,6 +10,7 @@ from typing import Any, Final, Literal
 
 from msgspec import Struct
 
+from crewlet.agents.tools.limits import MAX_DESCRIPTION_CHARS, MAX_INSTRUCTION_CHARS
 from crewlet.company.problems import nearest
 from crewlet.company.sections.tools import RESTRICTING_RULES, RULES, ToolServerSpec
 from crewlet.turns.contract.tool import Tool, ToolsUnavailable
@@ -35,6 +36,7 @@ class ListedTool(Struct, frozen=True, kw_only=True):
     - `instructions` are the server's. `withheld` says why the tool cannot be offered.
     - `resources` marks the tool that crewlet adds to read the server's resources. If the server
       lists none, a wildcard does not offer it.
+    - `description_chars` is the length of the description before it was cut.
     """
 
     name: str
@@ -49,6 +51,7 @@ class ListedTool(Struct, frozen=True, kw_only=True):
     instructions: str = ""
     withheld: str = ""
     resources: Literal["", "listed", "unlisted"] = ""
+    description_chars: int = 0
 
 
 class Offered(Struct, frozen=True):
@@ -141,11 +144,17 @@ def doubts(server: ToolServerSpec, listing: Sequence[ListedTool]) -> Iterator[st
 
 def remarks(server: ToolServerSpec, listing: Sequence[ListedTool]) -> Iterator[str]:
     """Describe what was changed in the offered tools, and resources that the seat cannot read."""
+    if listing and len(listing[0].instructions) > MAX_INSTRUCTION_CHARS:
+        yield f"the server's instructions were cut to {MAX_INSTRUCTION_CHARS:,} characters"
     for listed in listing:
         if not _is_named(server, listed):
             if listed.resources == "listed":
                 yield f"the server has resources; add {listed.name} to `read` to offer them"
-        elif listed.changes:
+            continue
+        if listed.description_chars > MAX_DESCRIPTION_CHARS:
+            sizes = f"{listed.description_chars:,} to {MAX_DESCRIPTION_CHARS:,} characters"
+            yield f"the description of {listed.name} was cut from {sizes}"
+        if listed.changes:
             yield f"the schema of {listed.name} was fitted to models: {'; '.join(listed.changes)}"
 
 
