@@ -45,7 +45,7 @@ TIMEOUT_S: Final = 600.0
 @click.command(epilog=EPILOG)
 @click.argument("handle")
 @click.argument("text")
-@click.option("--sender", metavar="NAME", help="The sender that the seat sees; default: none.")
+@click.option("--sender", metavar="NAME", help="The sender that the seat sees; default: you.")
 @click.option(
     "--conversation", metavar="NAME", help="The seat remembers earlier tasks of this name."
 )

@@ -10,6 +10,7 @@ import httpx
 import msgspec
 from msgspec import Struct
 
+from crewlet import network
 from crewlet.agents.models.connections import Connections
 from crewlet.agents.models.ending import Ending
 from crewlet.agents.models.errors import trouble
@@ -103,7 +104,7 @@ class EndpointEmbedder:
             async with asyncio.timeout(REQUEST_S):
                 response = await self._connections.client(headers).post(self._url, json=request)
         except (httpx.ConnectError, httpx.ConnectTimeout) as error:
-            raise _NotBilled(redacted(f"the endpoint cannot be reached: {error!r}")) from None
+            raise _NotBilled(f"the endpoint cannot be reached: {network.describe(error)}") from None
         except Failed as failed:
             raise _NotBilled(_in_words(failed.error)) from None
         except (httpx.HTTPError, TimeoutError) as error:
