@@ -160,7 +160,7 @@ class Running:
         except (NotRunning, NoAnswer, CallFailed):
             return None
 
-    def call(self, verb: str, **args: Any) -> list[dict[str, Any]]:
+    def call(self, verb: str, /, **args: Any) -> list[dict[str, Any]]:
         return list(AdminClient(self.company.data).call(verb, args))  # type: ignore[arg-type]
 
     def send(self, seat: str, text: str) -> str:

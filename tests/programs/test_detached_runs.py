@@ -33,6 +33,7 @@ from tests.programs.detached import (
     waiting,
     workspace,
 )
+from tests.programs.several_runs import test_two_runs_survive_a_kill_on_a_node_with_one_slot
 from tests.workspaces.conftest import needs_bwrap, origin, site
 
 pytestmark = needs_bwrap

@@ -22,6 +22,7 @@ from tests.programs.detached import (
     test_a_run_that_breaks_fails_once_and_leaves_nothing,
     workspace,
 )
+from tests.programs.several_runs import test_two_runs_survive_a_kill_on_a_node_with_one_slot
 from tests.real.vendor_server import handler_for, shell
 from tests.workspaces.conftest import origin, site
 

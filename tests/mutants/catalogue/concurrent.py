@@ -42,7 +42,9 @@ def no_place_is_kept_for_chat(patch: Patches) -> None:
 def a_busy_conversation_blocks_the_others(patch: Patches) -> None:
     """Only the first waiting partition may start."""
     in_order = next_turn.in_order
-    patch.set(next_turn, "in_order", lambda *given: in_order(*given)[:1])
+    patch.set(
+        next_turn, "in_order", lambda waiting, head_starts: in_order(waiting, head_starts)[:1]
+    )
 
 
 @TIER.fault(seeds("L5", "concurrent", 4), lines=(882,))
