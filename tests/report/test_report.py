@@ -174,7 +174,7 @@ def test_the_report_is_sent_when_empty_after_a_failure_and_after_a_stop():
 
 
 @pytest.mark.certifies(925)
-def test_an_alarm_is_sent_once_across_a_restart_and_again_for_another_seat():
+def test_an_alarm_is_sent_once_across_a_restart_and_for_all_its_seats():
     async def test(night):
         await night.new(assignee="dev", wait_s=290)
         assert night.notices == []
@@ -185,7 +185,7 @@ def test_an_alarm_is_sent_once_across_a_restart_and_again_for_another_seat():
         await sleep(500)
         assert len(night.notices) == 1
         await night.new(assignee="ops", wait_s=300)
-        assert [one["codes"] for one in night.notices] == [["held_by_provider"]] * 2
+        assert [one["codes"] for one in night.notices] == [["held_by_provider"]]
 
     play(test, down, more=NOTIFY)
 
@@ -279,3 +279,17 @@ def test_the_terminal_names_the_item_and_has_one_line_for_a_hold(capsys, tmp_pat
     lines = [line for line in capsys.readouterr().out.splitlines() if "Fix it" in line]
     assert len(lines) == 2
     assert "ENG-1 Fix it [review] Ready." in lines[0] and "provider down  ENG-2" in lines[1]
+
+
+@pytest.mark.certifies(925)
+def test_each_used_budget_is_sent_once():
+    async def test(night):
+        for count, handle in enumerate(("dev", "ops"), 1):
+            await night.new(assignee=handle, wait_s=450)
+            assert [one["codes"] for one in night.notices] == [["held_by_budget"]] * count
+
+    def spends(request):
+        return Step("work_list", {"text": f"{len(request.results)} {'x' * 4000}"})
+
+    company = COMPANY.replace("handler:", "budget: {day: 0.15 USD}, handler:")
+    play(test, spends, company=company, more=NOTIFY)

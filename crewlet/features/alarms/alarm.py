@@ -56,4 +56,6 @@ class Alarm(Struct, frozen=True, kw_only=True):
     count: int = 1
     remedies: tuple[Remedy, ...] = ()
     seats: tuple[str, ...] = ()
-    """The seats that are held, or that have dead letters."""
+    """The seats that are held."""
+    causes: tuple[str, ...] = ()
+    """Tells apart the problems that it sums up, in words that stay the same while they last."""

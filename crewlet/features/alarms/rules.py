@@ -5,6 +5,7 @@ An alarm whose facts do not say when it began has `since == facts.now`; `dated` 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Final
@@ -15,7 +16,7 @@ from crewlet.broker.health import STORAGE_FULL
 from crewlet.features.alarms.alarm import CODES, Alarm
 from crewlet.features.alarms.facts import Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.state_logs import log_alarms
-from crewlet.turns.outage import BUDGET, PROVIDER, SETUP
+from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.wording import argument, counted
 
 STALLED: Final = timedelta(minutes=5)
@@ -159,11 +160,17 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
             code=f"held_by_{hold}",
             since=first.since,
             seats=tuple(seats),
+            causes=tuple(sorted({_cause(facts.outages[seat]) for seat in seats})),
             seat=_only(seats),
             count=len(seats),
             text=f"{cause} holds {_listed(seats)}{whose}: {first.reason}",
             fix="; ".join(filter(None, (first.fix, fix.format(seat=seats[0])))),
         )
+
+
+def _cause(outage: Outage) -> str:
+    """A reason varies with each try. A fix does not, nor a budget's name before its figures."""
+    return re.split(r"[\s$]\d", outage.reason)[0] if outage.hold == BUDGET else outage.fix
 
 
 def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
@@ -274,7 +281,7 @@ def _dead(facts: FleetFacts) -> Iterator[Alarm]:
             code="dead_letters",
             since=dead.since,
             seat=_only(dead.seats),
-            seats=dead.seats,
+            causes=dead.seats,
             count=dead.count,
             text=f"{letters} of {whose}; the newest: {dead.reason}",
             fix=f"`crewlet dlq show {dead.id}`; fix the cause and `crewlet dlq replay {dead.id}`, "

@@ -109,7 +109,7 @@ def of_seats(facts: rules.Facts) -> Iterator[Need]:
 def of_alarm(alarm: Alarm, others: Collection[Need]) -> Need | None:
     """None for an alarm that only sums up other rows."""
     held = {(f"held_by_{row.code}", row.handle) for row in others if row.kind == "held"}
-    if alarm.seats and all((alarm.code, seat) in held for seat in alarm.seats):
+    if any((alarm.code, seat) in held for seat in alarm.seats):
         return None
     if alarm.code == "dead_letters":
         return None

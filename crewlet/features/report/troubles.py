@@ -20,7 +20,7 @@ Told: TypeAlias = dict[str, datetime | None]
 
 
 class Trouble(Struct, frozen=True, kw_only=True):
-    """It has a key for each of its seats, so that a further seat is news and a move is none."""
+    """It has a key for each cause, so a second bad key is news, and a second seat with it is not."""
 
     code: str
     keys: frozenset[str]
@@ -32,7 +32,7 @@ def of_alarm(alarm: Alarm) -> Trouble:
     what = text.short(alarm.text, MAX_ALARM_CHARS)
     return Trouble(
         code=alarm.code,
-        keys=frozenset(f"{alarm.code} {one}" for one in alarm.seats or [alarm.seat or alarm.node]),
+        keys=frozenset(f"{alarm.code} {one}" for one in alarm.causes or [alarm.seat or alarm.node]),
         since=alarm.since,
         text=f"{what}\nWay out: {text.short(alarm.fix, MAX_ALARM_CHARS)}",
     )
