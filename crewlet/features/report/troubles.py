@@ -20,7 +20,7 @@ Told: TypeAlias = dict[str, datetime | None]
 
 
 class Trouble(Struct, frozen=True, kw_only=True):
-    """It has a key for each cause, so a second bad key is news, and a second seat with it is not."""
+    """Each cause has a key: a second used budget is news, a second seat under it is not."""
 
     code: str
     keys: frozenset[str]
