@@ -26,6 +26,7 @@ from crewlet.company.problems import Report
 from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
+from crewlet.node import doctor_connections
 from crewlet.wording import argument
 
 WAIT_S: Final = 60.0
@@ -60,6 +61,8 @@ async def findings(file: Path, *, offline: bool) -> AsyncIterator[Finding]:
     ]
     for task in [asyncio.create_task(one) for one in tries]:
         yield await task
+    async for line in doctor_connections.lines(company, folder, offline=offline):
+        yield Finding(*line)
 
 
 def _folder_of(file: Path) -> Path:

@@ -8,6 +8,7 @@ import pytest
 from crewlet.agents.models.reply import Call
 from crewlet.agents.session import agent_session
 from crewlet.broker.memory import MemoryBroker
+from crewlet.node.doctor import findings
 from crewlet.node.verbs import dispatcher
 from crewlet.turns.contract.tool import ToolsUnavailable
 from tests.handlers.model_server import Models, calls, text
@@ -168,3 +169,23 @@ def test_ls_says_what_was_fitted_left_unused_or_printed_by_a_failed_server(tmp_p
     assert unused["problem"].endswith("fields that are not used: Tool.outputSchema")
     assert failed["stderr"] == [str(number) for number in range(11, 31)]
     assert "accept 128" in total["problem"] and "Tool.icons" in never["problem"]
+
+
+@pytest.mark.real
+def test_doctor_names_a_servers_folder_a_rule_without_a_tool_and_odd_settings(
+    tmp_path, monkeypatch
+):
+    servers = {"good": tiny(tmp_path), "bad": tiny(tmp_path, approve=["coment"])}
+    (tmp_path / "c.yaml").write_text(company_text(servers))
+    (tmp_path / ".env").write_text("ALL_PROXY=x")
+    monkeypatch.delenv("ALL_PROXY", raising=False)
+    monkeypatch.setenv("PIP_CERT", str(tmp_path / "c.yaml"))
+
+    async def main():
+        return [one async for one in findings(tmp_path / "c.yaml", offline=False)]
+
+    found = asyncio.run(main())
+    bad, good = (one for one in found if one.check.startswith("tool server"))
+    assert good.state == "ok" and "tools/dev/good" in good.detail and "`cwd: " in good.detail
+    assert bad.state == "failed" and "'coment'" in bad.detail
+    assert "ALL_PROXY in .env has no effect" in str(found) and "no certificate" in str(found)

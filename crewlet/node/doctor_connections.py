@@ -1,0 +1,62 @@
+"""The lines of `crewlet doctor` about the network's settings and about tool servers."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Literal, TypeAlias
+
+from crewlet import network
+from crewlet.agents.tools.offer import check_rules
+from crewlet.agents.tools.toolbox import Toolbox
+from crewlet.company import Company, env_file
+from crewlet.company.environment import APP_REFERENCE
+from crewlet.company.sections.tools import ToolServerSpec
+from crewlet.turns.contract.tool import ToolsUnavailable
+
+Line: TypeAlias = tuple[Literal["ok", "warning", "failed", "skipped"], str, str, str]
+"""The fields of a `Finding`."""
+
+
+async def lines(company: Company, folder: Path, *, offline: bool) -> AsyncIterator[Line]:
+    for line in _network(folder):
+        yield line
+    # Without a data folder, a server that has a folder of its own is tried in an empty one.
+    toolbox = Toolbox(lambda: company, folder=folder)
+    tried: list[ToolServerSpec] = []
+    try:
+        for seat in company.agents():
+            for spec in seat.tools:
+                if (spec.read or spec.write) and spec not in tried:
+                    tried.append(spec)
+                    yield await _tool_server(toolbox, seat.handle, spec, offline)
+    finally:
+        await toolbox.stop()
+
+
+def _network(folder: Path) -> Iterator[Line]:
+    stored = env_file.read(folder)
+    for name in network.VARIABLES:
+        value = os.environ.get(name, "")
+        if name in stored and not value:
+            yield "warning", "network", f"{name} in .env has no effect", "export it for the node"
+        if value and name in network.TRUST_VARIABLES:
+            paths = map(Path, value.split(os.pathsep))
+            if not any(map(network.certificates_in, paths)):
+                fix = f"correct {name}; `openssl x509 -inform der -in FILE` converts a .cer file"
+                yield "warning", "network", f"{value} has no certificate in PEM form", fix
+
+
+async def _tool_server(toolbox: Toolbox, handle: str, spec: ToolServerSpec, offline: bool) -> Line:
+    check = f"tool server {spec.name}"
+    where = f"; {toolbox.folders.describe(spec, handle)}" if spec.address.command else ""
+    has_app = any(APP_REFERENCE.search(value.reveal()) for _, value in spec.address.headers)
+    # Only a node has logins, apps' tokens and checkouts.
+    if offline or has_app or spec.address.oauth or spec.per != "seat":
+        return "skipped", check, f"`crewlet tools ls {handle}` tries it{where}", ""
+    try:
+        check_rules(spec, await toolbox.listing(handle, spec))
+    except ToolsUnavailable as error:
+        return "failed", check, f"{error}{where}", error.fix or "check the server and the network"
+    return "ok", check, f"it lists its tools{where}", ""
