@@ -59,7 +59,7 @@ HEADING: Final = (
 )
 NOT_KEPT: Final = (
     f"A line `remember:` of {{by}} is not among them: it has over {MAX_TEXT} characters, it "
-    "leads into a code block or a quotation, it was "
+    "leads into a code block or a quotation, its comment is very long, it was "
     "undone, or you have too many lessons. Tell them so; `crewlet lesson add` gives the reason."
 )
 PROPOSED: Final = "Proposed. It takes effect only if a person accepts it."

@@ -8,9 +8,11 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from crewlet.agents.exposure import words_in
+from crewlet.agents.exposure import Words, words_in
 from crewlet.company import Company, Seat
 from crewlet.features.learning.lesson import one_line
+from crewlet.inbound.quotes import own_words
+from crewlet.sources.native import BY_MACHINE
 from crewlet.turns.contract.turn import Turn, TurnEvent
 
 MAX_LINES: Final = 10
@@ -32,21 +34,29 @@ class Teaching(Struct, frozen=True):
     text: str
     by: str
     event: str
-
-    @property
-    def is_whole(self) -> bool:
-        """False if it announces a code block or a quotation, which never count."""
-        return not self.text.endswith(":")
+    is_whole: bool = True
+    """False if a part of it cannot be told from the text of others. Its author is then told."""
 
 
 def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
     for event in turn.events:
-        if "remember:" not in event.body.lower() or (words := words_in(event, company)) is None:
+        if "remember:" not in event.body.lower():
+            continue
+        own = words_in(event, company)
+        if (words := own or _long_comment(event)) is None:
             continue
         for line in list(_LINE.finditer(words.text))[:MAX_LINES]:
             text = one_line(line["text"])
             if text and _is_for(turn.seat.handle, line["to"], event, company):
-                yield Teaching(text, words.by, event.id)
+                # After a last colon came a code block or a quotation, which never count.
+                yield Teaching(text, words.by, event.id, own is not None and text[-1] != ":")
+
+
+def _long_comment(event: TurnEvent) -> Words | None:
+    """The tracker gives a person's own words only for a short comment."""
+    by_person = event.metadata.get("author_role") == "operator" and BY_MACHINE not in event.metadata
+    is_comment = event.source == "tracker" and event.event_type.startswith("comment.")
+    return Words(event.sender, own_words(event.body)) if by_person and is_comment else None
 
 
 def without_teachings(text: str) -> str:
