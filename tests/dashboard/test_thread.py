@@ -164,6 +164,27 @@ def test_a_chat_has_a_memory_and_an_address(tab, company, axe):
     shows(main.locator(".bubble"), "On it.")
 
 
+@pytest.mark.certifies(884)
+def test_a_chat_with_a_busy_seat_says_what_it_waits_for_and_stays_listed(tab, company, axe):
+    running, vendor, answers = company
+    for title in ("First", "Second"):
+        running.call("state.write", verb="work.new", args={"title": title, "assignee": "support"})
+        asked(vendor, 1)
+    main = tab.go("/chat")
+    main.get_by_label("Message").fill("How is it going?")
+    tab.page.keyboard.press("Enter")
+    shows(main, "Support is working on LUM-1; 1 ahead")
+    tab.page.reload()
+    shows(main.locator(".thread"), "How is it going?")
+    shows(main.locator(".chat-list"), "How is it going?")
+    assert main.get_by_role("link", name="Steer that work").get_attribute("href") == "#/work/LUM-1"
+    looks(tab, "chat-waiting", axe)
+    for answer in ("One.", "Two.", "Fine."):
+        answers.put(answer)
+    shows(main.locator(".thread"), "Fine.")
+    assert main.locator(".thread").inner_text().count("How is it going?") == 1
+
+
 def test_the_same_in_a_terminal(company):
     running, _, answers = company
     for answer in ("Hello.", REFUND, "Refunded."):
