@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Collection
 from typing import Final
@@ -9,8 +10,19 @@ from typing import Final
 from crewlet.agents.models.reply import Json, decoded
 
 _OPEN, _CLOSE = "<think>", "</think>"
-_CALL_TAGS: Final = re.compile(r"</?(?:tool_call|tools)>")
-_CALL_STARTS: Final = ("<tool_call>", "<function=", "[TOOL_CALLS]", "<|python_tag|>")
+_MARKS: Final = ("<tool_call>", "[TOOL_CALLS]", "<|python_tag|>", "<|tool_call|>")
+_CALL_STARTS: Final = (*_MARKS, "<function=", "<function_calls>", "<invoke name=", "<|tool_call")
+_ANY_MARK: Final = "|".join(map(re.escape, _MARKS))
+_FRAME: Final = re.compile(rf"(?:\s|</tool_call>|</?tools>|```(?:json|tool_\w+)?|{_ANY_MARK})*")
+"""What stands before and between calls."""
+
+_NAME_FIRST: Final = re.compile(r"`?([\w-]+)`?:?\s*\(?(?=\{)")
+_LIKE_PYTHON: Final = re.compile(r"""[`\[]?([\w-]+)\((?:\w+ ?=|["']|\)\]?$)""")
+_NAME: Final = re.compile(r"""["'](?:name|tool|function)["']\s*:\s*["'][a-z][\w.-]*["']""")
+_ARGUMENTS: Final = re.compile(r"""["'](?:arguments|parameters|args)["']\s*:\s*["']?\{""")
+_FIRST_KEY: Final = re.compile(
+    r"""\[?\s*\{\s*["'](?:name|tool|tool_calls?|function|type|id|arguments)["']"""
+)
 
 
 def without_reasoning(text: str) -> str:
@@ -23,23 +35,53 @@ def without_reasoning(text: str) -> str:
 
 
 def calls_in(text: str, names: Collection[str]) -> list[Json]:
-    """The calls in a text that consists only of calls of the tools `names`; else an empty list."""
-    text = text.removeprefix("[TOOL_CALLS]").removeprefix("<|python_tag|>")
-    if text.startswith("```") and text.endswith("```"):
-        text = text[3:-3].removeprefix("json").strip()
-    parts = _CALL_TAGS.split(text) if text.startswith("<") else [text]
+    """The calls with which a text starts, if all are of the tools `names`; else an empty list.
+
+    Lines after them are dropped: the model wrote those without knowing the results. But a call in
+    a sentence, or in a code block with text after it, may be an example, and is not made."""
     calls: list[Json] = []
-    for found in (decoded(part) for part in parts if part.strip()):
-        for one in found if isinstance(found, list) else [found]:
+    after = text
+    while (found := _leading_json(_unframed(after))) is not None:
+        value, after = found
+        for one in value if isinstance(value, list) else [value]:
             if not isinstance(one, dict) or str(one.get("name")) not in names:
                 return []
             arguments = one.get("arguments", one.get("parameters"))
             if not isinstance(arguments, dict | str):
                 return []
             calls.append({"name": one["name"], "arguments": arguments})
-    return calls
+    rest = _unframed(after)
+    is_example = text.startswith("`") or "\n" not in after.removesuffix(rest)
+    return [] if rest and (is_example or is_call_markup(rest, names)) else calls
 
 
-def is_call_markup(text: str) -> bool:
-    """Whether the text begins like a tool call, and so is no answer for a reader."""
-    return text.startswith(_CALL_STARTS)
+def is_call_markup(text: str, names: Collection[str] = ()) -> bool:
+    """Whether the text begins like a tool call, and so is no answer for a reader.
+
+    `names` are the offered tools. A model without any may well answer with such JSON."""
+    if text.startswith(_CALL_STARTS):
+        return True
+    text = _unframed(text)
+    if named := _NAME_FIRST.match(text) or _LIKE_PYTHON.match(text):
+        return named[1] in names
+    return bool(names and _FIRST_KEY.match(text) and _NAME.search(text) and _ARGUMENTS.search(text))
+
+
+def _unframed(text: str) -> str:
+    return _FRAME.sub("", text, count=1)
+
+
+def _leading_json(text: str) -> tuple[object, str] | None:
+    """Split off an object, a list, or `name {...}`, which becomes a call's object."""
+    named = _NAME_FIRST.match(text)
+    start = named.end() if named else 0
+    if not text.startswith(("{", "["), start):
+        return None
+    try:
+        _, end = json.JSONDecoder().raw_decode(text, start)
+    except (ValueError, RecursionError):
+        return None
+    value = decoded(text[start:end])  # unlike `json`, it refuses NaN and half characters
+    if named:
+        return {"name": named[1], "arguments": value}, text[end:].removeprefix(")")
+    return value, text[end:]

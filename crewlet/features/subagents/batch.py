@@ -15,6 +15,7 @@ from crewlet.agents.history import hint, progress_in, request_messages, text_of
 from crewlet.agents.limits import LAST_ANSWER_AT, Limits, Progress
 from crewlet.agents.log_state import tool_message
 from crewlet.agents.models import ModelChain
+from crewlet.agents.models.markup import is_call_markup
 from crewlet.agents.models.reply import Call, Json, ModelError
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.company.sections.agent import AgentSpec
@@ -120,6 +121,9 @@ class _Batch:
             reply = await self._chain.complete(self._turn, request, definitions, final=not left)
             if isinstance(reply, ModelError):
                 return "failed", reply.reason
+            if not reply.calls and is_call_markup(reply.text, self._tools):
+                messages += [reply.message, hint(prompt.UNREADABLE_CALL)]
+                continue
             if reply.finish_reason == "length" or not reply.calls:
                 text = text_of(reply.message) + CUT * (reply.finish_reason == "length")
                 return ("done", text) if text_of(reply.message) else ("failed", "No report came.")
