@@ -36,7 +36,7 @@ _FINISH_REASONS: Final = {"max_tokens": "length", "refusal": "content_filter"}
 def request(
     endpoint: ModelEndpoint, messages: Sequence[Json], tools: Sequence[Json], *, final: bool = False
 ) -> Json:
-    """Return the request's fields. The system prompt and the last message get cache marks."""
+    """Return the request's fields. Cache marks end the tools, the system text and the messages."""
     system = "\n".join(one["content"] for one in messages if one["role"] == "system")
     sent: list[Json] = []
     for role, blocks in _converted(messages):
@@ -47,16 +47,18 @@ def request(
     if sent:  # the clouds refuse the mark at the request's top level
         sent[-1]["content"][-1] = sent[-1]["content"][-1] | _CACHED
     functions = (fitted(one["function"]) for one in tools)
+    offered = [
+        without(one, "parameters") | {"input_schema": one["parameters"]} for one in functions
+    ]
+    if offered:  # seats share their tools, but not their system text
+        offered[-1] |= _CACHED
     return {
         "model": endpoint.model,
         "max_tokens": endpoint.max_completion_tokens,
         "stream": endpoint.stream or None,
         "system": [{"type": "text", "text": system, **_CACHED}] if system.strip() else None,
         "messages": sent,
-        "tools": [
-            without(one, "parameters") | {"input_schema": one["parameters"]} for one in functions
-        ]
-        or None,
+        "tools": offered or None,
         "tool_choice": {"type": "none"} if final else None,
         "temperature": endpoint.temperature,
         **_thinking(endpoint),
