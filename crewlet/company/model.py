@@ -204,6 +204,12 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         """Return the seat's own handler, or else the company's. A human has none."""
         return (seat.handler or self.handler) if seat.is_agent else None
 
+    def has_model(self, handle: str) -> bool:
+        """Whether crewlet writes the seat's prompts, as it does not for a user's own code."""
+        seat = self.seat(handle)
+        spec = None if seat is None else self.handler_of(seat)
+        return spec is not None and bool(spec.agent or spec.program or spec.openai)
+
     def project_of(self, handle: str) -> str:
         """Return the key of the innermost project around a seat, or ''."""
         return _innermost(self.projects, self.seat(handle))

@@ -66,7 +66,8 @@ Run: TypeAlias = Callable[[Access, Any], Awaitable[Answer[Any] | Written]]
 class DomainTool:
     """A tool for seats and for an operator's assistant. `args` gives its JSON schema.
 
-    A model gets no descriptions of arguments, so `description` says what their names do not.
+    `offers` has the arguments that the model loop shows, each with a short description; empty
+    shows all. `area` is the argument that it also shows in a company with several areas.
     `clears` has the fields that the argument `clear` erases, each with the value that does so."""
 
     name: str
@@ -75,6 +76,8 @@ class DomainTool:
     run: Run
     writes: bool = False
     clears: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    offers: Mapping[str, str] = field(default_factory=dict, hash=False)
+    area: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -22,6 +22,15 @@ SHORTEST_CUT: Final = 200
 CUT_NOTE: Final = "This answer was cut to 64 KiB. Ask for fewer rows, or for a part of the text."
 
 
+_INTERNAL: Final = frozenset(
+    {"level", "overruled", "position", "lag", "node", "op_id"}
+    | {"ranking", "unembedded", "similarity", "close"}
+)
+_USUAL: Final = {"complete": True, "indexing": False, "matched": "all", "unreviewed": False}
+_OWN_LISTS: Final = ("hits", "history", "revisions")
+"""Other lists may hold users' data, whose fields may have any name."""
+
+
 class ReadFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The fields that every read has beside its own. `lag` is null if it is unknown."""
 
@@ -53,6 +62,20 @@ def reply_of(outcome: Answer[Any] | Written, *, tokens: bool = False) -> Json:
     if tokens:
         facts["position"] = str(outcome.position)
     return {**(value if isinstance(value, dict) else {"rows": value}), **facts}
+
+
+def for_model(reply: Json) -> Json:
+    """Leave out the fields that a model cannot act on. `stale` would make it read again."""
+    kept = _telling(reply)
+    for name in _OWN_LISTS:
+        if isinstance(kept.get(name), list):
+            kept[name] = [_telling(row) if isinstance(row, dict) else row for row in kept[name]]
+    return kept
+
+
+def _telling(fields: Json) -> Json:
+    unusual = (field for field in fields.items() if field not in _USUAL.items())
+    return {name: value for name, value in unusual if name not in _INTERNAL}
 
 
 def _plain(value: object) -> Any:

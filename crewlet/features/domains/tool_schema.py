@@ -40,6 +40,15 @@ def outline_of(schema: Mapping[str, Any]) -> dict[str, Any]:
     return own
 
 
+def offer_of(schema: Mapping[str, Any], offers: Mapping[str, str]) -> dict[str, Any]:
+    """Return the outline of the arguments in `offers`, each with its description from there."""
+    outline = outline_of(schema)
+    if offers:
+        known = outline["properties"]
+        outline["properties"] = {k: known[k] | {"description": v} for k, v in offers.items()}
+    return outline
+
+
 def _short(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> dict[str, Any]:
     own = dict(schema)
     if "$ref" in own:

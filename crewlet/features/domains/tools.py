@@ -20,8 +20,8 @@ from crewlet.features.domains.calls import (
 from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.features.domains.placeholders import CLEAR, EXACT, with_cleared, without_placeholders
 from crewlet.features.domains.register import Domains
-from crewlet.features.domains.replies import reply_of, tool_text
-from crewlet.features.domains.tool_schema import outline_of, schema_of
+from crewlet.features.domains.replies import for_model, reply_of, tool_text
+from crewlet.features.domains.tool_schema import offer_of, schema_of
 from crewlet.storage.statelog.answers import Surface, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SEAT, Author
@@ -38,26 +38,27 @@ class SeatTools:
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         offered = [
-            replace(described(tool), insiders=tool.writes and setting == "insiders")
-            for tool, setting in self._allowed(turn.seat.handle)
+            replace(described(tool, has_areas), insiders=tool.writes and setting == "insiders")
+            for tool, setting, has_areas in self._allowed(turn.seat.handle)
         ]
         return sorted(offered, key=lambda tool: tool.name)
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         handle, outsider = turn.seat.handle, not from_insiders(turn.events, self._domains.company())
         by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
-        tool = next((tool for tool, _ in self._allowed(by.seat) if tool.name == name), None)
+        tool = next((tool for tool, *_ in self._allowed(by.seat) if tool.name == name), None)
         if tool is None or (tool.writes and not by.turn):
             return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
         return await _call(tool, arguments, self._domains, by, "seat", turn)
 
-    def _allowed(self, handle: str) -> list[tuple[DomainTool, str]]:
+    def _allowed(self, handle: str) -> list[tuple[DomainTool, str, bool]]:
+        """Each tool, the seat's setting for it, and whether its domain has several areas."""
         company, allowed = self._domains.company(), []
         for domain in self._domains.used_by(company):
             setting = domain.tool_settings(company).get(handle, "all")
             for tool in () if setting == "none" else domain.parts().tools:
                 if not (tool.writes and setting == "read"):
-                    allowed.append((tool, setting))
+                    allowed.append((tool, setting, len(domain.areas(company)) > 1))
         return allowed
 
 
@@ -122,18 +123,21 @@ async def _call(
         return ToolResult(tool_text(refusal_of(error)), failed=True)
     unknown = isinstance(outcome, Written) and outcome.outcome == "unknown"
     reply = reply_of(outcome, tokens=True)
+    if turn is not None and not arguments.get(EXACT) and company.has_model(turn.seat.handle):
+        reply = for_model(reply)
     if ignored := [name for name in tool.clears if name in arguments and name not in given]:
         reply["ignored"] = f"empty: {', '.join(ignored)}; to erase a field, name it in `{CLEAR}`"
     return ToolResult(tool_text(reply), failed=unknown, unknown=unknown)
 
 
 @cache
-def described(tool: DomainTool) -> Tool:
+def described(tool: DomainTool, has_areas: bool = False) -> Tool:
     parameters = schema_of(tool.args)
     if tool.clears:
         names = {"type": "string", "enum": list(tool.clears)}
         parameters["properties"][CLEAR] = {"type": "array", "items": names}
-    outline = outline_of(parameters)
+    area = {tool.area: f"A {tool.area}'s key; optional"} if has_areas and tool.area else {}
+    outline = offer_of(parameters, {**tool.offers, **area})
     if tool.writes:
         parameters["properties"] = {**parameters["properties"], OP_ID: OP_ID_SCHEMA}
     return Tool(

@@ -171,31 +171,41 @@ def _creation(args: PageWrite, followers: Followers | None) -> CreatePage:
 TOOLS: Final = (
     DomainTool(
         name="page_search",
-        description="Search the company's pages by keywords before you ask or write. If indexing "
-        "is true, new text is still missing.",
+        description="Search the company's wiki pages.",
         args=PageQuery,
         run=_search,
+        offers={"query": "Keywords"},
+        area="space",
     ),
     DomainTool(
         name="page_list",
-        description="List pages without their text.",
+        description="List the wiki pages.",
         args=PageList,
         run=_list,
+        offers={"after": "The last result's next"},
+        area="space",
     ),
     DomainTool(
         name="page_get",
-        description="Read a page, by id or SPACE/Title. A long one goes on at next_offset.",
+        description="Read a wiki page that you have found.",
         args=PageGet,
         run=_get,
+        offers={"page": "Id or SPACE/Title", "offset": "A next_offset"},
     ),
     DomainTool(
         name="page_write",
-        description="Create a page with title and body, or change page. Prefer append or edits; "
-        "each old must occur once. body replaces all text and needs the version you read. "
-        "[[Title]] links, @handle wakes.",
+        description="Create or change a wiki page. Also takes: edits [{old, new}].",
         args=PageWrite,
         run=_write,
         writes=True,
         clears={"body": "", "parent": None, "owner": None, "review_by": None},
+        offers={
+            "title": "Of a new page",
+            "body": "Whole text",
+            "page": "Id, to change one",
+            "version": "The one you read",
+            "append": "Text to add",
+        },
+        area="space",
     ),
 )

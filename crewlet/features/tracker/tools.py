@@ -63,45 +63,66 @@ async def _whole(access: Access, args: Get) -> Answer[Any]:
 
 _LISTS: Final = ("blocked_by", "labels", "followers", "references")
 
+_KEY: Final = "The item's key"
+
 TOOLS: Final = (
     DomainTool(
         name="work_list",
-        description="List tracker items, by default the open ones. Search with text before you "
-        "file one. Free work is unassigned and not blocked. after: the last result's next.",
+        description="List open tracker items, or search all. Also takes: state, unassigned, after.",
         args=ListItems,
         run=operations.list_items,
+        offers={"text": "Words to find", "assignee": "A handle"},
+        area="project",
     ),
     DomainTool(
         name="work_get",
-        description="Read an item, such as ENG-7, before you work on it. whole returns a cut "
-        "text: body or a comment's number.",
+        description="Read an item. Also takes: whole, comments_before.",
         args=Get,
         run=get,
+        offers={"key": _KEY},
     ),
     DomainTool(
         name="work_create",
-        description="File an item. The assignee, a handle, knows only title and body. Dates are "
-        "YYYY-MM-DD. ask sends question to that handle. Changes wake you, so do not poll.",
+        description="File a new item. Also takes: priority, due, labels.",
         args=Create,
         run=operations.create,
         writes=True,
+        offers={
+            "title": "One line",
+            "body": "All the assignee must know",
+            "assignee": "A handle",
+            "parent": "Key of the item it is part of, if any",
+            "blocked_by": "Keys to wait for",
+        },
+        area="project",
     ),
     DomainTool(
         name="work_update",
-        description="Change an item. Give only what changes; clear erases. Start with take and "
-        "state doing; if it is taken, leave it. Finish with state review or done and the result "
-        "in comment. if_match: its version.",
+        description="Change or close an item. Also takes: take, clear, the fields of work_create.",
         args=Update,
         run=operations.update,
         writes=True,
         clears=dict.fromkeys(("assignee", "body", "due", "parent", *_LISTS)),
+        offers={
+            "key": _KEY,
+            "state": "review or done when finished",
+            "assignee": "A handle",
+            "comment": "Result or reason",
+        },
     ),
     DomainTool(
         name="work_comment",
-        description="Comment, ask a handle, or answer the comment numbered answers. It wakes all "
-        "followers, so write only news. An answer wakes you.",
+        description="Comment on an item. It wakes the followers.",
         args=Comment,
         run=operations.comment,
         writes=True,
+        offers={
+            "key": _KEY,
+            "text": "Markdown",
+            "ask": "Handle that must answer",
+            "options": "Choices, with ask",
+            "answers": "Number of a question",
+            "choice": "One of its options",
+        },
     ),
 )
