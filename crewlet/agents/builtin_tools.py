@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.agents.models.errors import cut
 from crewlet.agents.models.reply import Json
-from crewlet.agents.prompt import MOST
 from crewlet.turns.contract.tool import Tool
 from crewlet.turns.contract.turn import SeatView
 
@@ -18,8 +18,6 @@ ASK_PERSON: Final = "ask_person"
 
 NAMES: Final = f"{REPLY}, {A2A_ASK}"
 """The tools that every loop knows."""
-
-_TEXT: Final = {"type": "string"}
 
 
 class Reply(Struct, frozen=True, forbid_unknown_fields=True):
@@ -44,31 +42,27 @@ class Question(Struct, frozen=True, forbid_unknown_fields=True):
 def tools_for(colleagues: Sequence[SeatView], *, may_be_silent: bool = False) -> list[Json]:
     """Return the tool definitions; `a2a_ask` only if there are colleagues.
 
-    With more colleagues than the prompt lists, the schema allows any handle, and an unknown one is
-    refused when it is asked.
+    The system text lists their handles. In a schema, they would keep seats from sharing a cache.
     """
-    silence = " Empty text if none is needed." if may_be_silent else ""
-    reply = _tool(REPLY, f"Answer, and end the turn.{silence}", text=_TEXT)
-    if not colleagues:
-        return [reply]
-    handle: Json = dict(_TEXT)
-    if len(colleagues) <= MOST:
-        handle["enum"] = [seat.handle for seat in colleagues]
+    text = "Your answer; may be empty" if may_be_silent else "Your answer"
+    reply = _tool(REPLY, "End your turn, once the work is done.", text=text)
     ask = _tool(
         A2A_ASK,
-        "Ask a colleague, who sees only the brief, and end the turn.",
-        handle=handle,
-        brief=_TEXT,
+        "Ask an AI colleague and end your turn. The answer wakes you.",
+        handle="The colleague",
+        brief="All they need to know",
     )
-    return [reply, ask]
+    return [reply, ask] if colleagues else [reply]
 
 
 def ask_person_tool() -> Json:
-    return _tool(
-        ASK_PERSON,
-        "Ask a person, who sees only the question. It may take hours.",
-        question=_TEXT,
-    )
+    return _tool(ASK_PERSON, "Ask a person. It may take hours.", question="All they will see")
+
+
+def misfit(name: str, error: Exception, kind: type) -> str:
+    """Refuse a call's arguments, and name those that would work."""
+    fields = ", ".join(getattr(kind, "__struct_fields__", ())) or "a JSON object"
+    return f"the arguments of {name} do not fit: {cut(str(error))}; it takes: {fields}"
 
 
 def definition_of(tool: Tool) -> Json:
@@ -76,10 +70,12 @@ def definition_of(tool: Tool) -> Json:
     return _definition(tool.name, tool.description, dict(tool.outline or tool.parameters))
 
 
-def _tool(name: str, about: str, **parameters: Json) -> Json:
+def _tool(name: str, about: str, **parameters: str) -> Json:
     schema = {
         "type": "object",
-        "properties": parameters,
+        "properties": {
+            key: {"type": "string", "description": text} for key, text in parameters.items()
+        },
         "required": list(parameters),
     }
     return _definition(name, about, schema)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from crewlet.agents.briefing import briefing_for
+from crewlet.agents.briefing import briefing_for, keep_system
 from crewlet.agents.limits import Limits
 from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop
 from crewlet.agents.models import ModelChain
@@ -42,7 +42,9 @@ class LoopHandler:
             tools=settings.tools,
             asks_people=settings.asks_people,
             may_be_silent=settings.may_be_silent,
+            tells_posting=True,
         )
+        await keep_system(session, briefing.system)
         async with self._chain.connected(), turn.phase(PHASE):
             return await ModelLoop(turn, session, self._chain, settings, briefing).run()
 

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from crewlet.agents.log_state import calls_of, shortened
 from crewlet.agents.rows import (
+    SYSTEM,
     Begun,
     End,
     Events,
@@ -34,8 +35,12 @@ class LogLine(Struct, frozen=True):
 
 
 def lines_of(rows: Iterable[tuple[int, Row]]) -> Iterator[LogLine]:
-    for position, row in rows:
-        for kind, text in _describe(row):
+    """The system text is shown where it changes, and at the start of these rows."""
+    for index, (position, row) in enumerate(rows):
+        lines = list(_describe(row))
+        if index == 0 and isinstance(row, Start) and SYSTEM in row.notes:
+            lines.append((SYSTEM, row.notes[SYSTEM]))
+        for kind, text in lines:
             yield LogLine(position, kind, shortened(redacted(text), MAX_CHARS))
 
 
@@ -46,12 +51,16 @@ def _describe(row: Row) -> Iterator[tuple[str, str]]:
         case Events():
             senders = "insiders" if row.insiders else "outsiders"
             yield "events", f"{len(row.ids)} from {senders}, {row.turn_id}\n{row.text}"
+            if row.words:
+                yield "user", row.words
         case Begun():
             yield "begun", f"{row.tool} {row.arguments}"
         case Result():
             yield row.status, f"row {row.begun}: {row.text or 'interrupted'}"
         case Replaced():
             yield "compacted", f"{row.count} messages replaced by {len(row.messages)}"
+        case Note() if row.key == SYSTEM:
+            yield SYSTEM, row.text
         case Note():
             yield "note", f"{row.key}: {row.text}"
         case Output():

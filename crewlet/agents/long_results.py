@@ -14,10 +14,13 @@ KEPT_CHARS: Final = 16_000_000
 
 READ_MORE: Final = Tool(
     name="read_more",
-    description="Read on in a result that was cut off.",
+    description="Read on in a cut result.",
     parameters={
         "type": "object",
-        "properties": {"result": {"type": "string"}, "start": {"type": "integer"}},
+        "properties": {
+            "result": {"type": "string", "description": "Its name"},
+            "start": {"type": "integer", "description": "Offset"},
+        },
         "required": ["result", "start"],
     },
 )

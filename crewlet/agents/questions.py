@@ -13,9 +13,9 @@ from crewlet.agents.builtin_tools import (
     Ask,
     Question,
     ask_person_tool,
+    misfit,
     tools_for,
 )
-from crewlet.agents.models.errors import cut
 from crewlet.agents.services import agents_of
 from crewlet.errors import AskRefused
 from crewlet.turns.context import fence_of
@@ -52,7 +52,7 @@ class Questions:
         except AskRefused as error:
             return ToolResult(f"{REFUSED}{error}", failed=True)
         except msgspec.ValidationError as error:
-            return ToolResult(f"the arguments of {name} do not fit: {cut(str(error))}", failed=True)
+            return ToolResult(misfit(name, error, Ask if name == A2A_ASK else Question), True)
 
     async def _ask_colleague(self, turn: Turn, ask: Ask) -> ToolResult:
         """Ask once, also if the question is repeated later."""

@@ -13,6 +13,9 @@ Message: TypeAlias = dict[str, Any]
 MARK: Final = "crewlet"
 """The key of a message under which crewlet keeps its own fields. It is never sent."""
 
+SYSTEM: Final = "system"
+"""The note with the system text of the requests that follow it."""
+
 Status: TypeAlias = Literal["begun", "succeeded", "failed", "unknown"]
 
 
@@ -66,13 +69,15 @@ class Start(_Row, frozen=True, kw_only=True, tag="start"):
 class Events(_Row, frozen=True, kw_only=True, tag="events"):
     """Events that joined the turn, with the user message that presents them.
 
-    `trusted`: people or schedules wrote all of that message."""
+    `trusted`: people or schedules wrote all of that message. If not, `words` may repeat the part
+    that a person of the company wrote."""
 
     turn_id: str
     ids: tuple[str, ...]
     text: str
     insiders: bool
     trusted: bool = False
+    words: str = ""
 
 
 class Said(_Row, frozen=True, kw_only=True, tag="message"):

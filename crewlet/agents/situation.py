@@ -9,11 +9,12 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final
 
-from crewlet.agents.history import Mark, mark_of, user_message
+from crewlet.agents.history import Mark, is_mail, mark_of, user_message
 from crewlet.agents.models.reply import Json
 
 TIME: Final = "time"
 NOTES: Final = "notes"
+ANSWER: Final = "answer"
 
 STALE_AFTER: Final = timedelta(hours=1)
 """Without new mail, a changed text is told only after this time, so retries add few messages."""
@@ -31,14 +32,16 @@ def news(
     told, found = latest_by_topic(messages), []
     if told and not _is_due(messages[max(told.values()) :], now):
         return []
+    leads = bool(messages) and is_mail(messages[-1])
     for topic, text in situation.items():
         update = _update(topic, text) if topic in told else text
-        caveat = BEFORE_CALLS if resumed and text and topic != TIME else ""
+        caveat = BEFORE_CALLS if resumed and text and topic not in (TIME, ANSWER) else ""
         same = (text, update, text + caveat, update + caveat)
         if topic in told and messages[told[topic]]["content"] in same:
             continue
         if update:
-            found.append(user_message(update + caveat, Mark(kind="hint", topic=topic, at=now)))
+            mark = Mark(kind="hint", topic=topic, at=now, leads=leads)
+            found.append(user_message(update + caveat, mark))
     return found
 
 
@@ -55,5 +58,5 @@ def _update(topic: str, text: str) -> str:
 
 
 def _is_due(since: Sequence[Json], now: datetime) -> bool:
-    has_mail = any(one["role"] == "user" and not mark_of(one).kind for one in since)
+    has_mail = any(map(is_mail, since))
     return has_mail or now - (mark_of(since[0]).at or now) >= STALE_AFTER

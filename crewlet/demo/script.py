@@ -9,11 +9,12 @@ import json
 import re
 import textwrap
 from collections.abc import Callable, Sequence
+from itertools import pairwise
 from typing import Any, Final
 
 from msgspec import Struct
 
-from crewlet.agents.prompt import RUN_TITLES
+from crewlet.agents.prompt import TITLES
 from crewlet.demo.board import Json
 from crewlet.demo.step import Step, reply
 from crewlet.demo.work_script import DOCS_ITEM, work_step
@@ -36,6 +37,9 @@ class Seen(Struct, frozen=True):
 def next_step(messages: Sequence[Json], offered: Sequence[str]) -> Step:
     """Return the answer to a chat request that offers these tools."""
     handle = _found(r"\(handle ([^)]+)\)", messages[0]["content"])
+    # A user message directly after a result is a hint of the loop, which the script ignores.
+    pairs = pairwise(messages)
+    messages = [one for before, one in pairs if (before["role"], one["role"]) != ("tool", "user")]
     mail = next(one["content"] for one in reversed(messages) if one["role"] == "user")
     result, tool = _result_in(messages[-1]), _latest_tool(messages)
     if key := _found(r"^Conversation tracker:(\S+)$", mail):
@@ -169,7 +173,7 @@ def _latest_tool(messages: Sequence[Json]) -> str:
 
 
 def _result_in(message: Json) -> Json | None:
-    """Return a tool's result, if the message is one. The loop may have appended a hint."""
+    """Return a tool's result, if the message is one."""
     if message["role"] != "tool" or not message["content"].startswith("{"):
         return None
     try:
@@ -180,12 +184,12 @@ def _result_in(message: Json) -> Json | None:
 
 
 def _has(mail: str, event_type: str) -> bool:
-    return bool(_found(rf"^## ({RUN_TITLES.get(event_type, event_type)})\b", mail))
+    return bool(_found(rf"^## ({TITLES.get(event_type, event_type)})\b", mail))
 
 
 def _text_of(mail: str) -> str:
-    """Return the last paragraph of the fenced mail."""
-    return mail.rpartition("\n</data-")[0].rpartition("\n\n")[2]
+    """Return the last paragraph of the mail."""
+    return mail.removesuffix(_found(r"(\n</data-\w+>)\Z", mail)).rpartition("\n\n")[2]
 
 
 def _found(pattern: str, text: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 
 from msgspec import structs
 
@@ -43,6 +44,11 @@ TOOLS = [
         ("merge", {"writes": True, "approve": True}),
     )
 ]
+
+
+def unfenced(text: str) -> str:
+    """What is left of a prompt without its data."""
+    return re.sub(r"(?s)Data follows, up to (</data-\w+>).*?\n\1", "", text)
 
 
 def costing(answer, tokens: int):
@@ -122,6 +128,8 @@ class Rig:
 
         async def dying(row):
             position = await write(row)
+            if getattr(row, "key", "") == "system":  # it is only ever stored with the next row
+                return position
             self.writes += 1
             if self.writes == self.die_at:
                 raise RuntimeError("died")

@@ -80,7 +80,7 @@ def test_a_request_grows_across_an_approval_and_tells_the_new_time(monkeypatch) 
 
     assert Rig(monkeypatch, vendor).run(then) == Ack("done")
     assert_growing(vendor)
-    assert read(vendor).endswith("00:02 UTC.")
+    assert "00:02 UTC.\n" in read(vendor)
     for word in ("sandbox_run", "agent_id", "agent_role", "triggers", "turn_id"):
         assert word not in read(vendor)
 
@@ -142,7 +142,7 @@ def test_retries_tell_the_time_at_most_once_an_hour() -> None:
 def test_the_time_is_that_of_the_companys_zone(monkeypatch, zone, told) -> None:
     vendor = Vendor("ok")
     Rig(monkeypatch, vendor, more=f"scheduling: {{timezone: {zone}}}").run(wait_s=5)
-    assert read(vendor).endswith(f"It is {told}.")
+    assert read(vendor).startswith(f"It is {told}.")
 
 
 def test_a_servers_instructions_are_in_the_system_message(monkeypatch) -> None:

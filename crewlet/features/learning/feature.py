@@ -28,7 +28,7 @@ async def setup(host: Host) -> Parts:
         tools=(in_turn, episodes),
         reflectors=(Reflection(host, lessons, episodes, auxiliary),),
         running=(partial(reminding, host, lessons, host.use(Notifier)),),
-        briefing=(opening.text,),
+        briefing=(opening.told,),
         hooks=TurnHooks(prepare=(in_turn.learn_from_people,)),
         todo=(partial(verbs.waiting, subject),),
         retire=(partial(erase_memory, host.store),),

@@ -30,19 +30,27 @@ from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn
 
 _TEXT: Final = {"type": "string"}
+_KEY: Final = _TEXT | {"description": "A short name"}
 
 FORGET: Final = Tool(
     name="forget",
     description="Remove one of your lessons.",
-    parameters={"type": "object", "properties": {"key": _TEXT}, "required": ["key"]},
+    parameters={"type": "object", "properties": {"key": _KEY}, "required": ["key"]},
     writes=True,
     idempotent=True,
     private=True,
 )
 REMEMBER: Final = Tool(
     name="remember",
-    description=f"Keep or replace a lesson of up to {MAX_TEXT} characters for all later turns. "
-    "It may be limited to a tool, a skill, or an account (about: github:ada).",
+    description="Keep a lesson for later turns. Also takes: tool, skill, about (github:ada).",
+    outline={
+        "type": "object",
+        "properties": {
+            "key": _KEY,
+            "text": _TEXT | {"description": f"Up to {MAX_TEXT} characters"},
+        },
+        "required": ["key", "text"],
+    },
     parameters={
         "type": "object",
         "properties": dict.fromkeys(("key", "text", "tool", "skill", "about"), _TEXT),
@@ -57,6 +65,7 @@ HEADING: Final = (
     "Your lessons, oldest first, each with its key and its source. "
     "If two disagree, the later one wins. Follow them:"
 )
+OWN_HEADING: Final = "Your lessons that no person has reviewed, each with its key and its source:"
 NOT_KEPT: Final = (
     f"A line `remember:` of {{by}} is not among them: it has over {MAX_TEXT} characters, it "
     "leads into a code block or a quotation, its comment is very long, it was "
@@ -104,9 +113,16 @@ class TurnLessons:
         ]
         kept = {row.active.text for row in rows if row.active}
         lost = {one.by for one in teachings(turn, company) if one.text not in kept}
-        lines = [*lines_of(shown), *(NOT_KEPT.format(by=by) for by in sorted(lost))]
-        text = "\n".join([HEADING, *lines]) if lines else ""
-        return Part(text=text, lessons=tuple(row.id for row in shown))
+        lines = [
+            *lines_of([row for row in shown if _is_a_persons(row)]),
+            *(NOT_KEPT.format(by=by) for by in sorted(lost)),
+        ]
+        own = list(lines_of([row for row in shown if not _is_a_persons(row)]))
+        return Part(
+            instructions="\n".join([HEADING, *lines]) if lines else "",
+            text="\n".join([OWN_HEADING, *own]) if own else "",
+            lessons=tuple(row.id for row in shown),
+        )
 
     async def _drop_outdated_session(self, turn: Turn, rows: Sequence[Lesson]) -> None:
         """A program's session would keep a lesson that was undone or removed since it was read."""
@@ -131,7 +147,11 @@ class TurnLessons:
             await log.set_note(_TAKEN_BACK, latest.isoformat())
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
-        return (FORGET, REMEMBER) if turn.seat.handle in self._host.company().remembering else ()
+        company = self._host.company()
+        if turn.seat.handle not in company.remembering:
+            return ()
+        rows = await self._lessons.of_turn(turn) if company.has_model(turn.seat.handle) else ()
+        return replace(FORGET, needed=any(row.active for row in rows)), REMEMBER
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         try:
@@ -150,7 +170,8 @@ class TurnLessons:
     async def _forget(self, turn: Turn, key: str) -> ToolResult:
         rows = await self._lessons.of_seat(turn.seat.handle)
         if (old := next((row.active for row in rows if row.key == key), None)) is None:
-            return ToolResult(f"There is no lesson {key!r}.")
+            known = ", ".join(row.key for row in rows if row.active) or "none"
+            return ToolResult(f"There is no lesson {key!r}. Your lessons: {known}.")
         new = replace(self._version(turn, old.text), state="removed", removes=True)
         row, _ = await self._change(turn, key, new)
         return ToolResult("Forgotten." if row.active is None else PROPOSED)
@@ -177,6 +198,13 @@ class TurnLessons:
             conversation=turn.conversation.conversation_identity,
             quote=one_line(turn.events[-1].body[:4000])[:MAX_QUOTE] if turn.events else "",
         )
+
+
+def _is_a_persons(row: Lesson) -> bool:
+    """Any other lesson may repeat what a stranger wrote, so it is sent as data."""
+    return row.active is not None and (
+        row.active.source == "person" or bool(row.active.accepted_by)
+    )
 
 
 def lines_of(rows: Sequence[Lesson]) -> Iterator[str]:

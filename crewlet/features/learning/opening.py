@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec import Struct
 
+from crewlet.agents.prompt import Told
 from crewlet.events.bodies import PrefetchSummary
 from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
@@ -14,13 +15,16 @@ from crewlet.turns.contract.turn import Turn, TurnEvent
 
 
 class Part(Struct, frozen=True, kw_only=True):
-    """A text for the model, and the ids of what it shows or, as `unreviewed`, leaves out."""
+    """A text for the model, and the ids of what it shows or, as `unreviewed`, leaves out.
+
+    `text` is sent as data. `instructions` has only what people of the company wrote."""
 
     text: str = ""
     lessons: tuple[str, ...] = ()
     skills: tuple[str, ...] = ()
     pages: tuple[str, ...] = ()
     unreviewed: tuple[str, ...] = ()
+    instructions: str = ""
 
 
 def query_for(events: Sequence[TurnEvent]) -> str:
@@ -37,11 +41,16 @@ class Opening:
         self.parts: list[Callable[[Turn], Awaitable[Part]]] = []
 
     async def text(self, turn: Turn) -> str:
+        """`told` as one text."""
+        return str(await self.told(turn))
+
+    async def told(self, turn: Turn) -> Told:
         clock = self._host.clock
         started = clock.monotonic()
         parts = [await part_for(turn) for part_for in self.parts]
         text = "\n\n".join(one.text for one in parts if one.text)
-        if text or any(one.unreviewed for one in parts):
+        instructions = "\n\n".join(one.instructions for one in parts if one.instructions)
+        if text or instructions or any(one.unreviewed for one in parts):
             body = PrefetchSummary(
                 agent_role=turn.seat.handle,
                 turn_id=turn.turn_id,
@@ -49,8 +58,8 @@ class Opening:
                 skills=tuple(id for one in parts for id in one.skills),
                 pages=tuple(id for one in parts for id in one.pages),
                 unreviewed=tuple(id for one in parts for id in one.unreviewed),
-                bytes=len(text.encode(errors="replace")),
+                bytes=len((instructions + text).encode(errors="replace")),
                 ms=round((clock.monotonic() - started) * 1000, 1),
             )
             publish(self._host, body, turn)
-        return text
+        return Told(instructions, text)

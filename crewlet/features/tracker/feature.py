@@ -6,14 +6,17 @@ from collections.abc import Sequence
 from typing import Final
 
 from actors.delivery import ReceivedMessage
+from crewlet.agents.prompt import Told
 from crewlet.features.domains.parts import DomainParts
 from crewlet.features.domains.register import StateLog, log_spec
 from crewlet.features.feature import Host, Parts, with_log
 from crewlet.features.outbound import Poster
 from crewlet.features.tracker.answers import ItemComments
+from crewlet.features.tracker.briefing import item_told
 from crewlet.features.tracker.costs import ItemCosts
 from crewlet.features.tracker.lost_costs import LostCosts
 from crewlet.features.wakes.singleton import WakeSingleton
+from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks
 
 
@@ -48,9 +51,13 @@ async def setup(host: Host) -> Parts:
 
         return await priorities.head_starts(host.state_logs, waiting)
 
+    async def told(turn: Turn) -> Told:
+        return item_told(host.company(), turn)
+
     hooks = TurnHooks(head_starts=(head_starts,), prepare=(costs.prepare,))
     return Parts(
         hooks=hooks,
+        briefing=(told,),
         listeners=(costs.on_event,),
         provides=(
             costs,

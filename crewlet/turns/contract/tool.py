@@ -26,6 +26,8 @@ class Tool(Struct, frozen=True, kw_only=True):
     - `private`: only the seat sees the effect of a write, so it answers no one.
     - `server`: the name of its MCP server, or empty.
     - `instructions`: what that server says about the use of all its tools. See `instructions_of`.
+    - `needed`: set for a tool that is of use only at times. The model loop offers it only if this
+      is true, but always accepts its call.
     """
 
     name: str
@@ -43,6 +45,7 @@ class Tool(Struct, frozen=True, kw_only=True):
     private: bool = False
     server: str = ""
     instructions: str = ""
+    needed: bool | None = None
 
 
 class Image(Struct, frozen=True):

@@ -1,0 +1,87 @@
+"""Tells a model about its checkout: the files, the repository's instructions, and its state.
+
+Names and instructions come from the base branch, which neither a turn nor a pull request changes.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from functools import partial
+from itertools import takewhile
+from typing import Final
+
+from crewlet.agents.programs.instructions import with_imports
+from crewlet.agents.prompt import Told
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import GitFailed, git
+from crewlet.agents.workspaces.service import NEW, Workspaces
+from crewlet.turns.contract.workspace import Workspace
+
+INSTRUCTIONS: Final = ("AGENTS.md", "CLAUDE.md", ".claude/CLAUDE.md", "GEMINI.md")
+INSTRUCTION_CHARS: Final = 12_000
+MAX_NAMES: Final = 50
+
+_INSTRUCTION_FILE: Final = re.compile(
+    r"(^|/)(AGENTS|AGENTS\.override|CLAUDE|GEMINI|\.claude/rules/.+|copilot-instructions)\.md$"
+)
+_OWN_NOTES: Final = ("The git checkout of ", "It ", "origin/")
+"""How the notes begin that the node words alone. Others quote a name or a command's output."""
+
+
+def state_told(notes: Sequence[str]) -> Told:
+    own = list(takewhile(lambda line: line.startswith(_OWN_NOTES), notes))
+    return Told("\n".join(own), "\n".join(notes[len(own) :]))
+
+
+async def checkout_told(
+    workspaces: Workspaces, workspace: Workspace, limit: str, *, has_past: bool
+) -> Told:
+    """`limit` says what the model cannot do there. `has_past`: it may remember earlier edits."""
+    paths = await _paths(workspaces, workspace)
+    top = list(dict.fromkeys("".join(path.partition("/")[:2]) for path in paths))
+    # The first note names the repository's URL, which models take for the checkout's path.
+    notes = [line for line in workspace.notes.split("\n")[1:] if has_past or line != NEW]
+    state = state_told(notes)
+    files = f"Your checkout is based on these files: {_listed(top) or 'none yet'}"
+    lines = [files, state.instructions, limit, *await _instructions(workspaces, workspace, paths)]
+    return Told("\n".join(filter(None, lines)), state.data)
+
+
+async def _paths(workspaces: Workspaces, workspace: Workspace) -> list[str]:
+    clone = workspaces.checkout_of(workspace).clone
+    try:
+        listed = await git(clone.path, "ls-tree", "-rz", "--name-only", HEADS + workspace.base)
+    except GitFailed:  # an empty repository has no branch
+        return []
+    return [path for path in listed.split("\0") if path]
+
+
+async def _instructions(
+    workspaces: Workspaces, workspace: Workspace, paths: Sequence[str]
+) -> list[str]:
+    """Quote the top folder's file, and name all others that an agent program would read."""
+    found = sorted(filter(_INSTRUCTION_FILE.search, paths), key=lambda path: path.count("/"))
+    lines = []
+    for name in (one for one in INSTRUCTIONS if one in found):
+        found.remove(name)
+        if text := await with_imports(name, partial(workspaces.base_file, workspace)):
+            lines += ["\nFollow the repository's instructions:", text[:INSTRUCTION_CHARS]]
+            if len(text) > INSTRUCTION_CHARS:
+                lines.append(f"[cut; read {name} for the rest]")
+            break
+    if found:
+        lines.append(f"\nRead and follow these before you work in their folder: {_listed(found)}")
+    return lines
+
+
+def _listed(names: Sequence[str]) -> str:
+    """An unusual name is quoted, so that it cannot pass for a sentence of the node."""
+    shown = [one if re.fullmatch(r"[\w./@+-]+", one) else _quoted(one) for one in names[:MAX_NAMES]]
+    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    return ", ".join(shown) + more
+
+
+def _quoted(name: str) -> str:
+    return json.dumps(name, ensure_ascii=not name.isprintable())
