@@ -14,7 +14,7 @@ import click
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import OK, USAGE, Failed, of_acts
 from crewlet.cli.node_client import ask
-from crewlet.cli.options import remote_options
+from crewlet.cli.options import COMPANY_FILE, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import cell, pairs
 from crewlet.cli.terminal import visible
@@ -42,7 +42,7 @@ Nodes = list[dict[str, Any]]
 
 
 @click.command(epilog=EPILOG)
-@click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
+@click.argument("file", type=click.Path(dir_okay=False, path_type=Path), default=COMPANY_FILE)
 @click.option("--dry-run", is_flag=True, help="Show what would change, without applying it.")
 @click.option("--wait", is_flag=True, help="Wait until each live node applies or refuses it.")
 @click.option(
@@ -56,7 +56,10 @@ Nodes = list[dict[str, Any]]
 )
 @remote_options
 def apply(file: Path, dry_run: bool, wait: bool, within_s: float, data: Path, out: Output) -> int:
-    """Apply a company file to the whole fleet."""
+    """Apply a company file to the whole fleet.
+
+    FILE is company.yaml by default.
+    """
     request = {"text": _read(file), "name": str(file)}
     (answer,) = ask(data, "revision.try" if dry_run else "apply", request)
     row: dict[str, Any] = json.loads(answer)

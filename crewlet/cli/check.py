@@ -12,7 +12,7 @@ import msgspec
 
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, OK, USAGE, Failed
-from crewlet.cli.options import output_option
+from crewlet.cli.options import COMPANY_FILE, output_option
 from crewlet.cli.output import Output
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
@@ -42,7 +42,9 @@ _COLUMNS = columns_of("file line column path message severity")
 
 
 @click.command(epilog=EPILOG)
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, allow_dash=True))
+@click.argument(
+    "file", type=click.Path(exists=True, dir_okay=False, allow_dash=True), default=str(COMPANY_FILE)
+)
 @click.option(
     "--node",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
@@ -67,7 +69,8 @@ def check(
 ) -> int:
     """Check a company file and list all its problems.
 
-    FILE may be `-` for standard input. `${NAME}` is expanded from the environment and from .env
+    FILE is company.yaml by default, and `-` is standard input.
+    `${NAME}` is expanded from the environment and from .env
     beside the file, and handlers are looked up as in `crewlet up`. Nothing is started or changed,
     and without --import none of the company's code runs.
     """

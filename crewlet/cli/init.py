@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 EPILOG: Final = """\b
 Examples:
-  crewlet init                        asks three questions, and writes into the current folder
+  crewlet init                        asks a few questions, and writes into the current folder
   crewlet init acme --handler agent   takes the key from the environment, and the defaults
   crewlet init --handler claude --repo https://github.com/acme/app --mission "Fix bugs"
   crewlet init --template support --provider openai
@@ -101,7 +101,9 @@ def init(yes: bool, out: Output, **given: Any) -> int:
     _refuse_existing(options.folder / COMPANY_FILE)
     if options.handler is None and not options.wants_team:
         if options.model is not None or options.base_url is not None:
-            options = replace(options, handler="openai")
+            # Scripts keep getting the company of the first release.
+            choice: dict[str, Any] = {"handler" if ask.silent else "provider": "openai"}
+            options = replace(options, **choice)
         elif ask.silent:
             options = replace(options, handler="python")
     if options.handler in OWN_CODE:
@@ -117,7 +119,7 @@ def init(yes: bool, out: Output, **given: Any) -> int:
 def _team(options: _Options, ask: _Questions, out: Output) -> None:
     from crewlet import logs
     from crewlet.cli import init_team as here
-    from crewlet.company import env_file
+    from crewlet.company import env_file, proposals
     from crewlet.company.templates import TEMPLATES, Team
 
     logs.configure()
@@ -128,6 +130,9 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     if handler in OWN_CODE:
         _own_code(replace(options, handler=handler), _Questions(silent=True), out)
         return
+    model = options.model
+    if (handler, provider) == ("agent", "openai") and options.base_url:
+        model = ask(model, "Which model of that server?", None)
     key = here.key_variable(handler, provider, options.base_url or "", variables)
     keys = {key: variables.get(key) or ("" if ask.silent else here.ask_for_key(key))} if key else {}
     usual = here.default_repo(folder) if template is TEMPLATES["software"] else here.NONE
@@ -135,18 +140,25 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     token = here.GIT_TOKEN if repo.startswith(("https://", "http://")) else ""
     if token:
         keys[token] = variables.get(token) or ("" if ask.silent else here.ask_for_key(token))
+    in_file = here.repo_in_file(repo, folder)
+    files = here.files_of((folder / in_file).resolve()) if in_file else {}
+    if setup := proposals.propose_setup(files):
+        setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
+    person = options.person or here.person_here(folder)
     team = Team(
         name=_folders_name(folder) if options.name is None else options.name.strip(),
         template=template,
         mission=mission,
-        person=options.person or here.person_here(folder),
+        person=person,
+        login=here.handle_of(person),
         workers=tuple(map(str.strip, options.roles)) or (template.worker,),
         handler=handler,
         provider=provider,
-        model=options.model or "",
+        model=model or "",
         base_url=options.base_url or "",
         key=key,
-        repo=here.repo_in_file(repo, folder),
+        repo=in_file,
+        setup="" if setup == here.NONE else setup,
         token=token,
     )
     company = _parsed(team.text(), keys)
@@ -157,7 +169,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     stored = env_file.read(folder)
     steps = [f"crewlet secret set {name}" for name in keys if not stored.get(name)]
     task = f"send {company.seats[2].handle} {argument(template.first_task)} --wait"
-    steps += ["crewlet doctor    # tries the key and the sandbox", "crewlet up"]
+    steps += ["crewlet doctor    # tries the model and a turn in the sandbox", "crewlet up"]
     steps += [f"crewlet {task}    # in a second terminal"]
     _report(out, company, written, steps, [name for name in keys if stored.get(name)])
     for line in notes:

@@ -16,7 +16,8 @@ import click
 from crewlet.agents.secrets import PROGRAM_KEYS, PROVIDER_KEYS
 from crewlet.cli.exits import USAGE, Failed
 from crewlet.cli.terminal import visible
-from crewlet.company import env_file
+from crewlet.company import env_file, proposals
+from crewlet.company.starter import handles_for
 from crewlet.company.templates import Team
 from crewlet.errors import ConfigError, SeatBlocked
 
@@ -48,10 +49,30 @@ def key_variable(handler: str, provider: str, base_url: str, variables: Mapping[
 def person_here(folder: Path) -> str:
     if name := _git(folder if folder.is_dir() else Path(), "config", "user.name"):
         return name.split()[0]
+    return _login().capitalize()
+
+
+def handle_of(person: str) -> str:
+    """A name without Latin letters gives no handle, so the system's login stands in."""
+    (no_handle,) = handles_for([""])
+    handles = (handles_for([name])[0] for name in (person, _login(), "founder"))
+    return next(handle for handle in handles if handle != no_handle)
+
+
+def _login() -> str:
     with suppress(KeyError, OSError):
         if (login := getpass.getuser()) != "root":
-            return login.capitalize()
-    return "Founder"
+            return login
+    return "founder"
+
+
+def files_of(repo: Path) -> proposals.Files:
+    """Read the last commit, because a checkout has no other files. Empty unless it is local."""
+    names = filter(None, _git(repo, "ls-tree", "-z", "--name-only", "HEAD").split("\0"))
+    return {
+        name: _git(repo, "cat-file", "blob", f"HEAD:{name}") if name in proposals.READ else ""
+        for name in names
+    }
 
 
 def default_repo(folder: Path) -> str:
@@ -109,6 +130,8 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
         yield f"the repository {team.repo} needs a first commit before an agent can work on it"
     if team.handler != "agent" and not shutil.which(team.handler):
         yield f"{team.handler} is not on the PATH; docs/guide/programs.md says how to install it"
+    if team.handler == "codex":
+        yield "Codex needs an API key here; a ChatGPT plan does not work"
     if team.repo:
         from crewlet.agents.workspaces.sandbox import is_confined
 

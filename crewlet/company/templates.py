@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import ip_address
 from typing import Final
+from urllib.parse import urlsplit
 
 from msgspec import Struct
 
@@ -14,6 +17,10 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import handles_for, scalar
 
 BUDGET: Final = "5 USD"
+LOCAL: Final = {
+    "price": "{input: 0, output: 0}  # set it if this server passes requests to a paid model",
+    "request_timeout_s": "900        # a CPU takes minutes to read a prompt",
+}
 
 
 class Template(Struct, frozen=True):
@@ -65,6 +72,9 @@ class Team(Struct, frozen=True, kw_only=True):
     repo: str = ""
     token: str = ""
     """The variable of the repository's token."""
+    setup: str = ""
+    login: str = ""
+    """The person's handle, if it does not come from their name."""
 
     def text(self) -> str:
         lines = [
@@ -72,12 +82,14 @@ class Team(Struct, frozen=True, kw_only=True):
             f"mission: {scalar(self.mission)}",
             f"project: {self.template.project}                  # the tracker",
             "space: docs                   # the pages",
+            "artifacts: true               # attachments on items",
+            "artifact_tools: none          # `all` lets agents publish files",
             f"budget: {{day: {BUDGET}}}          # for all agents together",
             "iam: true                     # people act under their own names",
             f"{'first_admin: ' + scalar(self._handles()[-1]):<29} # may add other people",
             "learning: {review: true}      # you review lessons from outside text",
             *self._handler(),
-            *([f"workspace: {self._workspace()}"] if self.repo else []),
+            *(self._workspace() if self.repo else []),
             "roles:",
             *self._roles(),
         ]
@@ -89,7 +101,11 @@ class Team(Struct, frozen=True, kw_only=True):
             model = {self.provider: _inline(self.model or CURRENT[self.provider])}
             key = {"key": f'"${{{self.key}}}"'} if self.key else {}
             yield "models:"
-            yield f"  main: {_table(model | url | key)}"
+            if self.key or not _is_local(self.base_url):
+                yield f"  main: {_table(model | url | key)}"
+            else:
+                yield "  main:"
+                yield from (f"    {name}: {value}" for name, value in (model | url | LOCAL).items())
             yield "handler: {agent: {models: [main]}}"
         else:
             model = {"model": _inline(self.model)} if self.model else {}
@@ -97,7 +113,7 @@ class Team(Struct, frozen=True, kw_only=True):
 
     def _handles(self) -> list[str]:
         # The person comes last, so that an agent's handle never depends on who runs `init`.
-        return handles_for([*self.workers, "Lead", self.person])
+        return handles_for([*self.workers, "Lead", self.login or self.person])
 
     def _roles(self) -> Iterator[str]:
         *workers, lead, person = self._handles()
@@ -110,15 +126,28 @@ class Team(Struct, frozen=True, kw_only=True):
         for name, handle in zip(self.workers, workers, strict=True):
             keys = _named(name, handle)
             keys |= {"goal": scalar(self.template.goal)} if name == self.template.worker else {}
+            keys["max_concurrent"] = "2         # an item and a chat at once"
             yield from _block(keys)
 
-    def _workspace(self) -> str:
+    def _workspace(self) -> Iterator[str]:
         keys = {"repo": _inline(self.repo), "network": "[registries]", "read": "[]"}
         keys |= {"token": f'"${{{self.token}}}"'} if self.token else {}
         spec = WorkspaceSpec(repo=self.repo)
         if self.handler != "agent" and not (spec.is_http or spec.is_local):
             keys["push"] = f'["{ALL_REFS}"]'  # the gateway cannot limit a push over SSH
-        return f"{_table(keys)}  # a closed sandbox"
+        keys |= {"setup": scalar(self.setup)} if self.setup else {}
+        yield "workspace:                    # a closed sandbox"
+        yield from (f"  {key}: {value}" for key, value in keys.items())
+
+
+def _is_local(url: str) -> bool:
+    """Whether the server is on this machine or in its network."""
+    with suppress(ValueError):
+        host = urlsplit(url).hostname or ""
+        if re.fullmatch(r"[\w-]+|.*\.(localhost|local|internal|lan)", host):
+            return True
+        return not ip_address(host).is_global
+    return False
 
 
 def _named(name: str, handle: str) -> dict[str, str]:

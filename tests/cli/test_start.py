@@ -127,6 +127,44 @@ def test_init_refuses_a_bad_choice_before_it_writes(crewlet, options):
     assert not Path("acme").exists()
 
 
+@pytest.mark.parametrize(
+    ("host", "is_free"),
+    [("127.0.0.1", True), ("[::1]", True), ("192.168.1.7", True), ("ollama", True)]
+    + [("models.example.org", False)],
+)
+def test_a_local_model_is_free_and_may_be_slow(crewlet, host, is_free):
+    crewlet("init", "--provider=openai", "--model=q:8b", f"--base-url=http://{host}:8080/v1")
+    model = company().models["main"]
+    assert (model.price is not None, model.endpoint.request_timeout_s == 900) == (is_free, is_free)
+    assert crewlet("check")[0] == 0
+
+
+@pytest.mark.real
+def test_an_endpoint_gets_the_same_questions_and_a_proposal_of_setup(crewlet, monkeypatch):
+    monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
+    git("init", "-q")
+    Path("package.json").write_text("{}")
+    Path("package-lock.json").write_text("{}")
+    git("add", ".")
+    git("commit", "-qm", "first")
+    Path("yarn.lock").touch()  # no checkout has it
+    answers = "Sell tea\nqwen\n\n\n"
+    assert crewlet("init", "acme", "--base-url=http://localhost:1/v1", stdin=answers)[0] == 0
+    made = company("acme")
+    assert (made.mission, made.models["main"].endpoint.model) == ("Sell tea", "qwen")
+    assert made.workspaces["dev"].setup == "npm ci" and made.seat("dev").max_concurrent == 2
+
+
+@pytest.mark.parametrize(
+    ("name", "login", "handle"),
+    [("Иван", "ivan", "ivan"), ("李", "root", "founder"), ("Zoë", "z", "zoe")],
+)
+def test_the_founder_gets_a_handle_of_their_own(crewlet, monkeypatch, name, login, handle):
+    monkeypatch.setenv("LOGNAME", login)
+    _, out, _ = crewlet("init", "--repo=none", f"--person={name}", "-o", "json")
+    assert json.loads(out)["seats"][0] == handle
+
+
 def test_doctor_names_each_fault_with_its_remedy(crewlet):
     with Vendor(Failure(401, "invalid x-api-key"), "OK").serving() as vendor:
         crewlet("init", "--handler", "agent", "--base-url", vendor.url)
