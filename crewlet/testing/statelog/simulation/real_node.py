@@ -18,8 +18,10 @@ from crewlet.storage.statelog import holder_wire, schema
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.decisions import EVICT, Operation
 from crewlet.storage.statelog.domain import Domain
+from crewlet.storage.statelog.fold import Batch
 from crewlet.storage.statelog.holder_server import HolderServer
 from crewlet.storage.statelog.holders import Holders
+from crewlet.storage.statelog.position import Mark
 from crewlet.storage.statelog.reads import Health
 from crewlet.storage.statelog.refusals import WriteRefused
 from crewlet.storage.statelog.register import DomainSpec
@@ -58,6 +60,28 @@ class SlowReplica(Replica):
         self.adopted()
         return checkpoint
 
+    def note_rare_steps(self, note: Callable[[str], None]) -> None:
+        """Report the decisions that leave no mark in the log, so that a campaign can count them."""
+        writer: Any = self._writer
+        applier: Any = self._applier
+        after_conflict = writer._after_conflict
+        publish = applier._publish
+
+        async def note_conflict(expected: int, last: int) -> object:
+            step = await after_conflict(expected, last)
+            note(f"conflict.{type(step).__name__}")
+            return step
+
+        def note_batch(batch: Batch) -> None:
+            if batch.foreign:
+                note("node.foreign")
+            if not batch.records and batch.checkpoint.retained:
+                note("node.retained_again")
+            publish(batch)
+
+        writer._after_conflict = note_conflict
+        applier._publish = note_batch
+
     def imitate_threads(
         self,
         pause: Callable[[], Awaitable[None]],
@@ -93,6 +117,17 @@ class SlowReplica(Replica):
         store.read = lambda job, **limits: slowly(lambda: read(job, **limits))
 
 
+class NotingKeeper(LogKeeper):
+    """Reports each finding, so that a campaign can count them."""
+
+    note: Callable[[str], None]
+
+    async def _check(self) -> None:
+        await super()._check()
+        if self.verdict.action != "follow":
+            self.note(f"node.found.{self.verdict.finding}")
+
+
 class RealNode(Machine):
     """A node that is not among NODES has no data. `on_commit` is called after each commit."""
 
@@ -102,6 +137,7 @@ class RealNode(Machine):
         self._servers = servers
         self._file = MemoryFile()
         self._earlier: list[bytes] = []
+        self._retained_at: Mark | None = None
 
     @property
     def replica(self) -> Replica | None:
@@ -184,6 +220,7 @@ class RealNode(Machine):
             random=self.world.random,
         )
         replica.adopted = lambda: self.world.note("node.adopted", self.name)
+        replica.note_rare_steps(self._note)
         replica.imitate_threads(
             lambda: asyncio.sleep(link.delay_s()),
             lambda: self.world.random.random() < 0.5 and self.world.disk_fails(self.name),
@@ -193,8 +230,12 @@ class RealNode(Machine):
         return replica
 
     def _keep(self, replica: Replica) -> LogKeeper:
-        self._keeper = LogKeeper(replica, cast(CompanyBroker, self._broker), clock=self.clock)
+        self._keeper = NotingKeeper(replica, cast(CompanyBroker, self._broker), clock=self.clock)
+        self._keeper.note = self._note
         return self._keeper
+
+    def _note(self, event: str) -> None:
+        self.world.note(event, self.name)
 
     def _before_commit(self, life: Life) -> None:
         if life.alive:
@@ -207,6 +248,9 @@ class RealNode(Machine):
         values = {str(key): value for key, value in file.db.execute("SELECT * FROM register")}
         event = "halt" if health.halted else "retain" if at.retained else "commit"
         self.world.note(f"node.{event}", self.name, at.position.mark)
+        if not at.retained and self._retained_at == at.position.mark:
+            self._note("node.caught_up")
+        self._retained_at = at.position.mark if at.retained else None
         digest = None if at.retained else replica.digest()
         self.audit.committed(self.name, at.position.mark, at.at_us, values, digest)
         self._earlier.append(file.db.serialize("main") or b"")
