@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+import multiprocessing
 import os
-import subprocess
-import sys
 import tempfile
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+import pytest
 
 from tests.mutants.mutant import VARIABLE, Mutant
 from tests.mutants.report import Report
@@ -28,6 +28,11 @@ _PLUGINS: Final = (
     *("-p", "tests.mutants.plugin", "-p", "no:xdist"),
     *("-p", "no:hypothesispytest", "-p", "no:anyio"),
 )
+
+# Starting Python and pytest costs five times as much as a usual test, so each run is forked from a
+# process that has made the imports.
+_FORKS: Final = multiprocessing.get_context("forkserver")
+_FORKS.set_forkserver_preload([__name__, "tests.mutants.catalogue", "hypothesis"])
 
 
 class Verdict(msgspec.Struct, frozen=True):
@@ -101,25 +106,33 @@ def run(cases: tuple[str, ...], mutant: str) -> Report:
 
     Return an empty report if the run times out or writes none.
     """
-    env = {key: value for key, value in os.environ.items() if key != VARIABLE}
-    if mutant:
-        env[VARIABLE] = mutant
     with tempfile.TemporaryDirectory(prefix="crewlet-mutants-") as folder:
         written = Path(folder) / "report.json"
-        command = [
-            *(sys.executable, "-m", "pytest", "-q", *_PLUGINS),
+        arguments = [
+            *("-q", *_PLUGINS),
             *("-o", "timeout_method=signal", f"--timeout={CASE_S}", "--tb=no"),
             *(f"--mutant-report={written}", f"--basetemp={folder}/tests", *cases),
         ]
-        try:
-            subprocess.run(
-                command, cwd=ROOT, env=env, timeout=RUN_S, capture_output=True, check=False
-            )
-        except subprocess.TimeoutExpired:
-            return Report()
+        child = _FORKS.Process(target=_pytest, args=(arguments, mutant))
+        child.start()
+        child.join(RUN_S)
+        child.kill()
+        child.join()
         if not written.exists():
             return Report()
         return msgspec.json.decode(written.read_bytes(), type=Report)
+
+
+def _pytest(arguments: list[str], mutant: str) -> None:
+    os.chdir(ROOT)
+    os.environ.pop(VARIABLE, None)
+    if mutant:
+        os.environ[VARIABLE] = mutant
+    with Path(os.devnull).open("w") as nowhere:
+        os.dup2(nowhere.fileno(), 1)
+        os.dup2(nowhere.fileno(), 2)
+    pytest.main(arguments)
+    os._exit(0)  # a mutant can leave a thread behind, for which a normal exit would wait
 
 
 def _among(case: str, tests: set[str]) -> bool:
