@@ -24,6 +24,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--minutes", type=float, default=10, help="longer if a fault is missing")
     parser.add_argument("--plant", choices=PLANTS, help="a fault that must fail the run")
+    parser.add_argument("--release", default="", metavar="COMMIT", help="run by the last node")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and answers here")
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table")
     args = parser.parse_args()
@@ -32,7 +33,14 @@ def main() -> int:
         signal.signal(number, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="chaos-") as folder:
         where = (args.keep or Path(folder)).absolute()
-        run = play(where, minutes=args.minutes, seed=args.seed, plant=args.plant or "", say=_say)
+        run = play(
+            where,
+            minutes=args.minutes,
+            seed=args.seed,
+            plant=args.plant or "",
+            release=args.release,
+            say=_say,
+        )
         outcome = asyncio.run(run)
     print(msgspec.json.encode(outcome).decode() if args.output == "json" else _table(outcome))
     return 1 if outcome.violations else 0

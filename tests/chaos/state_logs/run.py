@@ -21,6 +21,7 @@ from tests.chaos.state_logs.derived import Derived, embeddings
 from tests.chaos.state_logs.faults import Faults
 from tests.chaos.state_logs.fleet import STALLED, LogFleet
 from tests.chaos.state_logs.seen import Seen
+from tests.released.checkout import checkout, environment
 
 RESTORE_S = 45.0
 """The restore begins this long before the end."""
@@ -43,6 +44,7 @@ async def play(
     minutes: float,
     seed: int,
     plant: str = "",
+    release: str = "",
     say: Callable[[str], None] = lambda _: None,
 ) -> Outcome:
     """Run in this folder, which keeps the nodes' logs and `seen.json`."""
@@ -52,6 +54,8 @@ async def play(
     async with AsyncExitStack() as stack:
         stack.enter_context(embeddings(fleet))
         await stack.enter_async_context(fleet)
+        if release:
+            fleet.nodes[-1].environment = environment(checkout(folder / "release", release))
         await fleet.boot()
         clients = Clients(fleet, seen, seed)
         faults = Faults(fleet, clients, seed, say)
