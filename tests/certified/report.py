@@ -1,7 +1,7 @@
-"""`make certified`: lists the lines of docs/contract.md with and without a passing test.
+"""Lists the lines of docs/contract.md with and without a passing test, for `make gate`.
 
-Reads the file that `pytest --certified=.certified.json` wrote. Exits with 1 if a number is not in
-the contract or a line has a failing test.
+Reads the files that `pytest --certified=FILE` wrote. Exits with 1 if a number is not in the
+contract, or if a line has a failing test or no passing one.
 """
 
 from __future__ import annotations
@@ -17,11 +17,15 @@ Tests = Mapping[str, Sequence[str]]
 
 
 def main(arguments: Sequence[str]) -> int:
-    path = Path(arguments[0] if arguments else ".certified.json")
-    if not path.exists():
-        print(f"{path} is missing: run pytest --certified={path} first", file=sys.stderr)
-        return 1
-    text, code = report(contract.read(), json.loads(path.read_text()))
+    result: dict[str, dict[str, list[str]]] = {"passed": {}, "failed": {}, "skipped": {}}
+    for path in map(Path, arguments or [".certified.json"]):
+        if not path.exists():
+            print(f"{path} is missing: run pytest --certified={path} first", file=sys.stderr)
+            return 1
+        for outcome, lines in json.loads(path.read_text()).items():
+            for number, tests in lines.items():
+                result[outcome].setdefault(number, []).extend(tests)
+    text, code = report(contract.read(), result)
     print(text)
     return code
 
@@ -42,7 +46,7 @@ def report(lines: Mapping[int, str], result: Mapping[str, Tests]) -> tuple[str, 
         parts.append(_part(f"{len(broken)} lines have a failing test", broken, lines, failed))
     if unknown:
         parts.append(f"docs/contract.md has no such lines: {', '.join(map(str, unknown))}")
-    return "\n\n".join(parts), 1 if unknown or broken else 0
+    return "\n\n".join(parts), 1 if unknown or broken or uncovered else 0
 
 
 def _part(title: str, numbers: Sequence[int], lines: Mapping[int, str], tests: Tests) -> str:

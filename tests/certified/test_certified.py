@@ -91,7 +91,7 @@ def test_the_report_separates_lines_with_and_without_a_test():
     lines = {1: "one", 2: "two"}
     result = {"passed": {"1": ["a", "b"]}, "failed": {}, "skipped": {"2": ["c"]}}
     text, code = report.report(lines, result)
-    assert code == 0
+    assert code == 1
     assert text.splitlines() == [
         "1 lines have a passing test",
         "    1. one  [2 tests]",

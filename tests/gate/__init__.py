@@ -1,0 +1,1 @@
+"""`make gate`: all checks that a release needs."""

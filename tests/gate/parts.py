@@ -1,0 +1,124 @@
+"""The parts of the gate, in the order in which they run. Each has the machine to itself."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from tests.released.checkout import LAST_RELEASE
+
+
+@dataclass(frozen=True)
+class Part:
+    """The commands are shell lines, in which `python` is that of the gate.
+
+    They get `$SEED`, which follows from the commit, and `$RESULTS`, the folder of this commit.
+    If one of `needs` fails, the part cannot run on this machine.
+    """
+
+    name: str
+    minutes: int
+    """The usual time on two cores."""
+    commands: tuple[str, ...]
+    needs: tuple[str, ...] = ()
+
+
+def pytest(name: str, selection: str) -> str:
+    options = f'--dist worksteal -rfEs --certified="$RESULTS/{name}.certified"'
+    return f"python -m pytest {options} {selection}"
+
+
+def simulate(profile: str, first: str, count: int) -> str:
+    seeds = f"{first}..$(({first} + {count - 1}))"
+    return f"python -m crewlet simulate --profile {profile} --seeds {seeds} --jobs 2"
+
+
+SANDBOX = "bwrap --unshare-all --ro-bind / / true"
+BROWSER = "chromium --version"
+NAMESPACES = "ip netns add crewlet-gate && ip netns delete crewlet-gate"
+HISTORY = f"git cat-file -e {LAST_RELEASE}"
+FUZZING = "tests/api/test_real_node.py::test_schemathesis_finds_no_answer_that_breaks_the_document"
+LONG = "-m long --timeout=1200"
+FAULTS = (
+    "--kills 200 --stops 100 --partitions 50 --broker-kills 20 --broker-stops 10 "
+    "--broker-cuts 20 --moves 40 --rolls 20 --applies 10 --full-disks 5"
+)
+MIXED = f"--seed $SEED --release {LAST_RELEASE}"
+
+PARTS = (
+    Part(
+        "test",
+        minutes=4,
+        commands=('make test PYTEST_OPTIONS=--certified="$RESULTS/test.certified"',),
+        needs=("npm --version",),
+    ),
+    Part("thespian", minutes=1, commands=("python -m tests.thespian.run",)),
+    Part(
+        "real",
+        minutes=11,
+        commands=(pytest("real", "-n 4 -m 'not (quick or long)'"),),
+        needs=(SANDBOX, BROWSER, HISTORY, "git lfs version"),
+    ),
+    Part(
+        "long",
+        minutes=12,
+        commands=(pytest("long", f"-n 4 {LONG} --ignore tests/dashboard --deselect {FUZZING}"),),
+        needs=(SANDBOX, HISTORY),
+    ),
+    Part(
+        "browser",
+        minutes=4,
+        commands=(pytest("browser", f"-n 2 {LONG} tests/dashboard"),),
+        needs=(BROWSER, "npm --version"),
+    ),
+    Part("mutants", minutes=7, commands=("python -m tests.mutants --jobs 3",), needs=(SANDBOX,)),
+    Part(
+        "simulations",
+        minutes=5,
+        # Fixed seeds for the state logs, because that campaign fails if it misses a rare event.
+        commands=(
+            simulate("statelog", "1", 2000),
+            simulate("moves", "$SEED", 100),
+            simulate("concurrent", "$SEED", 40),
+        ),
+    ),
+    Part(
+        "chaos",
+        minutes=5,
+        commands=(
+            f"python -m tests.chaos --minutes 4 --servers 3 --messages 100000 {FAULTS} {MIXED}",
+        ),
+        needs=(NAMESPACES, HISTORY),
+    ),
+    Part(
+        "chaos-logs",
+        minutes=6,
+        commands=(
+            f"python -m tests.chaos.state_logs --minutes 3 {MIXED}",
+            "python -m tests.chaos.state_logs.identity --minutes 1 --seed $SEED",
+            "python -m tests.chaos.state_logs.artifacts --minutes 1 --seed $SEED",
+        ),
+        needs=(NAMESPACES, HISTORY),
+    ),
+    Part(
+        "fuzzing",
+        minutes=2,
+        commands=(pytest("fuzzing", f"-n 0 {FUZZING}"),),
+        needs=("python -m pip install --quiet -c constraints.txt schemathesis",),
+    ),
+    Part(
+        "outside",
+        minutes=8,
+        commands=('python -m tests.real -n 3 -rfEs --certified="$RESULTS/outside.certified"',),
+        needs=(SANDBOX, "python -m tests.real.parts"),
+    ),
+    Part("soak", minutes=1, commands=("python -m tests.chaos.agent_soak --turns 1500",)),
+    Part(
+        "contract",
+        minutes=1,
+        commands=('python -m tests.certified.report "$RESULTS"/*.certified',),
+        needs=tuple(
+            f'test -e "$RESULTS/{name}.certified"'
+            for name in ("test", "real", "long", "browser", "outside")
+        ),
+    ),
+)

@@ -1,0 +1,118 @@
+"""Runs parts of the gate, and keeps their results in one file for each commit."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from tests.gate.parts import Part
+
+PASSED = "passed"
+FAILED = "FAILED"
+NOT_RUN = "not run"
+
+HUNG = 5
+"""A command is stopped after this many times the usual time of its part."""
+
+
+class Result(msgspec.Struct):
+    outcome: str = NOT_RUN
+    seconds: int = 0
+    note: str = ""
+
+
+class Gate:
+    def __init__(self, parts: Sequence[Part], folder: Path, seed: int) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self._parts = parts
+        self._folder = folder
+        self._file = folder / "results.json"
+        path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
+        self._env = {**os.environ, "PATH": path, "SEED": str(seed), "RESULTS": str(folder)}
+        self.results = {part.name: Result() for part in parts}
+        if self._file.exists():
+            self.results |= msgspec.json.decode(self._file.read_bytes(), type=dict[str, Result])
+
+    def run(self, names: Sequence[str] = ()) -> bool:
+        """Run the named parts, or all, and return whether they have passed.
+
+        A part that has a result keeps it, so that a race cannot be retried into a pass.
+        """
+        chosen = [part for part in self._parts if not names or part.name in names]
+        for part in chosen:
+            if self.results[part.name].outcome == NOT_RUN:
+                print(f"{part.name}: about {part.minutes} min, see {self._log(part)}", flush=True)
+                self._run_part(part)
+                print(self._row(part.name), flush=True)
+        return all(self.results[part.name].outcome == PASSED for part in chosen)
+
+    def table(self) -> str:
+        return "\n".join(map(self._row, self.results))
+
+    def _row(self, name: str) -> str:
+        result = self.results[name]
+        return f"{name:<12} {result.outcome:<8} {result.seconds:>5} s  {result.note}".rstrip()
+
+    def _log(self, part: Part) -> Path:
+        return self._folder / f"{part.name}.log"
+
+    def _run_part(self, part: Part) -> None:
+        for need in part.needs:
+            if self._problem_of(need, part):
+                self._save(part, Result(note=f"it needs `{need}` to succeed"))
+                return
+        began = time.monotonic()
+        problems = []
+        for command in part.commands:
+            if problem := self._problem_of(command, part):
+                problems.append(problem)
+            seconds = round(time.monotonic() - began)
+            if problems:  # saved at once, because an interruption must not forget a failure
+                self._save(part, Result(FAILED, seconds, f"{problems[0]}; see {self._log(part)}"))
+        if not problems:
+            # pytest's last line has the number of skipped tests.
+            last_line = self._log(part).read_text(errors="replace").splitlines()[-1]
+            self._save(part, Result(PASSED, seconds, last_line[:100]))
+
+    def _problem_of(self, command: str, part: Part) -> str:
+        with self._log(part).open("a") as log:
+            print(f"$ {command}", file=log, flush=True)
+            process = subprocess.Popen(
+                ["sh", "-c", command],
+                env=self._env,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        try:
+            code = process.wait(60 * HUNG * part.minutes)
+        except subprocess.TimeoutExpired:
+            return f"stopped after {HUNG * part.minutes} min"
+        finally:
+            _end_group(process)
+        return f"exit code {code}" if code else ""
+
+    def _save(self, part: Part, result: Result) -> None:
+        self.results[part.name] = result
+        draft = self._file.with_suffix(".new")
+        draft.write_bytes(msgspec.json.format(msgspec.json.encode(self.results)))
+        draft.replace(self._file)
+
+
+def _end_group(process: subprocess.Popen[bytes]) -> None:
+    """Ctrl-C comes first, because a chaos run has nodes, mounts and namespaces to remove."""
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGINT)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(60)
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()

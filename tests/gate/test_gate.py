@@ -1,0 +1,47 @@
+"""The gate reports only what happened."""
+
+import pytest
+
+from tests.gate.parts import Part
+from tests.gate.run import FAILED, NOT_RUN, PASSED, Gate
+
+pytestmark = pytest.mark.real
+
+IS_MENDED = 'test -e "$RESULTS/mended"'
+
+
+def counting(name, needs=()):
+    return Part(name, 1, (f'echo {name} $SEED >> "$RESULTS/ran"',), needs)
+
+
+def play(parts, folder, *names):
+    gate = Gate(parts, folder, seed=7)
+    return gate.run(names), [result.outcome for result in gate.results.values()]
+
+
+def test_one_part_runs_alone_and_the_next_run_does_the_rest(tmp_path):
+    parts = [counting("a"), counting("b")]
+    assert play(parts, tmp_path, "b") == (True, [NOT_RUN, PASSED])
+    assert play(parts, tmp_path) == (True, [PASSED, PASSED])
+    assert (tmp_path / "ran").read_text() == "b 7\na 7\n"
+
+
+def test_a_failure_stops_no_other_part_and_is_not_retried(tmp_path):
+    parts = [Part("a", 1, (IS_MENDED, "true")), counting("b")]
+    assert play(parts, tmp_path) == (False, [FAILED, PASSED])
+    (tmp_path / "mended").touch()
+    assert play(parts, tmp_path) == (False, [FAILED, PASSED])
+    assert play(parts, tmp_path, "a") == (False, [FAILED, PASSED])
+
+
+def test_a_part_that_cannot_run_has_not_passed_and_runs_once_it_can(tmp_path):
+    parts = [counting("a", needs=(IS_MENDED,))]
+    assert play(parts, tmp_path) == (False, [NOT_RUN])
+    assert IS_MENDED in Gate(parts, tmp_path, 7).table()
+    assert not (tmp_path / "ran").exists()
+    (tmp_path / "mended").touch()
+    assert play(parts, tmp_path) == (True, [PASSED])
+
+
+def test_a_part_that_hangs_fails(tmp_path):
+    assert play([Part("a", 0.001, ("exec sleep 600",))], tmp_path) == (False, [FAILED])
