@@ -2,7 +2,7 @@
 
 Each turn is in a conversation of its own, which costs the most. The store is not filled by running
 turns: it gets copies of transcripts that the product's fold has made, and messages of the number
-and size that `make soak` leaves in the other streams. They have no message ids, because a server
+and size that the soak leaves in the other streams. They have no message ids, because a server
 keeps in memory only those of the last two minutes.
 """
 

@@ -8,6 +8,14 @@ import selectors
 import time
 from contextlib import contextmanager
 
+is_benchmark = False
+"""True under `pytest -m timed`, which `make bench` runs. CPU time differs between machines and
+with their load, so other runs check only the results of those tests."""
+
+
+def within(used_s, most_s):
+    return used_s < most_s or not is_benchmark
+
 
 @contextmanager
 def cpu_clock():
@@ -28,7 +36,7 @@ def cpu_clock():
 def at_most_cpu(seconds):
     with cpu_clock() as used_s:
         yield
-        assert used_s() < seconds
+        assert within(used_s(), seconds)
 
 
 class _IdleSelector(selectors.DefaultSelector):

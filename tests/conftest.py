@@ -1,4 +1,4 @@
-"""Setup for all tests: signals, the import path, seeds, and the plugin of tests/certified."""
+"""Setup for all tests: signals, the import path, seeds, and our plugins."""
 
 from __future__ import annotations
 
@@ -26,9 +26,12 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from crewlet import logs, redaction
+from crewlet.commit import commit
 from crewlet.node.garbage import YOUNG
+from tests import clocks, heavy
 from tests.certified import plugin
 from tests.doubles import UNEXPECTED
+from tests.wall_clock import WallClock
 
 # The settings of each test inherit from this profile. A worker can stall for seconds, so no
 # example has a time limit.
@@ -48,10 +51,16 @@ providers._get_local_constants = lambda: providers._local_constants
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     plugin.add_options(parser)
+    parser.addoption("--weigh", action="store_true", help="write tests/heavy.txt from this run")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     plugin.configure(config)
+    commit()  # it asks git once in a process, which would count against the first test to need it
+    config.pluginmanager.register(WallClock())
+    if config.getoption("--weigh"):
+        config.pluginmanager.register(heavy.Scales())
+    clocks.is_benchmark = config.getoption("markexpr") == "timed"
     logs.use_standard_logging()
     gc.set_threshold(YOUNG[0])  # as in a node; the default collects 30 times as often
     if config.getoption("markexpr") != "long":
@@ -68,6 +77,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             if seen[test] % sampled.kwargs["every"]:
                 item.add_marker(pytest.mark.long)
             seen[test] += 1
+    heavy.mark_quick(items)
 
 
 @pytest.fixture(scope="module")

@@ -8,6 +8,7 @@ import grimp
 import pytest
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("with_types", [False, True], ids=["run time", "type checkers"])
 def test_there_are_no_import_cycles(with_types: bool) -> None:
     # grimp's cache returns outdated imports if two kinds of graph share it.

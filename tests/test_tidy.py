@@ -131,6 +131,7 @@ def test_the_sources_are_found():
     assert len(SOURCES) > 20
 
 
+@pytest.mark.quick
 def test_functions_are_short():
     fail_on(
         [
@@ -158,6 +159,7 @@ def test_every_module_has_a_docstring():
     fail_on([name_of(path) for path in SOURCES if not ast.get_docstring(tree_of(path))])
 
 
+@pytest.mark.quick
 def test_nothing_turns_data_into_code():
     found = [
         f"{name_of(path)}:{line}: import {module}"

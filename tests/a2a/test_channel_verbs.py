@@ -109,6 +109,7 @@ def a_context(colleagues: Colleagues | None) -> NodeTurnContext:
     return NodeTurnContext(asker, colleagues, TurnRegistry(1))
 
 
+@pytest.mark.real
 def test_a_handler_in_a_thread_asks_and_waits() -> None:
     def work(turn: Turn) -> Ack:
         turn.ask_blocking("ops", "one")

@@ -3,6 +3,8 @@
 import asyncio
 from itertools import islice
 
+import pytest
+
 from actors.machines.retry_policy import Backoff, backoff_s
 from actors.tasks import Tasks, cancel_and_wait
 
@@ -14,6 +16,7 @@ def test_the_waits_double_up_to_the_longest_and_stay_there():
     assert waits == [backoff_s(failures, backoff) for failures in range(1, 2001)]
 
 
+@pytest.mark.real
 def test_ended_tasks_are_dropped_and_stop_waits_for_the_cleanup_of_the_rest():
     ended = []
 

@@ -7,7 +7,11 @@ import subprocess
 import sys
 import threading
 
+import pytest
+
 from actors.watchdog import STALLED, Watchdog
+
+pytestmark = pytest.mark.real
 
 STALL = """
 import asyncio, time

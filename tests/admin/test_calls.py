@@ -51,6 +51,7 @@ def failure(client: AdminClient, verb: str, args: dict[str, object] | None = Non
     return raised.value
 
 
+@pytest.mark.real
 def test_rows_come_one_by_one_and_then_the_end(client: AdminClient, node: Served):
     rows = list(client.call("count", {"to": 3}))
     assert rows == [{"number": n, "text": ""} for n in range(3)]
@@ -60,6 +61,7 @@ def test_rows_come_one_by_one_and_then_the_end(client: AdminClient, node: Served
     ]
 
 
+@pytest.mark.real
 def test_many_calls_at_once(client: AdminClient):
     sizes: list[int] = []
     threads = [
@@ -73,11 +75,13 @@ def test_many_calls_at_once(client: AdminClient):
     assert sizes == [200] * 8
 
 
+@pytest.mark.real
 def test_megabytes_of_rows_arrive_whole(client: AdminClient):
     rows = list(client.call("count", {"to": 40, "size": 100_000}))
     assert [len(row["text"]) for row in rows if isinstance(row, dict)] == [100_000] * 40
 
 
+@pytest.mark.real
 def test_integers_of_any_size_stay_exact(tmp_path: Path):
     from collections.abc import AsyncGenerator
 
@@ -95,18 +99,21 @@ def test_integers_of_any_size_stay_exact(tmp_path: Path):
         assert list(client.call_raw("big")) == [b'{"n":123456789012345678901234567890,"f":1.10}']
 
 
+@pytest.mark.real
 def test_an_unknown_verb_is_refused_with_the_known_ones(client: AdminClient):
     failed = failure(client, "reboot").failure
     assert (failed.code, failed.exit) == ("unknown_verb", 3)
     assert "break, count, explained, follow, refuse, slow" in failed.message
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("args", [{}, {"to": "many"}, {"to": 1, "other": 2}])
 def test_invalid_arguments_are_refused(client: AdminClient, args: dict[str, object]):
     failed = failure(client, "count", args).failure
     assert (failed.code, failed.exit) == ("bad_args", 2)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     "sent",
     [
@@ -125,11 +132,13 @@ def test_a_malformed_request_gets_one_error(node: Served, sent: bytes):
     assert (error["code"], error["exit"]) == ("bad_request", 2)
 
 
+@pytest.mark.real
 def test_deep_arguments_are_refused(node: Served):
     (answer,) = raw(node, b'{"verb":"count","args":' + b"[" * 100_000 + b"}\n")
     assert "error" in answer
 
 
+@pytest.mark.real
 def test_a_request_over_the_bound_is_refused_by_both_sides(node: Served, client: AdminClient):
     with pytest.raises(ValueError, match="a node takes"):
         list(client.call("count", {"to": 1, "text": "x" * MAX_REQUEST_BYTES}))
@@ -138,6 +147,7 @@ def test_a_request_over_the_bound_is_refused_by_both_sides(node: Served, client:
     assert list(client.call("count", {"to": 1}))
 
 
+@pytest.mark.real
 def test_a_refusal_can_follow_rows(client: AdminClient):
     rows = []
     with pytest.raises(CallFailed) as raised:
@@ -147,12 +157,14 @@ def test_a_refusal_can_follow_rows(client: AdminClient):
     assert str(raised.value) == "there is no seat of this handle"
 
 
+@pytest.mark.real
 def test_an_unexpected_error_is_internal_and_the_endpoint_keeps_serving(client: AdminClient):
     assert failure(client, "break").failure.code == "internal"
     assert failure(client, "explained").failure.code == "peer"
     assert len(list(client.call("count", {"to": 1}))) == 1
 
 
+@pytest.mark.real
 def test_arguments_are_never_logged(client: AdminClient, capsys: pytest.CaptureFixture[str]):
     failure(client, "count", {"to": "a very secret thing"})
     failure(client, "break", {})
@@ -161,6 +173,7 @@ def test_arguments_are_never_logged(client: AdminClient, capsys: pytest.CaptureF
     assert "cheese" not in printed.out + printed.err
 
 
+@pytest.mark.real
 def test_a_client_disconnect_closes_the_generator(client: AdminClient, verbs: Verbs):
     rows = client.call("follow")
     assert next(rows) == {"type": "first"}
@@ -169,6 +182,7 @@ def test_a_client_disconnect_closes_the_generator(client: AdminClient, verbs: Ve
     assert verbs.closed.wait(10)
 
 
+@pytest.mark.real
 def test_a_client_that_does_not_read_slows_the_verb(node: Served, verbs: Verbs):
     """The generator is asked for a row only after the previous one was written."""
     with socket.socket(socket.AF_UNIX) as connection:
@@ -179,6 +193,7 @@ def test_a_client_that_does_not_read_slows_the_verb(node: Served, verbs: Verbs):
     assert verbs.sent < 500
 
 
+@pytest.mark.real
 def test_the_call_ends_when_the_reader_of_the_output_has_gone(client: AdminClient, verbs: Verbs):
     """This also holds while no rows arrive."""
     reader, writer = os.pipe()

@@ -28,6 +28,7 @@ def test_the_socket_is_for_this_user_only(tmp_path: Path):
         assert stat.S_IMODE(found.st_mode) == 0o600
 
 
+@pytest.mark.real
 def test_another_user_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     with served(tmp_path / "data", Verbs().table()) as node:
         monkeypatch.setattr(endpoint_module, "_peer_uid", lambda connection: os.getuid() + 4711)
@@ -45,6 +46,7 @@ def test_a_socket_of_another_user_gets_no_request(tmp_path: Path, monkeypatch: p
             list(AdminClient(node.data_dir).call("count", {"to": 1}))
 
 
+@pytest.mark.real
 def test_connections_beyond_the_limit_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(endpoint_module, "MAX_CONNECTIONS", 1)
     with served(tmp_path / "data", Verbs().table()) as node:
@@ -56,6 +58,7 @@ def test_connections_beyond_the_limit_are_refused(tmp_path: Path, monkeypatch: p
         following.close()  # type: ignore[attr-defined]
 
 
+@pytest.mark.real
 def test_a_stop_ends_followers_cleanly_and_removes_the_socket(tmp_path: Path):
     verbs = Verbs()
     with served(tmp_path / "data", verbs.table()) as node:
@@ -77,6 +80,7 @@ def test_a_stop_ends_followers_cleanly_and_removes_the_socket(tmp_path: Path):
         node.stop()
 
 
+@pytest.mark.real
 def test_a_stop_fails_other_verbs_after_a_grace_period(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -101,6 +105,7 @@ def test_a_stop_fails_other_verbs_after_a_grace_period(
     assert failures[0].failure.exit == 1
 
 
+@pytest.mark.real
 def test_a_stop_waits_for_a_verb_that_ends_by_itself(tmp_path: Path):
     started, release = threading.Event(), asyncio.Event()
     rows: list[object] = []
@@ -121,6 +126,7 @@ def test_a_stop_waits_for_a_verb_that_ends_by_itself(tmp_path: Path):
     assert rows == ["done"]
 
 
+@pytest.mark.real
 def test_clients_that_do_not_write_or_read_do_not_block_a_stop(tmp_path: Path):
     with served(tmp_path / "data", Verbs().table()) as node:
         silent, not_reading = socket.socket(socket.AF_UNIX), socket.socket(socket.AF_UNIX)
@@ -132,6 +138,7 @@ def test_clients_that_do_not_write_or_read_do_not_block_a_stop(tmp_path: Path):
             node.stop()
 
 
+@pytest.mark.real
 def test_a_stale_socket_is_removed(tmp_path: Path):
     path = tmp_path / "crewlet.sock"
     with socket.socket(socket.AF_UNIX) as dead:
@@ -141,6 +148,7 @@ def test_a_stale_socket_is_removed(tmp_path: Path):
         assert len(list(AdminClient(node.data_dir).call("count", {"to": 2}))) == 2
 
 
+@pytest.mark.real
 def test_a_killed_node_leaves_a_socket_that_the_next_one_takes(tmp_path: Path):
     script = (
         "import asyncio, os, pathlib, sys\n"
@@ -159,6 +167,7 @@ def test_a_killed_node_leaves_a_socket_that_the_next_one_takes(tmp_path: Path):
         assert len(list(AdminClient(node.data_dir).call("count", {"to": 2}))) == 2
 
 
+@pytest.mark.real
 def test_a_running_node_keeps_its_socket(tmp_path: Path):
     with served(tmp_path, Verbs().table()) as node:
         with pytest.raises(AlreadyServed, match="another process answers"):
@@ -174,6 +183,7 @@ def test_another_file_at_the_socket_path_is_left_alone(tmp_path: Path):
     assert path.read_text() == "precious"
 
 
+@pytest.mark.real
 def test_a_stop_leaves_the_socket_of_a_successor(tmp_path: Path):
     with served(tmp_path, Verbs().table()) as node:
         path = node.endpoint.path

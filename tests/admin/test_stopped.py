@@ -17,6 +17,8 @@ from actors.admin import AdminClient, CallFailed, NoAnswer
 from actors.admin import client as client_module
 from actors.admin import unix_socket as peer
 
+pytestmark = pytest.mark.real
+
 SERVE = """\
 import asyncio, pathlib, sys
 from actors.admin import Endpoint

@@ -41,6 +41,7 @@ def folder_of(root: Path, length: int, tail: str = "") -> Path:
     return path
 
 
+@pytest.mark.real
 @pytest.mark.field("C05")
 @pytest.mark.parametrize("length", [90, 100, 108, 150, 1000])
 def test_a_node_is_reached_whatever_the_length_of_its_path(
@@ -57,6 +58,7 @@ def test_a_node_is_reached_whatever_the_length_of_its_path(
     assert not path.exists()
 
 
+@pytest.mark.real
 @pytest.mark.field("C05")
 def test_the_path_limit_counts_bytes(tmp_path: Path, runtime: Path):
     short = tmp_path / "a b é"
@@ -70,6 +72,7 @@ def test_the_path_limit_counts_bytes(tmp_path: Path, runtime: Path):
         assert len(list(AdminClient(long).call("count", {"to": 2}))) == 2
 
 
+@pytest.mark.real
 @pytest.mark.field("C05")
 def test_two_data_folders_never_share_a_socket(tmp_path: Path, runtime: Path):
     one, two = folder_of(tmp_path, 150, "one"), folder_of(tmp_path, 150, "two")
@@ -90,6 +93,7 @@ def test_a_relative_path_and_a_link_lead_to_the_same_socket(
     assert socket_path(Path(data.name)) == socket_path(data) == socket_path(link)
 
 
+@pytest.mark.real
 def test_without_a_session_folder_a_private_one_is_made(tmp_path: Path, fallback: Path):
     data = folder_of(tmp_path, 150)
     with served(data, Verbs().table()) as node:
@@ -99,6 +103,7 @@ def test_without_a_session_folder_a_private_one_is_made(tmp_path: Path, fallback
         assert len(list(AdminClient(data).call("count", {"to": 2}))) == 2
 
 
+@pytest.mark.real
 def test_a_node_is_found_from_a_session_with_another_environment(
     tmp_path: Path, fallback: Path, monkeypatch: pytest.MonkeyPatch
 ):

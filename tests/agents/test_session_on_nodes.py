@@ -224,6 +224,7 @@ def test_a_seat_whose_tools_cannot_be_listed_is_held(board):
     on_nodes(test, turn=handler)
 
 
+@pytest.mark.real
 def test_a_handler_in_a_thread_calls_tools(board):
     async def main():
         answered = asyncio.get_running_loop().create_future()

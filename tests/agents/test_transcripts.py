@@ -303,6 +303,7 @@ async def test_a_page_of_logs_reads_little_of_a_large_store(seat):
     assert len(rows) == 10 and cursor and len(asked) < 100
 
 
+@pytest.mark.real
 def test_a_real_server_keeps_one_subject_for_a_conversation(tmp_path, monkeypatch):
     monkeypatch.setattr("crewlet.agents.transcripts.service.ERASE_AFTER_S", 0)
     monkeypatch.setattr("crewlet.agents.transcripts.service.FOLD_AFTER_S", 0)

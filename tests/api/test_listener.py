@@ -35,6 +35,7 @@ async def refused(node, headers):
     return caught.value.response.status_code, json.loads(caught.value.response.body)["error"]
 
 
+@pytest.mark.real
 def test_a_socket_needs_a_login_and_ends_with_it(monkeypatch, caplog):
     monkeypatch.setattr("crewlet.web.api.sockets.MOST_SOCKETS", 2)
 
@@ -97,6 +98,7 @@ def test_the_head_timer_does_not_cut_a_websocket(monkeypatch):
     run_on_idle_time(main())
 
 
+@pytest.mark.real
 def test_a_taken_default_port_is_replaced_and_a_chosen_one_is_refused(monkeypatch):
     async def main(port):
         monkeypatch.setattr("crewlet.node.http_ports.DASHBOARD_PORT", port)
@@ -139,6 +141,7 @@ def test_a_url_that_is_no_address_is_refused(tmp_path, url):
     assert "a scheme, a host and perhaps a path" in str(problem)
 
 
+@pytest.mark.real
 def test_the_greeting_has_a_login_link_only_on_a_persons_terminal(monkeypatch):
     async def test(node):
         for terminal, ci, link in [(False, "", False), (True, "1", False), (True, "", True)]:

@@ -16,6 +16,8 @@ from tests.approvals.office import Office, in_office
 from tests.node import operated
 from tests.outbound.scene import play
 
+pytestmark = pytest.mark.real
+
 
 @contextmanager
 def child(script: str = "echo $$; read _", **options) -> Iterator[int]:

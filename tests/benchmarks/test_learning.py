@@ -6,11 +6,15 @@ import asyncio
 import json
 import re
 
+import pytest
+
 from benchmarks import learning_gain
 from benchmarks.learning_gain import RULES, issues_of
 from benchmarks.report import MISSING, Report
 from tests.doubles import Failure, Vendor
 from tests.learning.school import text_of
+
+pytestmark = pytest.mark.real
 
 LABELS = {issue.title: issue.label for issue in issues_of(12)}
 

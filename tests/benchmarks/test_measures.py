@@ -39,6 +39,7 @@ def test_bursts_are_all_of_the_messages() -> None:
     assert bursts(BURST) == [BURST]
 
 
+@pytest.mark.real
 def test_a_peer_that_is_not_installed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     """The others are compared with the bare queue. The slow multi-process peer is left out."""
     monkeypatch.setattr(actors, "find_spec", lambda name: None)
@@ -66,6 +67,7 @@ def test_a_consumer_takes_a_step_for_each_batch_and_each_turn(
     assert len(drain) == machine.DRAIN and len({one.key for one in drain}) == conversations
 
 
+@pytest.mark.real
 def test_a_publish_is_compared_with_a_bare_request() -> None:
     report = Report("publish")
     size = publish.Size(rounds=1, count=8, window=4, places=())
@@ -82,6 +84,7 @@ def test_a_webhook_names_its_issue_and_seat_and_is_signed() -> None:
     assert b"X-Hub-Signature-256: sha256=" in request
 
 
+@pytest.mark.real
 def test_the_load_keeps_as_many_calls_under_way_as_there_are_callers() -> None:
     under_way = most = 0
 

@@ -27,6 +27,7 @@ def test_an_event_is_500_bytes_and_names_its_conversation() -> None:
     assert len({partition_key(decode(body)) for body in pull.events(40, 1)}) == 1
 
 
+@pytest.mark.real
 def test_pull_compares_every_contestant_with_the_raw_loop() -> None:
     report = Report("pull")
     asyncio.run(pull.measure(report, rounds=1, count=40))
@@ -64,6 +65,7 @@ def test_a_task_queue_without_its_server_is_named(monkeypatch: pytest.MonkeyPatc
     assert [row.metric for row in report.rows] == [lack, lack]
 
 
+@pytest.mark.real
 def test_idle_tells_client_and_server_apart() -> None:
     report = Report("idle")
     size = idle.Size(seats=3, settle_s=0.0, span_s=0.1, spans=2)
@@ -77,6 +79,7 @@ def test_idle_tells_client_and_server_apart() -> None:
     ]
 
 
+@pytest.mark.real
 def test_mailboxes_are_made_as_the_bare_loop_makes_them() -> None:
     report = Report("boot")
     asyncio.run(mailboxes.measure(report, seats=2, rounds=1))
@@ -86,6 +89,7 @@ def test_mailboxes_are_made_as_the_bare_loop_makes_them() -> None:
     assert rows["ensure, all exist", "6 mailboxes"] is None
 
 
+@pytest.mark.real
 def test_completion_compares_every_form_with_a_bare_put() -> None:
     report = Report("completion")
     asyncio.run(completion.measure(report, sync=None, at_once=4, rounds=1, count=8))

@@ -1,8 +1,11 @@
 """The measures of the search benchmark."""
 
+import pytest
+
 from benchmarks import search
 
 
+@pytest.mark.real
 def test_the_only_relevant_page_in_second_place():
     rows = search.run(quick=True).rows
     assert {row.metric: row.value for row in rows} == {"nDCG@10": 0.6309, "recall@10": 1}

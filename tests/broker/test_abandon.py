@@ -13,6 +13,8 @@ from crewlet.broker.jetstream.dial import Address
 from tests.broker.real import Real, bodies, eventually, send, serving, shared, until
 from tests.broker.servers import Proxy
 
+pytestmark = pytest.mark.real
+
 
 async def _behind(proxy: Proxy, real: Real) -> JetStreamBroker:
     """A started client that reaches the server through the proxy."""

@@ -37,6 +37,7 @@ async def client_at(folder, config):
         yield client
 
 
+@pytest.mark.real
 @pytest.mark.field("L4")
 @pytest.mark.field("L8")
 @pytest.mark.parametrize(
@@ -65,6 +66,7 @@ def test_messages_flow_within_the_limits(config, tmp_path):
     assert "announcer_replaced" not in [line["event"] for line in logs]
 
 
+@pytest.mark.real
 @pytest.mark.field("L6")
 @pytest.mark.field("L7")
 @pytest.mark.field("L8")
@@ -90,6 +92,7 @@ def test_a_limit_that_is_too_low_is_named_before_a_stream_is_made(config, said, 
     assert not list(tmp_path.glob("store/**/streams/*"))
 
 
+@pytest.mark.real
 @pytest.mark.field("L6")
 def test_a_refused_subscription_is_named_and_keeps_the_connection(tmp_path):
     async def play():
@@ -112,6 +115,7 @@ def test_a_refused_subscription_is_named_and_keeps_the_connection(tmp_path):
     assert "broker_subscription_refused" in [line["event"] for line in logs]
 
 
+@pytest.mark.real
 @pytest.mark.field("L3")
 @pytest.mark.parametrize(
     ("kind", "mailboxes", "messages", "size"),
@@ -143,6 +147,7 @@ def test_backlogs_stay_below_the_default_max_pending(kind, mailboxes, messages, 
     asyncio.run(asyncio.wait_for(play(), 100))
 
 
+@pytest.mark.real
 @pytest.mark.field("L3")
 def test_among_many_pulls_a_large_message_arrives_and_requeues_keep_their_order(tmp_path):
     async def play():
@@ -165,6 +170,7 @@ def test_among_many_pulls_a_large_message_arrives_and_requeues_keep_their_order(
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("L15")
 def test_the_second_reader_of_a_paused_mailbox_pauses_between_pulls(tmp_path, monkeypatch):
     monkeypatch.setattr(pull, "WARN_AFTER", 3)
@@ -228,6 +234,7 @@ async def subjects(client, stream):
     return sorted((await client._api.call(f"STREAM.INFO.{stream}"))["config"]["subjects"])
 
 
+@pytest.mark.real
 @pytest.mark.field("L13")
 def test_other_applications_keep_their_subjects(tmp_path):
     async def play():
@@ -252,6 +259,7 @@ def test_other_applications_keep_their_subjects(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("L13")
 def test_streams_with_the_subjects_of_earlier_versions_stay_readable(tmp_path):
     widest = ["crewlet.shop.>", "shop", "shop.>"]

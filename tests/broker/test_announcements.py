@@ -15,7 +15,7 @@ from crewlet.broker.jetstream.subscription import NatsMessage
 from tests.broker.real import SOON_S, Real, box, send, serving, started, until, work
 from tests.broker.servers import Proxy, proxied
 
-pytestmark = pytest.mark.certifies(287)
+pytestmark = [pytest.mark.real, pytest.mark.certifies(287)]
 
 
 class Scene:

@@ -58,6 +58,7 @@ def cluster(runner: asyncio.Runner, started: Cluster) -> Cluster:
     return started
 
 
+@pytest.mark.real
 @pytest.mark.certifies(9)
 def test_streams_and_durables_have_three_replicas(runner: asyncio.Runner, cluster: Cluster) -> None:
     async def play() -> None:
@@ -84,6 +85,7 @@ def test_streams_and_durables_have_three_replicas(runner: asyncio.Runner, cluste
     runner.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(9, 34, 39)
 def test_a_pull_of_one_returns_the_requeued_head(runner: asyncio.Runner, cluster: Cluster) -> None:
     """With replicas, the status that ends a pull can overtake the pull's message."""
@@ -108,6 +110,7 @@ def test_a_pull_of_one_returns_the_requeued_head(runner: asyncio.Runner, cluster
     runner.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(9, 48)
 def test_a_publish_survives_the_death_of_the_leader(
     runner: asyncio.Runner, cluster: Cluster
@@ -152,6 +155,7 @@ def test_a_publish_survives_the_death_of_the_leader(
     runner.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(9)
 def test_a_waiting_pull_continues_when_its_durables_leader_dies(
     runner: asyncio.Runner, cluster: Cluster
@@ -195,6 +199,7 @@ def test_a_waiting_pull_continues_when_its_durables_leader_dies(
     runner.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(9)
 def test_confirmed_store_writes_survive_the_death_of_the_leader(
     runner: asyncio.Runner, cluster: Cluster
@@ -246,6 +251,7 @@ def test_confirmed_store_writes_survive_the_death_of_the_leader(
     runner.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(10)
 def test_a_node_without_data_dials_the_members(
     runner: asyncio.Runner, cluster: Cluster, tmp_path: Path
@@ -270,6 +276,7 @@ def test_a_node_without_data_dials_the_members(
     runner.run(asyncio.wait_for(play(), 60))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(5, 9)
 def test_the_secret_is_on_no_command_line_and_in_no_file(cluster: Cluster) -> None:
     derived = membership(ClusterSettings(peers=("a:1",), secret=SECRET), "n").route_password
@@ -283,6 +290,7 @@ def test_the_secret_is_on_no_command_line_and_in_no_file(cluster: Cluster) -> No
     assert SECRET not in repr(member) and SECRET not in repr(member.settings)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(9)
 def test_a_server_with_another_secret_cannot_join(runner: asyncio.Runner, cluster: Cluster) -> None:
     """The server finds no leader, and its client raises Unavailable."""
@@ -300,6 +308,7 @@ def test_a_server_with_another_secret_cannot_join(runner: asyncio.Runner, cluste
     runner.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(9)
 def test_a_server_with_a_duplicate_name_is_refused_before_it_starts(
     runner: asyncio.Runner, cluster: Cluster, tmp_path: Path
@@ -321,6 +330,7 @@ def test_a_server_with_a_duplicate_name_is_refused_before_it_starts(
     runner.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(9)
 def test_a_member_refuses_the_folder_of_a_single_server(tmp_path: Path) -> None:
     """The cluster would start without the data in that folder."""
@@ -376,6 +386,7 @@ def test_a_secret_may_come_from_a_private_file(tmp_path: Path) -> None:
         membership(ClusterSettings(secret_file=str(tmp_path / "none")), "n")
 
 
+@pytest.mark.real
 def test_waiting_for_the_cluster_is_logged(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(patience, "AGAIN_S", 0.001)
     monkeypatch.setattr(patience, "SAY_S", 0.004)

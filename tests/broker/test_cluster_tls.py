@@ -29,6 +29,7 @@ LINES = """\
 """
 
 
+@pytest.mark.real
 @needs_openssl
 def test_only_members_of_one_authority_form_a_cluster(tmp_path: Path) -> None:
     """The third member has a certificate of another authority. Both sides log the refusal, and the
@@ -65,6 +66,7 @@ def test_only_members_of_one_authority_form_a_cluster(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(play(), 90))
 
 
+@pytest.mark.real
 @needs_openssl
 def test_a_duplicate_name_is_found_over_tls(tmp_path: Path) -> None:
     async def play() -> None:
@@ -81,6 +83,7 @@ def test_a_duplicate_name_is_found_over_tls(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 @needs_openssl
 def test_a_leaf_connects_only_to_members_of_its_authority(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -111,6 +114,7 @@ def test_a_leaf_connects_only_to_members_of_its_authority(
     asyncio.run(asyncio.wait_for(play(), 90))
 
 
+@pytest.mark.real
 @needs_openssl
 def test_a_leaf_with_tls_sends_nothing_in_plain_text(tmp_path: Path) -> None:
     """A server that answers in plain text receives only the start of a TLS handshake."""
@@ -134,6 +138,7 @@ def test_a_leaf_with_tls_sends_nothing_in_plain_text(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(play(), 60))
 
 
+@pytest.mark.real
 @needs_openssl
 def test_a_key_that_others_may_read_is_refused(tmp_path: Path) -> None:
     tls = Authority(tmp_path, "ours").signed("node-1")

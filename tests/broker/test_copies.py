@@ -18,7 +18,7 @@ from tests.broker.servers import JETSTREAM, plain_server
 
 AUDIT = Mailbox(box().topic, "audit")
 
-pytestmark = pytest.mark.certifies(289)
+pytestmark = [pytest.mark.real, pytest.mark.certifies(289)]
 
 
 def test_the_owner_deletes_nothing_that_a_stalled_copy_lacks(tmp_path: Path) -> None:

@@ -14,6 +14,8 @@ from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.reconnect import ELECTED
 from tests.broker.real import bodies, send, serving, shared, until
 
+pytestmark = pytest.mark.real
+
 ELECTION = f"{ELECTED}.{names.stream_for(shared())}.{names.consumer(shared())}"
 
 

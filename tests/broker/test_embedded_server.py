@@ -44,6 +44,7 @@ def _listening(pid: int) -> list[tuple[str, int]]:
     ]
 
 
+@pytest.mark.real
 @pytest.mark.certifies(5)
 def test_the_server_listens_on_one_loopback_port(tmp_path: Path) -> None:
     async def play() -> None:
@@ -55,6 +56,7 @@ def test_the_server_listens_on_one_loopback_port(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(5)
 def test_the_secret_is_on_no_command_line_in_no_environment_and_in_no_file(tmp_path: Path) -> None:
     async def play() -> None:
@@ -95,6 +97,7 @@ def test_only_the_owner_can_read_the_configuration(tmp_path: Path) -> None:
     assert not path.exists()
 
 
+@pytest.mark.real
 @pytest.mark.certifies(5)
 def test_a_connection_needs_the_credentials_of_this_boot(tmp_path: Path) -> None:
     async def play() -> None:
@@ -114,6 +117,7 @@ def test_a_connection_needs_the_credentials_of_this_boot(tmp_path: Path) -> None
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(4)
 def test_a_second_server_on_the_folder_is_refused_with_the_owners_pid(tmp_path: Path) -> None:
     async def play() -> None:
@@ -142,6 +146,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.real
 @pytest.mark.certifies(4)
 def test_the_server_dies_with_a_killed_parent_and_frees_the_folder(
     tmp_path: Path,
@@ -166,6 +171,7 @@ def test_the_server_dies_with_a_killed_parent_and_frees_the_folder(
     asyncio.run(next_boot())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(4)
 def test_a_crashed_server_restarts_on_the_same_port(tmp_path: Path) -> None:
     async def play() -> None:
@@ -178,6 +184,7 @@ def test_a_crashed_server_restarts_on_the_same_port(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(4)
 def test_a_port_that_was_taken_meanwhile_moves_the_server_and_its_client(tmp_path: Path) -> None:
     async def play() -> None:
@@ -208,6 +215,7 @@ def test_a_port_that_was_taken_meanwhile_moves_the_server_and_its_client(tmp_pat
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(4)
 def test_a_stop_during_the_start_leaves_no_process(tmp_path: Path) -> None:
     async def play() -> None:
@@ -236,6 +244,7 @@ def test_a_stop_during_the_start_leaves_no_process(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_start_that_is_cancelled_as_it_ends_leaves_no_process(tmp_path: Path) -> None:
     async def play() -> None:
         server = EmbeddedServer(tmp_path)
@@ -259,6 +268,7 @@ def _children() -> list[str]:
     ]
 
 
+@pytest.mark.real
 @pytest.mark.certifies(4)
 def test_a_child_that_ignores_the_signal_is_killed_in_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -295,6 +305,7 @@ def test_the_work_of_a_process_is_measured() -> None:
     assert progress.work_of(os.getpid())[0] > 0 and progress.work_of(2**30) == (0.0, 0)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(6)
 @pytest.mark.parametrize(
     "name", ["a b", "quote\"s and 'more'", "ünïcode-Ω", "back\\slash", "x" * 200, "new\nline"]
@@ -316,6 +327,7 @@ def test_any_folder_name_will_do(tmp_path: Path, name: str) -> None:
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(6)
 def test_without_a_store_nothing_is_kept(tmp_path: Path) -> None:
     async def play() -> None:
@@ -329,6 +341,7 @@ def test_without_a_store_nothing_is_kept(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 def test_another_version_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     other = tmp_path / "nats-server"
     other.write_text("#!/bin/sh\necho nats-server: v2.9.10\n")
@@ -344,6 +357,7 @@ def test_another_version_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_server_that_cannot_start_raises_broker_refused(tmp_path: Path) -> None:
     async def play() -> None:
         (tmp_path / "jetstream").write_text("a file where the store should be")
@@ -354,6 +368,7 @@ def test_a_server_that_cannot_start_raises_broker_refused(tmp_path: Path) -> Non
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_closed_port_raises_unavailable() -> None:
     async def play() -> None:
         with pytest.raises(Unavailable):

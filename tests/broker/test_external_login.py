@@ -59,6 +59,7 @@ async def carries_messages(folder, url, **keys):
         await broker.stop()
 
 
+@pytest.mark.real
 @pytest.mark.field("L14")
 @pytest.mark.field("R26")
 def test_a_password_may_be_encoded_literal_or_in_a_file(tmp_path):
@@ -89,6 +90,7 @@ def test_a_password_that_breaks_the_url_is_refused_with_the_hint(head):
     assert "hidden" not in str(refusal.value)
 
 
+@pytest.mark.real
 @pytest.mark.field("L5")
 def test_a_server_that_the_cluster_announced_gets_the_same_credentials(tmp_path):
     ports = free_ports(2)
@@ -120,6 +122,7 @@ def test_a_server_that_the_cluster_announced_gets_the_same_credentials(tmp_path)
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("L2")
 @pytest.mark.parametrize("version", ["2.11.11", "2.12.0", "2.14.0"])
 def test_an_old_server_is_refused_before_any_request(version, tmp_path, monkeypatch):
@@ -137,6 +140,7 @@ def test_an_old_server_is_refused_before_any_request(version, tmp_path, monkeypa
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("L1")
 def test_a_tls_url_sends_nothing_to_a_server_without_tls(tmp_path):
     async def play():
@@ -157,6 +161,7 @@ def tls_block(authority, more):
     return f"tls {{ cert_file: '{own.cert}', key_file: '{own.key}', ca_file: '{own.ca}', {more} }}"
 
 
+@pytest.mark.real
 @needs_openssl
 @pytest.mark.field("L8")
 def test_a_private_authority_and_a_client_certificate(tmp_path):
@@ -183,6 +188,7 @@ def test_a_private_authority_and_a_client_certificate(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 @needs_openssl
 @pytest.mark.field("L8")
 def test_a_server_that_starts_with_the_tls_handshake(tmp_path, monkeypatch):
@@ -200,6 +206,7 @@ def test_a_server_that_starts_with_the_tls_handshake(tmp_path, monkeypatch):
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("L8")
 def test_a_login_with_an_nkey(tmp_path):
     user = Identity()
@@ -222,6 +229,7 @@ def test_a_login_with_an_nkey(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("L8")
 def test_a_creds_file_for_an_account_with_tiered_limits(tmp_path):
     config, creds = operator_mode(consumer=10, max_ack_pending=50)
@@ -234,6 +242,7 @@ def test_a_creds_file_for_an_account_with_tiered_limits(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("L8")
 def test_jetstream_behind_a_leaf_is_reached_by_its_domain(tmp_path, monkeypatch):
     (port,), folder = free_ports(1), tmp_path / "leaf"

@@ -65,6 +65,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", str(place)], check=True)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(48)
 def test_a_full_disk_loses_nothing_and_ends_when_there_is_room(small_disk: Path) -> None:
     """Another program fills the disk while the server runs."""

@@ -42,6 +42,7 @@ async def _through(real: Real, *, exclusive: bool = False) -> tuple[Proxy, JetSt
     return proxy, client
 
 
+@pytest.mark.real
 @pytest.mark.certifies(43, 44)
 @both_kinds
 def test_the_largest_message_is_delivered_and_dead_lettered_whole(
@@ -71,6 +72,7 @@ def test_the_largest_message_is_delivered_and_dead_lettered_whole(
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(43)
 @both_kinds
 def test_a_dead_letter_is_out_of_the_mailbox_only_when_it_is_stored(
@@ -98,6 +100,7 @@ def test_a_dead_letter_is_out_of_the_mailbox_only_when_it_is_stored(
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(43)
 def test_dead_letters_are_read_in_order_across_gaps_and_dropped_once(tmp_path: Path) -> None:
     async def play() -> None:
@@ -121,6 +124,7 @@ def test_dead_letters_are_read_in_order_across_gaps_and_dropped_once(tmp_path: P
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(23, 43)
 def test_two_groups_make_two_dead_letters_of_one_message(tmp_path: Path) -> None:
     """Outside the seats' stream, both groups see the message at the same position."""
@@ -139,6 +143,7 @@ def test_two_groups_make_two_dead_letters_of_one_message(tmp_path: Path) -> None
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(20)
 def test_recent_finds_the_newest_of_a_rare_type_among_many(tmp_path: Path) -> None:
     async def play() -> None:
@@ -167,6 +172,7 @@ def test_recent_finds_the_newest_of_a_rare_type_among_many(tmp_path: Path) -> No
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(3)
 def test_an_interrupted_publish_fails_at_once_and_its_repeat_is_stored_once(tmp_path: Path) -> None:
     async def play() -> None:
@@ -194,6 +200,7 @@ def test_an_interrupted_publish_fails_at_once_and_its_repeat_is_stored_once(tmp_
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(3, 34)
 @both_kinds
 def test_lost_connections_under_load_strand_no_message(mailbox: Mailbox, tmp_path: Path) -> None:
@@ -236,6 +243,7 @@ def test_lost_connections_under_load_strand_no_message(mailbox: Mailbox, tmp_pat
     asyncio.run(asyncio.wait_for(play(), 60))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(3)
 @both_kinds
 def test_the_client_redials_after_a_fatal_server_error(mailbox: Mailbox, tmp_path: Path) -> None:
@@ -258,6 +266,7 @@ def test_the_client_redials_after_a_fatal_server_error(mailbox: Mailbox, tmp_pat
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 def test_a_publish_that_timed_out_is_not_sent_after_the_reconnect(tmp_path: Path) -> None:
     async def play() -> None:
         async with serving(tmp_path) as real:
@@ -278,6 +287,7 @@ def test_a_publish_that_timed_out_is_not_sent_after_the_reconnect(tmp_path: Path
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @both_kinds
 def test_stopping_while_the_broker_is_away_ends_in_time(mailbox: Mailbox, tmp_path: Path) -> None:
     async def play() -> None:
@@ -316,6 +326,7 @@ def test_a_receipt_that_cannot_be_read_has_no_count(tmp_path: Path) -> None:
         assert receipts.read(strange) is None
 
 
+@pytest.mark.real
 @pytest.mark.certifies(3, 8)
 def test_stopping_a_client_leaves_an_external_server_running(tmp_path: Path) -> None:
     async def play() -> None:
@@ -334,6 +345,7 @@ def test_stopping_a_client_leaves_an_external_server_running(tmp_path: Path) -> 
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_foreign_attachment_raises_type_error(tmp_path: Path) -> None:
     class Other:
         mailbox = Mailbox("a.b", "g")
@@ -347,6 +359,7 @@ def test_a_foreign_attachment_raises_type_error(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_client_can_settle_a_shared_delivery_without_attaching(tmp_path: Path) -> None:
     async def play() -> None:
         async with serving(tmp_path) as real:

@@ -32,6 +32,8 @@ from tests.broker.real import (
 )
 from tests.broker.servers import proxied
 
+pytestmark = pytest.mark.real
+
 
 async def _empty(client: JetStreamBroker, mailbox: Mailbox) -> bool:
     (state,) = await client.list(mailbox.topic)

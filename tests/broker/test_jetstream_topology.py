@@ -30,6 +30,7 @@ async def _config(client: JetStreamBroker, stream: str) -> dict[str, Any]:
     return config
 
 
+@pytest.mark.real
 @pytest.mark.certifies(27, 28, 29, 30, 31)
 def test_the_five_streams_have_their_retention_subjects_and_age(tmp_path: Path) -> None:
     async def play() -> None:
@@ -52,6 +53,7 @@ def test_the_five_streams_have_their_retention_subjects_and_age(tmp_path: Path) 
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(29)
 def test_the_age_of_events_is_a_setting(tmp_path: Path) -> None:
     async def play() -> None:
@@ -70,6 +72,7 @@ def test_the_age_of_events_is_a_setting(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(32)
 @pytest.mark.parametrize(
     ("field", "value"),
@@ -117,6 +120,7 @@ def test_fewer_replicas_than_configured_are_refused() -> None:
     topology.compare(wanted, wanted | {"num_replicas": 5})
 
 
+@pytest.mark.real
 @pytest.mark.certifies(32)
 def test_a_fleet_that_boots_at_once_makes_each_stream_once(tmp_path: Path) -> None:
     async def play() -> None:
@@ -131,6 +135,7 @@ def test_a_fleet_that_boots_at_once_makes_each_stream_once(tmp_path: Path) -> No
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(25, 26)
 def test_a_new_namespace_gets_a_stream_on_demand(tmp_path: Path) -> None:
     async def play() -> None:
@@ -156,6 +161,7 @@ def test_a_new_namespace_gets_a_stream_on_demand(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(25)
 def test_a_stream_on_demand_that_was_deleted_is_made_again(tmp_path: Path) -> None:
     async def play() -> None:
@@ -168,6 +174,7 @@ def test_a_stream_on_demand_that_was_deleted_is_made_again(tmp_path: Path) -> No
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(16, 43)
 def test_a_seats_mailbox_gets_a_durable_when_it_is_read_without_a_lease(tmp_path: Path) -> None:
     async def play() -> None:
@@ -193,6 +200,7 @@ def test_a_seats_mailbox_gets_a_durable_when_it_is_read_without_a_lease(tmp_path
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(42)
 def test_the_ack_window_is_a_setting_that_reaches_existing_mailboxes(tmp_path: Path) -> None:
     async def has_one_waiting(client: JetStreamBroker, mailbox: Mailbox) -> bool:
@@ -230,6 +238,7 @@ def test_the_memory_broker_takes_the_same_ack_window(tmp_path: Path) -> None:
     run_virtual(play)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(278)
 def test_the_routers_mailbox_has_a_short_ack_window(tmp_path: Path) -> None:
     """All nodes read the router's mailbox, so only its ack window returns a dead node's
@@ -245,6 +254,7 @@ def test_the_routers_mailbox_has_a_short_ack_window(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(43)
 def test_a_foreign_durable_is_left_out_of_the_list(tmp_path: Path) -> None:
     async def play() -> None:
@@ -266,6 +276,7 @@ def test_a_foreign_durable_is_left_out_of_the_list(tmp_path: Path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(43)
 def test_a_list_is_complete_across_pages(tmp_path: Path) -> None:
     async def play() -> None:
@@ -281,6 +292,7 @@ def test_a_list_is_complete_across_pages(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(8, 14)
 def test_a_server_with_a_small_payload_is_refused_by_setting_and_number(tmp_path: Path) -> None:
     async def play() -> None:
@@ -292,6 +304,7 @@ def test_a_server_with_a_small_payload_is_refused_by_setting_and_number(tmp_path
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(8)
 def test_a_server_without_jetstream_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -306,6 +319,7 @@ def test_a_server_without_jetstream_is_refused(
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_buckets_keep_one_value_for_their_age(tmp_path: Path) -> None:
     async def play() -> None:
         async with connected(tmp_path, memory=False) as client:

@@ -52,6 +52,7 @@ def _lossy_store(client: JetStreamBroker, lose: int, then: Any = None) -> JetStr
     return JetStreamStore(_LossyApi(client._api, lose, then), client._topology.ensure_bucket)
 
 
+@pytest.mark.real
 def test_a_write_whose_answer_was_lost_succeeds_on_its_repeat(tmp_path: Path) -> None:
     async def play() -> None:
         async with connected(tmp_path) as client:
@@ -64,6 +65,7 @@ def test_a_write_whose_answer_was_lost_succeeds_on_its_repeat(tmp_path: Path) ->
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_write_that_was_overwritten_before_its_answer_is_undecided(tmp_path: Path) -> None:
     async def play() -> None:
         async with connected(tmp_path) as client:
@@ -80,6 +82,7 @@ def test_a_write_that_was_overwritten_before_its_answer_is_undecided(tmp_path: P
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_of_many_creators_one_wins_also_over_a_deleted_key(tmp_path: Path) -> None:
     async def play() -> None:
         async with serving(tmp_path) as real:
@@ -102,6 +105,7 @@ def test_of_many_creators_one_wins_also_over_a_deleted_key(tmp_path: Path) -> No
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_counter_under_contention_loses_no_step(tmp_path: Path) -> None:
     async def play() -> None:
         async with connected(tmp_path) as client:
@@ -127,6 +131,7 @@ def test_a_counter_under_contention_loses_no_step(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 def test_a_list_leaves_no_consumer_behind(tmp_path: Path) -> None:
     async def play() -> None:
         async with connected(tmp_path) as client:
@@ -147,6 +152,7 @@ def test_a_list_leaves_no_consumer_behind(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(play(), 30))
 
 
+@pytest.mark.real
 def test_a_frozen_server_raises_store_unavailable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -197,6 +203,7 @@ def test_an_invalid_key_is_refused_before_anything_is_sent(key: str) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_new_bucket_is_made_on_its_first_use(tmp_path: Path) -> None:
     async def play() -> None:
         async with connected(tmp_path) as client:

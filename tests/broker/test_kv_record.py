@@ -22,6 +22,8 @@ from crewlet.broker.jetstream.streams import ABILITIES
 from crewlet.errors import BrokerRefused, StoreUnavailable
 from tests.broker.real import connected, freeze, serving, until
 
+pytestmark = pytest.mark.real
+
 Then = Callable[[], Awaitable[object]]
 
 SIZES = pytest.mark.parametrize("keys", ["a", "abc"], ids=["one row", "three rows"])

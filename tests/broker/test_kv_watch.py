@@ -16,6 +16,8 @@ from crewlet.errors import StoreUnavailable
 from tests.broker.real import connected, eventually, freeze, serving, until
 from tests.broker.servers import Proxy
 
+pytestmark = pytest.mark.real
+
 STREAM = names.bucket(names.log_of(LEASES))
 
 

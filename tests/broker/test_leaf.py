@@ -23,6 +23,8 @@ from tests.broker.leaves import LEAF_SECRET, Hub, hub_with
 from tests.broker.real import bodies, box, done, emptied, files_in, send, shared, until, work
 from tests.broker.servers import Proxy
 
+pytestmark = pytest.mark.real
+
 
 async def _echo(question: bytes) -> bytes:
     return question + b"!"

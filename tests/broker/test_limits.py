@@ -20,6 +20,8 @@ from tests.broker.real import both_kinds, box, done, send, serving, shared, unti
 from tests.broker.servers import plain_server
 from tests.clocks import at_most_cpu
 
+pytestmark = pytest.mark.real
+
 TIGHT = RECORD_BYTES + HEADROOM_BYTES
 """The smallest `max_payload` that an operator's server may have."""
 
@@ -189,6 +191,7 @@ def test_one_list_returns_every_mailbox(tmp_path: Path, number: int) -> None:
 
 
 @pytest.mark.certifies(42, 51)
+@pytest.mark.timed
 def test_a_thousand_messages_of_a_dead_reader_are_reclaimed_in_order(tmp_path: Path) -> None:
     number = 1000
 

@@ -37,6 +37,7 @@ def test_the_guide_lists_these_permissions() -> None:
     assert set(SUBJECTS) <= set(re.findall(r"[$\w.]+\.>", GUIDE.read_text()))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(8, 284, 289)
 def test_seats_copies_and_deletion_work_with_the_listed_permissions(tmp_path: Path) -> None:
     audit, log = Mailbox(box().topic, "audit"), tmp_path / "server.log"

@@ -14,6 +14,8 @@ from actors.ports import PUBLISH_S, Unavailable
 from crewlet import topics
 from tests.broker.real import freeze, serving
 
+pytestmark = pytest.mark.real
+
 
 @pytest.mark.certifies(50)
 @pytest.mark.parametrize("topic", [topics.event("seen"), topics.inbox("seen"), topics.inbox("new")])

@@ -17,6 +17,8 @@ from actors.ports import Attachment, NotLive
 from crewlet.broker.jetstream.client import JetStreamBroker
 from tests.broker.real import Real, done, eventually, serving, shared
 
+pytestmark = pytest.mark.real
+
 FETCH_S = 5.0
 
 

@@ -28,6 +28,8 @@ from tests.broker.real import (
 )
 from tests.broker.servers import JETSTREAM, plain_server, proxied
 
+pytestmark = pytest.mark.real
+
 
 @pytest.mark.certifies(284)
 def test_a_leased_seat_has_no_consumer_and_only_settled_messages_are_deleted(

@@ -50,6 +50,7 @@ def test_the_reserve_is_256_mib_or_half_of_a_small_disk() -> None:
     assert not (unknown.low or unknown.scarce or unknown.full)
 
 
+@pytest.mark.real
 @pytest.mark.field("D1")
 def test_queued_mail_is_handled_while_new_mail_is_refused(tmp_path, monkeypatch) -> None:
     free = [10**9]
@@ -80,6 +81,7 @@ def test_queued_mail_is_handled_while_new_mail_is_refused(tmp_path, monkeypatch)
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("D3")
 def test_a_server_that_cannot_restart_ends_the_node_with_its_words(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(embedded, "TRIES", 3)
@@ -100,6 +102,7 @@ def test_a_server_that_cannot_restart_ends_the_node_with_its_words(tmp_path, mon
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("D3")
 def test_a_server_that_logs_a_write_error_is_restarted(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(embedded, "LOOK_S", 0.02)
@@ -116,6 +119,7 @@ def test_a_server_that_logs_a_write_error_is_restarted(tmp_path, monkeypatch) ->
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("D1")
 def test_a_server_is_restarted_when_a_full_disk_has_a_little_space(tmp_path, monkeypatch) -> None:
     free = [10**9]
@@ -139,6 +143,7 @@ def test_a_server_is_restarted_when_a_full_disk_has_a_little_space(tmp_path, mon
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("D3")
 def test_a_folder_that_cannot_be_created_is_named(tmp_path) -> None:
     (tmp_path / "file").touch()
@@ -146,6 +151,7 @@ def test_a_folder_that_cannot_be_created_is_named(tmp_path) -> None:
         asyncio.run(EmbeddedServer(tmp_path / "file" / "store").start())
 
 
+@pytest.mark.real
 def test_a_node_works_again_after_its_server_lost_its_memory(tmp_path) -> None:
     async def play() -> None:
         worked = []
@@ -162,6 +168,7 @@ def test_a_node_works_again_after_its_server_lost_its_memory(tmp_path) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("LB3")
 @pytest.mark.parametrize("executable", ["/bin/false", ""])
 def test_the_server_starts_in_a_program_that_is_not_python(

@@ -33,6 +33,7 @@ def on_two_clients(request, tmp_path):
     return lambda test: asyncio.run(main(test))
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("own", [topics.inbound(), topics.reflect_of("dev")], ids=str)
 def test_a_broadcast_is_not_stored_and_another_group_is_noticed(on_two_clients, own, monkeypatch):
     monkeypatch.setattr(topic_groups, "KEPT_S", 600.0)  # only the server's report ends it
@@ -56,6 +57,7 @@ def test_a_broadcast_is_not_stored_and_another_group_is_noticed(on_two_clients, 
     on_two_clients(test)
 
 
+@pytest.mark.real
 def test_a_key_listing_has_deleted_keys_and_a_limit(on_two_clients):
     async def test(one, other):
         store = one.store
@@ -73,6 +75,7 @@ def test_a_key_listing_has_deleted_keys_and_a_limit(on_two_clients):
     on_two_clients(test)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(288)
 def test_an_own_message_does_not_overtake_that_of_another_client(on_two_clients):
     async def test(one, other):

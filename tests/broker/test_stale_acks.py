@@ -15,6 +15,8 @@ import pytest
 from actors.delivery import Done, Mailbox
 from tests.broker.real import connected, shared
 
+pytestmark = pytest.mark.real
+
 
 @pytest.mark.certifies(42)
 def test_acking_deleted_messages_leaves_the_stored_ones(

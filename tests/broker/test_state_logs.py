@@ -47,6 +47,7 @@ async def consumers_of(client, stream):
     return (await client._api.call(f"CONSUMER.NAMES.{stream}"))["consumers"]
 
 
+@pytest.mark.real
 def test_operators_cannot_delete_a_record_and_a_sealed_log_stays_readable(tmp_path):
     async def play():
         async with connected(tmp_path, memory=False) as client:
@@ -70,6 +71,7 @@ def test_operators_cannot_delete_a_record_and_a_sealed_log_stays_readable(tmp_pa
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_stream_that_would_drop_records_is_refused_by_field(tmp_path):
     async def play():
         async with connected(tmp_path) as client:
@@ -83,6 +85,7 @@ def test_a_stream_that_would_drop_records_is_refused_by_field(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_follower_doubts_when_its_consumer_or_stream_is_deleted(tmp_path):
     async def play():
         async with connected(tmp_path) as client:
@@ -111,6 +114,7 @@ def test_a_follower_doubts_when_its_consumer_or_stream_is_deleted(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("then_more", [True, pytest.param(False, marks=pytest.mark.long)])
 def test_a_follower_doubts_instead_of_skipping_a_lost_delivery(then_more, tmp_path):
     async def play():
@@ -173,6 +177,7 @@ def test_two_logs_fit_into_the_limits_of_account_and_server(config, max_bytes, t
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_server_without_room_for_a_log_says_what_to_raise(tmp_path):
     async def play():
         async with client_at(tmp_path, account("jetstream { max_file: 4MB }")) as client:
@@ -182,6 +187,7 @@ def test_a_server_without_room_for_a_log_says_what_to_raise(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_released_queue_keeps_a_namespace_with_the_name_of_a_domain(tmp_path):
     async def play():
         async with connected(tmp_path) as client:
@@ -195,6 +201,7 @@ def test_a_released_queue_keeps_a_namespace_with_the_name_of_a_domain(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_an_almost_full_disk_refuses_records_and_takes_barriers(tmp_path, monkeypatch):
     async def play():
         client = await open_broker(StreamSettings(store_dir="b"), node_id="a", data_dir=tmp_path)
@@ -216,6 +223,7 @@ def test_an_answer_after_which_a_record_may_land_is_no_refusal(code):
     assert isinstance(append_refusal("LOG", ApiError(code, "store is closed")), NoQuorum)
 
 
+@pytest.mark.real
 def test_a_silent_server_is_unreachable_and_the_append_may_still_land(tmp_path):
     async def play():
         async with plain_server(tmp_path, JETSTREAM) as address, proxied(address) as (link, client):
@@ -229,6 +237,7 @@ def test_a_silent_server_is_unreachable_and_the_append_may_still_land(tmp_path):
     asyncio.run(play())
 
 
+@pytest.mark.real
 def test_a_single_server_checks_the_sequence_before_the_message_id(tmp_path):
     async def play():
         async with connected(tmp_path) as client:

@@ -16,6 +16,8 @@ from crewlet.broker.jetstream.dial import PENDING_BYTES, Address
 from crewlet.broker.jetstream.subscription import NatsMessage
 from tests.broker.real import until
 
+pytestmark = pytest.mark.real
+
 INFO = b'INFO {"version": "2.15.1", "max_payload": 9000000, "headers": true}\r\n'
 
 

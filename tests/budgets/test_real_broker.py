@@ -12,6 +12,8 @@ from actors.system import SystemClock
 from tests.broker.real import serving
 from tests.budgets.spending import COMPANY, MOST, budgets_on, spend_all
 
+pytestmark = pytest.mark.real
+
 
 @pytest.mark.parametrize("killed", [False, pytest.param(True, marks=pytest.mark.long)])
 @pytest.mark.certifies(354)

@@ -60,6 +60,7 @@ def run_suite(
     return run, written
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["alone", "xdist"])
 def test_the_file_lists_the_tests_of_each_line(tmp_path: Path, options: tuple[str, ...]):
     run, written = run_suite(tmp_path, SUITE, *options)
@@ -79,6 +80,7 @@ def test_the_file_lists_the_tests_of_each_line(tmp_path: Path, options: tuple[st
     }
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["alone", "xdist"])
 def test_an_unknown_number_is_a_collection_error(tmp_path: Path, options: tuple[str, ...]):
     suite = "import pytest\n\n@pytest.mark.certifies(43, 9999)\ndef test_of_nothing(): pass\n"

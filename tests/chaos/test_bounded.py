@@ -1,4 +1,4 @@
-"""A small chaos run in every test run. `make chaos` is the long one."""
+"""A small chaos run. The gate's part `chaos` is the long one."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ from tests.chaos.plan import Budget
 from tests.chaos.report import table
 from tests.chaos.run import Wanted, play
 from tests.end_to_end.harness import TIMED
+
+pytestmark = pytest.mark.real
 
 SMALL = Wanted(
     seed=3,

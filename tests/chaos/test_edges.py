@@ -17,6 +17,8 @@ from tests.chaos.pair import WITHIN_S, Pair
 from tests.end_to_end.commands import nats_server
 from tests.end_to_end.harness import until
 
+pytestmark = pytest.mark.real
+
 COMPANY = """
 name: Company T
 handler: {python: "edge_work:work", timeout_s: 60}

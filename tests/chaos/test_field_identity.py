@@ -18,6 +18,8 @@ from tests.chaos.fleet import STEADY, TTL_S, Fleet
 from tests.chaos.processes import NodeProcess, until
 from tests.end_to_end.harness import TIMED
 
+pytestmark = pytest.mark.real
+
 REFUSED = 3
 
 

@@ -14,6 +14,8 @@ from tests.chaos.fleet import STEADY, STEADY_TTL_S, Fleet
 from tests.chaos.processes import NodeProcess, until
 from tests.end_to_end.harness import TIMED
 
+pytestmark = pytest.mark.real
+
 MOST_MOVES = 4
 WITHOUT_OWNER_S = 1.0
 

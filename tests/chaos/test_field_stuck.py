@@ -13,6 +13,8 @@ from tests.chaos.checks import Turn, judge
 from tests.chaos.fleet import STEADY, Fleet
 from tests.chaos.processes import NodeProcess, until
 
+pytestmark = pytest.mark.real
+
 WITHIN_S = 30.0
 DRAIN_S = 1.5
 

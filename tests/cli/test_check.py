@@ -201,6 +201,7 @@ def test_an_embedded_node_names_the_seat_and_line_of_a_refused_handler(crewlet):
         asyncio.run(Node("acme.yaml").start())
 
 
+@pytest.mark.real
 @pytest.mark.field("A9")
 def test_apply_prints_the_warnings_of_the_node(crewlet, operated, tmp_path):
     name = operated.node.company.name
@@ -227,6 +228,7 @@ def test_check_reads_standard_input(crewlet):
     assert (code, out.split(": ")[0]) == (1, "<stdin>:5:1")
 
 
+@pytest.mark.real
 @pytest.mark.field("UC")
 def test_check_loads_no_nats_client(crewlet):
     write("python: job:answer", {"job.py": GOOD, "node.yaml": "debug: true\n"})
@@ -237,6 +239,7 @@ def test_check_loads_no_nats_client(crewlet):
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
 
+@pytest.mark.real
 @pytest.mark.field("G13")
 @pytest.mark.parametrize("handler", ["python", "command"])
 def test_init_writes_a_company_that_answers(crewlet, handler):

@@ -8,6 +8,8 @@ import pytest
 
 from tests.cli.conftest import Events, FakeNode, Ids, Send, Shell
 
+pytestmark = pytest.mark.real
+
 
 def stderr_of(run: object) -> str:
     return run.stderr.decode()  # type: ignore[attr-defined]

@@ -50,6 +50,7 @@ def test_a_synonym_names_the_same_command(typed, meant):
     assert find(app, typed.split()) == find(app, meant.split())
 
 
+@pytest.mark.real
 def test_a_synonym_and_a_leading_crewlet_work_in_the_shell(here, capfd):
     assert run_line("crewlet seat ls", "json") == 0
     assert json.loads(capfd.readouterr().out)[0]["handle"] == "dev"
@@ -61,6 +62,7 @@ def test_a_command_of_other_tools_names_the_way(word, capfd):
     assert "`crewlet up`" in capfd.readouterr().err
 
 
+@pytest.mark.real
 @pytest.mark.field("R32")
 @pytest.mark.parametrize("text", ["- fix the login", "-only this", "--- a/file\n+++ b/file", "-1"])
 def test_a_text_may_begin_with_a_dash(here, text):
@@ -78,6 +80,7 @@ def test_every_free_text_may_begin_with_a_dash(words, tmp_path, monkeypatch, cap
     assert run([*words.split(), "- one", "--data", str(tmp_path)]) == 3  # no node runs
 
 
+@pytest.mark.real
 def test_a_mistyped_option_is_not_sent_as_a_text(here, capfd):
     assert run(["send", "dev", "--sendr"]) == 2
     assert "put `--` before it" in capfd.readouterr().err
@@ -85,6 +88,7 @@ def test_a_mistyped_option_is_not_sent_as_a_text(here, capfd):
     assert [one.text for one in here.asked if isinstance(one, Send)] == ["--sendr"]
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("name", ["bash", "zsh", "fish"])
 def test_the_completion_script_is_valid_in_its_shell(name, capfd):
     assert run(["completion", name]) == 0
@@ -95,6 +99,7 @@ def test_the_completion_script_is_valid_in_its_shell(name, capfd):
     subprocess.run([program, "-n"], input=script, text=True, check=True)
 
 
+@pytest.mark.real
 def test_bash_completes_the_seats_of_the_running_node(operated, shell):
     script = (
         'eval "$(crewlet completion bash)"; COMP_WORDS=(crewlet seat pause de); COMP_CWORD=3; '

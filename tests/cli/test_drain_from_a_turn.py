@@ -13,6 +13,8 @@ import pytest
 
 from tests.cli.conftest import COMMAND, Shell
 
+pytestmark = pytest.mark.real
+
 AGENT = """
 import json, os, subprocess, sys, time
 turn = json.load(sys.stdin)

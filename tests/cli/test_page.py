@@ -12,6 +12,8 @@ from crewlet.cli import page_edit
 from crewlet.cli.commands import run_line
 from tests.cli.operated import operated
 
+pytestmark = pytest.mark.real
+
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):

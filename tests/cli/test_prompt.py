@@ -163,6 +163,7 @@ def test_ctrl_c_ends_a_trace_and_leads_back_to_the_prompt(
     assert shell.process.wait(20) == 0
 
 
+@pytest.mark.real
 def test_delete_prompts_for_the_handle(terminal: Callable[..., Terminal]):
     shell = terminal()
     shell.line("seat delete dev\r")
@@ -177,6 +178,7 @@ def test_delete_prompts_for_the_handle(terminal: Callable[..., Terminal]):
     assert shell.process.wait(20) == 0
 
 
+@pytest.mark.real
 def test_top_is_live_until_ctrl_c(terminal: Callable[..., Terminal], operated: Running):
     operated.go.clear()
     operated.run(operated.node.send("dev", "hello"))
@@ -205,6 +207,7 @@ def proposed(data: Path, text: str) -> list[str]:
     return [word for word, _, _ in Verbs(Names(data)).proposals(text)]
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("text", "words"),
     [

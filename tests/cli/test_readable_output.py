@@ -35,6 +35,7 @@ def crewlet(tmp_path, capfd, monkeypatch):
     return run
 
 
+@pytest.mark.real
 @pytest.mark.field("G7")
 @pytest.mark.field("A17.2")
 @pytest.mark.field("A17.3")
@@ -119,6 +120,7 @@ def test_q_ends_top_and_restores_the_terminal(monkeypatch):
         assert termios.tcgetattr(terminal) == before
 
 
+@pytest.mark.real
 @pytest.mark.field("D6")
 @pytest.mark.parametrize("output", ["table", "json", "jsonl"])
 def test_json_escapes_what_would_control_a_terminal(node, crewlet, monkeypatch, output):
@@ -130,6 +132,7 @@ def test_json_escapes_what_would_control_a_terminal(node, crewlet, monkeypatch, 
     assert document.get("event", document) == {"text": text}
 
 
+@pytest.mark.real
 @pytest.mark.field("A17.8")
 def test_a_command_waits_for_a_node_that_is_starting(tmp_path, crewlet, monkeypatch):
     folder = DataFolder(tmp_path / "data")

@@ -33,6 +33,7 @@ def here(operated: Running, shell: Shell, monkeypatch: pytest.MonkeyPatch) -> Ru
 # -- -c and scripts -----------------------------------------------------------------------
 
 
+@pytest.mark.real
 def test_a_line_is_a_command_without_the_word_crewlet(operated: Running, shell: Shell):
     by_shell = shell.run("shell", "-c", "seat show dev -o json")
     by_command = shell.run("seat", "show", "dev", "-o", "json")
@@ -41,6 +42,7 @@ def test_a_line_is_a_command_without_the_word_crewlet(operated: Running, shell: 
     assert json.loads(by_shell.stdout)["handle"] == "dev"
 
 
+@pytest.mark.real
 def test_lines_run_in_order_and_share_the_output_format(operated: Running, shell: Shell):
     run = shell.run(
         "shell", "-o", "jsonl", "-c", "seat hold dev\nwhy dev", "-c", "seat release dev"
@@ -50,6 +52,7 @@ def test_lines_run_in_order_and_share_the_output_format(operated: Running, shell
     assert (held["changed"], why["code"], released["changed"]) == (True, "held", True)
 
 
+@pytest.mark.real
 def test_the_first_failed_line_ends_the_shell_with_its_code(operated: Running, shell: Shell):
     run = shell.run("shell", "-c", "seat hold nobody", "-c", "seat hold dev")
     assert run.returncode == 3
@@ -58,6 +61,7 @@ def test_the_first_failed_line_ends_the_shell_with_its_code(operated: Running, s
     assert json.loads(shell.run("seat", "show", "dev", "-o", "json").stdout)["holds"] == []
 
 
+@pytest.mark.real
 def test_a_script_comes_from_a_pipe(operated: Running, shell: Shell):
     lines = b"# a comment\n\nseat hold dev   # why not\nexit\nseat hold ops\n"
     assert shell.run("shell", stdin=lines).returncode == 0
@@ -92,6 +96,7 @@ def test_an_unknown_command_is_refused_with_a_hint(
     assert message in printed.err
 
 
+@pytest.mark.real
 def test_without_a_node_the_shell_exits_with_3(shell: Shell):
     for arguments in (("-c", "ps"), ()):
         run = shell.run("shell", *arguments, stdin=b"ps\n")
@@ -99,6 +104,7 @@ def test_without_a_node_the_shell_exits_with_3(shell: Shell):
         assert b"no crewlet node runs on" in run.stderr
 
 
+@pytest.mark.real
 def test_on_forwards_a_request_to_another_node(operated: Running, shell: Shell):
     for on in (("--on", "n1"), ()):
         run = shell.run("shell", *on, "-c", "status -o json")
@@ -174,6 +180,7 @@ def test_help_has_verbs_in_the_order_of_the_table_and_the_same_options(
     assert capsys.readouterr().out == by_help
 
 
+@pytest.mark.real
 def test_top_once_prints_a_table(here: Running, capsys: pytest.CaptureFixture[str]):
     run_line("seat hold dev")
     run_line("send dev hello")
@@ -184,6 +191,7 @@ def test_top_once_prints_a_table(here: Running, capsys: pytest.CaptureFixture[st
     assert header.startswith("HANDLE  OWNER  STATE") and row.startswith("dev     n1     resting")
 
 
+@pytest.mark.real
 def test_events_reports_that_no_event_matches(here: Running, capsys: pytest.CaptureFixture[str]):
     for line, message in (
         ("events --type agent_turn_complete", "no matching event"),
@@ -358,6 +366,7 @@ OF_DOMAINS = {verb for verb in verbs() if verb.split()[0] in DOMAIN_WORDS}
 """They need a company that uses their state log, and have test files of their own."""
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("verb", [verb for verb in verbs() if verb not in {*ENDLESS, *OF_DOMAINS}])
 def test_the_json_of_every_verb_decodes(
     verb: str, here: Running, capsysbinary: pytest.CaptureFixture[bytes]
@@ -392,6 +401,7 @@ def test_without_a_node_every_verb_exits_with_3_and_a_remedy(
 BAD = ["a b c d e f", "--nope", "-o xml", "--on '*' x"]
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("verb", verbs())
 def test_bad_arguments_give_an_exit_code_and_a_message(
     verb: str, here: Running, capsys: pytest.CaptureFixture[str]
@@ -406,6 +416,7 @@ def test_bad_arguments_give_an_exit_code_and_a_message(
     assert not here.node.stopping.is_set()
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("line", ["seat move dev", "seat move dev ''", "node drain ''"])
 def test_a_missing_or_empty_node_id_is_a_usage_error(
     line: str, here: Running, capsys: pytest.CaptureFixture[str]
@@ -417,6 +428,7 @@ def test_a_missing_or_empty_node_id_is_a_usage_error(
     assert not here.node.edge.draining
 
 
+@pytest.mark.real
 def test_deleting_asks_for_the_handle_again(operated: Running, shell: Shell):
     run = shell.run("seat", "delete", "dev", stdin=b"dev\n")
     assert (run.returncode, run.stdout) == (3, b"")
@@ -426,6 +438,7 @@ def test_deleting_asks_for_the_handle_again(operated: Running, shell: Shell):
     assert json.loads(run.stdout)["changed"] is True
 
 
+@pytest.mark.real
 def test_changes_are_recorded_with_the_user_of_the_socket(operated: Running, shell: Shell):
     shell.run("shell", "-c", "seat hold dev 'a secret reason'", "-c", "send dev 'a secret text'")
     run = shell.run("events", "--type", "operator_acted", "-o", "jsonl")
@@ -438,6 +451,7 @@ def test_changes_are_recorded_with_the_user_of_the_socket(operated: Running, she
 # -- a drain that is waited for -----------------------------------------------------------
 
 
+@pytest.mark.real
 @pytest.mark.field("C11")
 def test_drain_wait_skips_the_callers_own_turn(operated: Running, shell: Shell):
     """A command handler identifies its turn by CREWLET_TURN_ID."""
@@ -458,6 +472,7 @@ def test_drain_wait_skips_the_callers_own_turn(operated: Running, shell: Shell):
 # -- the guide ----------------------------------------------------------------------------
 
 
+@pytest.mark.real
 def test_the_lines_of_the_guide_run(here: Running, capsys: pytest.CaptureFixture[str]):
     lines = re.findall(r"^    crewlet> (.+)$", GUIDE.read_text(), re.MULTILINE)
     assert len(lines) > 20

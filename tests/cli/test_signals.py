@@ -73,6 +73,7 @@ def start(script: str, *arguments: str, prefix: tuple[str, ...] = ()) -> subproc
     )
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 130)])
 def test_a_stop_during_the_imports_is_obeyed(number: signal.Signals, code: int):
     with start(SLOW_IMPORT, "up") as process:
@@ -84,6 +85,7 @@ def test_a_stop_during_the_imports_is_obeyed(number: signal.Signals, code: int):
         assert process.stderr.read() == b""
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("module", ["crewlet.cli.app", "crewlet.node"])
 def test_a_stop_while_an_import_creates_a_class_is_obeyed(module: str):
     with start(WRAPPED_STOP, module, "up") as process:
@@ -99,6 +101,7 @@ def _may_unshare() -> bool:
     )
 
 
+@pytest.mark.real
 @pytest.mark.skipif(not _may_unshare(), reason="needs a namespace of process ids")
 def test_as_process_1_a_stop_during_the_imports_is_obeyed():
     unshare = ("unshare", "-pf", "--mount-proc", "--kill-child")
@@ -115,6 +118,7 @@ def _children(pid: int) -> list[int]:
         return [int(child) for child in children.read().split()]
 
 
+@pytest.mark.real
 def test_up_hands_the_signals_to_the_node():
     with start(OWN_HANDLERS, "up") as process:
         assert process.stdout is not None
@@ -126,6 +130,7 @@ def test_up_hands_the_signals_to_the_node():
         assert process.wait(10) == 0
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 130)])
 def test_follow_stops_silently_on_a_signal(
     node: FakeNode, shell: Shell, number: signal.Signals, code: int
@@ -162,6 +167,7 @@ def test_a_stop_that_python_swallowed_is_remembered(monkeypatch: pytest.MonkeyPa
     assert early.stop_was_asked() == 0
 
 
+@pytest.mark.real
 def test_the_entry_loads_nothing_heavy():
     script = (
         "import sys; before = set(sys.modules); import crewlet.cli.entry; "

@@ -115,6 +115,7 @@ def test_bad_input_is_refused_before_anything_is_played(
     assert sentence in printed.err and printed.out == ""
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("jobs", ["1", "2"])
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 @pytest.mark.sampled(every=3)

@@ -91,6 +91,7 @@ roles:
 """
 
 
+@pytest.mark.real
 @pytest.mark.field("G10")
 def test_the_command_prints_whom_a_delivery_woke_or_why_none(capfd: Any, tmp_path: Path) -> None:
     (tmp_path / "broken.json").write_text("{")

@@ -113,6 +113,7 @@ def test_a_large_file_reads_like_a_small_one(text: str) -> None:
     assert read(LIBYAML_ABOVE) == read(1)
 
 
+@pytest.mark.timed
 def test_t29_a_small_file_cannot_unfold_into_a_huge_one() -> None:
     levels = ["a0: &a0 [x, x, x, x, x, x, x, x, x]"]
     for level in range(1, 30):
@@ -122,6 +123,7 @@ def test_t29_a_small_file_cannot_unfold_into_a_huge_one() -> None:
 
 
 @pytest.mark.parametrize("opening", ["[", "{a: ", "- ", "? "])
+@pytest.mark.timed
 def test_t29_depth_is_bounded_before_anything_recurses(opening: str) -> None:
     with at_most_cpu(10):
         found = messages(opening * (2**20 // len(opening)))

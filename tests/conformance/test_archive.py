@@ -12,6 +12,8 @@ from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.memory import MemoryBroker
 from tests.end_to_end.commands import nats_server
 
+pytestmark = pytest.mark.real
+
 
 async def history(store):
     first = await store.create(TRANSCRIPTS, "a.x", b"0")

@@ -25,6 +25,8 @@ from tests.broker.real import until
 from tests.broker.servers import Proxy
 from tests.conformance.real_harness import RealHarness, known_to_all
 
+pytestmark = pytest.mark.real
+
 OFTEN = {
     "a_message_handed_out_is_nobody_else_s",
     "a_hand_back_is_confirmed_at_the_head",

@@ -23,6 +23,8 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace
 from crewlet.queue import Batch, EventQueue
 
+pytestmark = pytest.mark.real
+
 SEATS = ("a", "b", "c", "d")
 AT_ONCE_S = 20.0
 """Far below the 30-minute ack window. A message that takes longer is waiting for that window."""

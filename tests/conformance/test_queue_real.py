@@ -11,6 +11,8 @@ from crewlet.testing.conformance import QueueCase, queue_cases
 from tests.conformance.queue_real import Embedded, External, Server, run
 from tests.conformance.real_harness import SAMPLED
 
+pytestmark = pytest.mark.real
+
 LINES = {"external": (2, 8), "embedded": (2, 4, 6)}
 SERVERS = {"external": External, "embedded": Embedded}
 

@@ -19,6 +19,8 @@ from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_
 from tests.conformance.real_harness import SAMPLED, Real, RealHarness
 from tests.conformance.server import NatsServer
 
+pytestmark = pytest.mark.real
+
 LINES = {"external": (2, 8), "embedded": (2, 4, 6)}
 
 
@@ -88,12 +90,24 @@ def embedded(runner: asyncio.Runner, tmp_path_factory: pytest.TempPathFactory) -
     runner.run(real.close())
 
 
+SMOKE = {
+    "embedded-the_count_rises_by_one_and_outlives_the_client",
+    "embedded-leased_messages_settled_out_of_order_do_not_reach_the_successor",
+    "embedded-a_dead_letter_keeps_body_reason_and_count",
+    "embedded-of_racing_writers_one_wins",
+    "embedded-a_stale_fence_is_refused_and_nothing_is_written",
+}
+
 CASES = [
     pytest.param(
         broker,
         case,
         id=f"{broker}-{case.name}",
-        marks=[pytest.mark.certifies(*LINES[broker], *case.lines), *SAMPLED[broker]],
+        marks=[
+            pytest.mark.certifies(*LINES[broker], *case.lines),
+            *SAMPLED[broker],
+            *([pytest.mark.quick] if f"{broker}-{case.name}" in SMOKE else []),
+        ],
     )
     for broker in LINES
     for case in (*broker_cases, *leased_cases, *store_cases)

@@ -37,6 +37,7 @@ def test_in_memory(case):
         memory_run.run(case, seed=seed, broker=broker)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("server", "case"),
     [

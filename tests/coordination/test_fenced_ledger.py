@@ -31,6 +31,7 @@ async def turns(ledger: Ledger, *ids: str) -> dict[str, str]:
     return {id: row.turn_id for id, row in (await ledger.worked("dev", ids)).items()}
 
 
+@pytest.mark.real
 @both
 @pytest.mark.certifies(271)
 def test_only_the_current_owner_can_record_a_completion(kind: str, tmp_path: Path) -> None:
@@ -50,6 +51,7 @@ def test_only_the_current_owner_can_record_a_completion(kind: str, tmp_path: Pat
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 def test_existing_rows_stay_and_the_rest_is_recorded(kind: str, tmp_path: Path) -> None:
     async def play(store: Store, peer: Store) -> None:
@@ -66,6 +68,7 @@ def test_existing_rows_stay_and_the_rest_is_recorded(kind: str, tmp_path: Path) 
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 def test_of_two_turns_with_the_same_trigger_one_is_recorded(kind: str, tmp_path: Path) -> None:
     async def play(store: Store, peer: Store) -> None:

@@ -22,6 +22,7 @@ def lease(resource: str, *, node: str = "n1", epoch: int = 1, **more: object) ->
     return msgspec.structs.replace(row, **more)
 
 
+@pytest.mark.real
 @both
 @pytest.mark.certifies(269, 270)
 def test_a_row_is_written_read_and_listed_as_it_was(kind: str, tmp_path: Path) -> None:
@@ -47,6 +48,7 @@ def test_a_row_is_written_read_and_listed_as_it_was(kind: str, tmp_path: Path) -
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 @pytest.mark.certifies(270, 271)
 def test_a_write_needs_the_last_revision(kind: str, tmp_path: Path) -> None:
@@ -64,6 +66,7 @@ def test_a_write_needs_the_last_revision(kind: str, tmp_path: Path) -> None:
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 @pytest.mark.certifies(271)
 def test_of_many_claimers_one_holds_and_epochs_only_rise(kind: str, tmp_path: Path) -> None:
@@ -93,6 +96,7 @@ def test_of_many_claimers_one_holds_and_epochs_only_rise(kind: str, tmp_path: Pa
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 def test_a_watch_reports_existing_rows_then_each_write(kind: str, tmp_path: Path) -> None:
     async def play(store: Store, peer: Store) -> None:
@@ -112,6 +116,7 @@ def test_a_watch_reports_existing_rows_then_each_write(kind: str, tmp_path: Path
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 def test_an_unreadable_lease_row_is_skipped(kind: str, tmp_path: Path) -> None:
     async def play(store: Store, peer: Store) -> None:

@@ -34,6 +34,7 @@ class Spy:
         return call
 
 
+@pytest.mark.real
 @both
 def test_concurrent_updates_are_all_applied(kind, tmp_path):
     async def play(one, two):

@@ -6,6 +6,8 @@ import pytest
 
 from tests.dashboard.browser import Tab
 
+pytestmark = pytest.mark.real
+
 # A busy machine may cause these answers, and the page then shows a failure with good reason.
 BUSY = {429, 503, 504}
 

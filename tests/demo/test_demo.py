@@ -51,6 +51,7 @@ def test_the_demo_has_the_seats_and_routes_of_the_example(tmp_path):
     assert [(r.event, r.to) for r in demo.routes] == [(r.event, r.to) for r in plain.routes]
 
 
+@pytest.mark.real
 def test_the_story_waits_for_a_person_and_goes_on_after_a_no(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(agent, "ROUND_S", 0)
     monkeypatch.setattr(agent.TRANSPORT, "handler", strictly(agent.TRANSPORT.handler).handler)

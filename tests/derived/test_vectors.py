@@ -171,6 +171,7 @@ def test_a_failing_model_leaves_words_and_raises_the_alarm_until_it_works(model,
     on_fleet(test)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(672)
 @pytest.mark.parametrize("lacks", ["model", "extra"])
 def test_without_the_model_or_the_extra_a_node_searches_by_words(lacks, tmp_path, monkeypatch):

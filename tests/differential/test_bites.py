@@ -14,6 +14,8 @@ from tests.differential.differ import Bench
 from tests.differential.port_steps import Fetch, Script
 from tests.differential.test_cases import PORT, TWO, say
 
+pytestmark = pytest.mark.real
+
 _hand_out = MemoryMailbox._hand_out
 
 

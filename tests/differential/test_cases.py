@@ -29,6 +29,8 @@ from tests.differential.port_steps import (
 )
 from tests.differential.worlds import Real
 
+pytestmark = pytest.mark.real
+
 
 def say(box: int, *what: tuple[int, Verdict]) -> Settle:
     """Build a step that settles deliveries seen so far, counted from the last."""

@@ -20,7 +20,7 @@ from tests.differential.leased_steps import (
 )
 from tests.differential.test_port import FEW, MANY
 
-pytestmark = pytest.mark.certifies(12, 284)
+pytestmark = [pytest.mark.real, pytest.mark.certifies(12, 284)]
 
 TAKEOVER = (
     Publish(5, 1),

@@ -9,6 +9,8 @@ from tests.differential import port_steps
 from tests.differential.differ import Bench
 from tests.differential.port_play import Player
 
+pytestmark = pytest.mark.real
+
 FEW = settings(
     max_examples=5,
     derandomize=True,

@@ -10,6 +10,8 @@ from tests.differential.differ import Bench
 from tests.differential.queue_play import Player
 from tests.differential.test_port import FEW, MANY
 
+pytestmark = pytest.mark.real
+
 
 @settings(FEW, max_examples=4)
 @given(script=queue_steps.scripts(30))

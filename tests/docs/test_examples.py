@@ -32,6 +32,7 @@ def test_the_company_of_a_page_loads(page):
     assert parse_company(text, env=env).seat("fixer") is not None
 
 
+@pytest.mark.real
 def test_the_example_of_the_queue_runs(capsys):
     exec(first_block("docs/guide/queue.md", "python"), {})
     assert "note" in capsys.readouterr().out.splitlines()

@@ -28,6 +28,8 @@ def sandbox():
         pytest.skip("the tutorials' companies need a sandbox")
 
 
+@pytest.mark.quick
+@pytest.mark.real
 def test_your_first_agent(tmp_path, sandbox):
     read = ("workspace_read", {"path": "calc.py"})
     with Vendor(*calls(read, EDIT, PUSH), FIXED).serving() as vendor:

@@ -15,6 +15,8 @@ from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import NEVER
 from crewlet.storage.statelog.replica import Replica
 
+pytestmark = pytest.mark.real
+
 TEXT = "hunter2x " * 2000
 OF_AN_ITEM = [
     (work.CREATE, {"project": "ENG", "title": "hunter2x", "body": TEXT}),

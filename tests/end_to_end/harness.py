@@ -31,8 +31,8 @@ UP_WITHIN_S = 30.0
 TIMED = pytest.mark.parametrize(
     "timed", [pytest.param(False, id="untimed"), pytest.param(True, marks=pytest.mark.long)]
 )
-"""Runs a test once more in `make long`, where it may also check how long something took. The quick
-suite shares its cores, so any process can stall there for seconds."""
+"""Runs a test once more as `long`, where it may also check how long something took. The other
+tests share their cores, so any process can stall there for seconds."""
 
 COMPANY = """
 name: Company T

@@ -11,6 +11,8 @@ import pytest
 from tests.end_to_end.commands import has_ended
 from tests.end_to_end.harness import Company, comment, issue, until
 
+pytestmark = pytest.mark.real
+
 
 @pytest.mark.certifies(42, 54, 89, 135)
 def test_a_node_killed_in_a_turn_runs_it_again_at_once(tmp_path: Path) -> None:
@@ -57,6 +59,7 @@ def _round(company: Company, number: int) -> None:
     assert after.stop() == 0
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(42, 89, 135)
 def test_no_message_is_lost_and_no_completed_turn_runs_twice(tmp_path: Path) -> None:
     _round(Company(tmp_path), 0)
@@ -103,6 +106,7 @@ def _try_send(node: object, text: str) -> str:
         return ""
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(4, 6)
 def test_the_seats_go_on_when_a_killed_broker_is_back(tmp_path: Path) -> None:
     _broker_round(Company(tmp_path), 0)

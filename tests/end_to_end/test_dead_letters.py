@@ -24,6 +24,8 @@ from crewlet.events.bodies import TaskAssigned
 from tests.end_to_end.commands import crewlet, nats_server, node_file
 from tests.end_to_end.harness import Company, until
 
+pytestmark = pytest.mark.real
+
 DECLINE = """open(os.environ["CREWLET_OUTCOME"], "w").write('{"type": "abandon", "reason": "-"}')"""
 
 

@@ -26,6 +26,7 @@ def test_the_guide_has_every_argument_of_a_node() -> None:
     assert sorted(named) == sorted(inspect.signature(Node).parameters)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("ended_by", ["signal", "command"])
 def test_the_guides_program_runs_and_stops_on_request(tmp_path: Path, ended_by: str) -> None:
     (tmp_path / "acme.yaml").write_text(COMPANY)

@@ -64,6 +64,7 @@ def test_the_simulation_example_finds_what_it_says() -> None:
     assert kept.endswith("each comment once") and unseen.startswith("not met")
 
 
+@pytest.mark.real
 def test_the_embedding_example_runs() -> None:
     run = subprocess.run(
         [sys.executable, "-X", "dev", str(EXAMPLES / "embed.py")],

@@ -13,6 +13,8 @@ import pytest
 from tests.end_to_end.commands import crewlet, nats_server, node_file, servers_below
 from tests.end_to_end.harness import SECRET, TIMED, Company, Running, comment, until
 
+pytestmark = pytest.mark.real
+
 T_SECRET = {"T_SECRET": SECRET}
 
 

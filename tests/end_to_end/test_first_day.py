@@ -13,6 +13,8 @@ from crewlet.agents.workspaces.sandbox import is_confined
 from tests.doubles import Answer, Failure, Vendor
 from tests.end_to_end.harness import until
 
+pytestmark = pytest.mark.real
+
 CREWLET = (sys.executable, "-m", "crewlet")
 WRONG, RIGHT = "sk-ant-wrong-0123456789", "sk-ant-right-0123456789"
 
@@ -56,6 +58,7 @@ def crewlet(tmp_path):
     return Terminal(tmp_path / "acme")
 
 
+@pytest.mark.quick
 def test_from_an_empty_folder_to_a_commit_on_a_branch_with_one_key(crewlet):
     if not is_confined("auto"):
         pytest.skip("the company of `init` needs a sandbox")

@@ -11,6 +11,8 @@ import pytest
 
 from tests.end_to_end.harness import Company, Running, json_lines, until
 
+pytestmark = pytest.mark.real
+
 QUICK = """
 import asyncio, json, os, signal, time
 from pathlib import Path

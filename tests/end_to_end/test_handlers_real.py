@@ -17,6 +17,8 @@ import pytest
 from tests.end_to_end.commands import crewlet, node_file
 from tests.end_to_end.harness import COMPANY, Company, Running, json_lines, until
 
+pytestmark = pytest.mark.real
+
 BODIES = """
 import asyncio, json, os, time
 RECORD = os.path.join(os.path.dirname(__file__), "bodies.jsonl")

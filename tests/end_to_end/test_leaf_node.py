@@ -16,6 +16,8 @@ from tests.broker.leaves import LEAF_SECRET
 from tests.end_to_end.commands import broker_of, crewlet, node_file
 from tests.end_to_end.harness import SECRET, Company, Running, until
 
+pytestmark = pytest.mark.real
+
 ENV = {
     "T_SECRET": SECRET,
     "CREWLET_CLUSTER_SECRET": CLUSTER_SECRET,

@@ -13,6 +13,8 @@ import pytest
 from actors import syscalls
 from crewlet.agents.workspaces import sandbox, seatbelt
 
+pytestmark = pytest.mark.real
+
 DOUBLE = Path(__file__).parents[1] / "doubles" / "macos"
 CREWLET = (sys.executable, "-m", "crewlet")
 PING = {"jsonrpc": "2.0", "id": 1, "method": "ping"}

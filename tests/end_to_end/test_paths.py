@@ -15,6 +15,8 @@ from actors.admin import unix_socket as paths
 from tests.end_to_end.commands import crewlet, servers_below
 from tests.end_to_end.harness import Company, until
 
+pytestmark = pytest.mark.real
+
 
 @pytest.fixture
 def short() -> Iterator[Path]:

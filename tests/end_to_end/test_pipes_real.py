@@ -14,7 +14,7 @@ import pytest
 from tests.end_to_end.commands import shell
 from tests.end_to_end.harness import COMPANY, Company, Running, until
 
-pytestmark = pytest.mark.field("C40")
+pytestmark = [pytest.mark.real, pytest.mark.field("C40")]
 
 HANDLE = "h" + "0123456789" * 6 + "_z"
 SETTINGS = [

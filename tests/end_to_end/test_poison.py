@@ -11,6 +11,8 @@ import pytest
 from actors.admin import CallFailed, NoAnswer, NotRunning
 from tests.end_to_end.harness import Company, Running, until
 
+pytestmark = pytest.mark.real
+
 COMPANY = """
 name: Company T
 handler:

@@ -18,6 +18,8 @@ import pytest
 from tests.end_to_end.commands import nats_server, node_file
 from tests.end_to_end.harness import Company, Running, comment, until
 
+pytestmark = pytest.mark.real
+
 WINDOW_S = 1.0
 MAIL = ("CREWLET_NOTIFICATIONS", "CREWLET_AGENT")
 

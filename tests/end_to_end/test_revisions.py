@@ -12,6 +12,8 @@ import pytest
 from tests.end_to_end.commands import crewlet, nats_server, node_file
 from tests.end_to_end.harness import SECRET, Company, Running, issue, until
 
+pytestmark = pytest.mark.real
+
 NEW = "      - {name: Doc, handle: doc, contact: {github_login: octo-doc}}\n"
 
 
@@ -79,6 +81,7 @@ def test_a_revision_applied_on_one_node_reaches_both(tmp_path: Path) -> None:
             again.end()
 
 
+@pytest.mark.quick
 def test_a_single_node_applies_an_edited_company_file_at_start(
     tmp_path: Path,
 ) -> None:

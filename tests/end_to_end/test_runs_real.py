@@ -12,6 +12,8 @@ import pytest
 from tests.end_to_end.commands import crewlet, shell
 from tests.end_to_end.harness import Company, Running, comment, until
 
+pytestmark = pytest.mark.real
+
 WORKER = """
 import json, os, sys
 turn = json.load(sys.stdin)

@@ -10,6 +10,8 @@ import pytest
 from tests.end_to_end.commands import crewlet
 from tests.end_to_end.harness import COMPANY, Company, comment, until
 
+pytestmark = pytest.mark.real
+
 SECRET = "!p$HOME: #hash'\"\n{é}"
 FORMS = (SECRET, json.dumps(SECRET)[1:-1], repr(SECRET)[1:-1], "!p$HOME", "#hash'", "{é}")
 """The secret verbatim, escaped as JSON and as Python, and the parts that escaping leaves alone."""

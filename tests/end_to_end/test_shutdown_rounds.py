@@ -22,6 +22,8 @@ import pytest
 from tests.end_to_end.commands import servers_below
 from tests.end_to_end.harness import Company, comment, until
 
+pytestmark = pytest.mark.real
+
 
 def _rounds(company: Company, count: int, seed: int) -> None:
     """In each round, start the node, send messages and send SIGTERM at a random moment.

@@ -35,6 +35,7 @@ def _unix_listeners(process: psutil.Process) -> set[str]:
     return {str(c.laddr) for c in process.net_connections("unix") if c.laddr}
 
 
+@pytest.mark.real
 @pytest.mark.certifies(5)
 def test_a_node_listens_at_its_edge_its_dashboard_and_its_socket_only(tmp_path: Path) -> None:
     company = Company(tmp_path)
@@ -57,6 +58,7 @@ def test_a_node_listens_at_its_edge_its_dashboard_and_its_socket_only(tmp_path: 
         assert sorted(_listens(mine)) == listeners, "a turn opens nothing"
 
 
+@pytest.mark.real
 def test_the_brokers_credentials_are_not_exposed(tmp_path: Path) -> None:
     company = Company(tmp_path)
     with company.running() as node:
@@ -77,6 +79,7 @@ def test_the_brokers_credentials_are_not_exposed(tmp_path: Path) -> None:
     assert not TOKEN.search(company.log.read_bytes())
 
 
+@pytest.mark.real
 def test_files_are_for_the_user_alone(tmp_path: Path) -> None:
     company = Company(tmp_path)
     before = os.umask(0)

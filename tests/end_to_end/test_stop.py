@@ -136,6 +136,7 @@ def _followed(node: Running, follower: subprocess.Popen[bytes]) -> bytes:
     return follower.stdout.read() or b""
 
 
+@pytest.mark.real
 @pytest.mark.field("C44")
 @pytest.mark.parametrize("after_s", [0.15, 0.3, 0.6, 1.0, 1.6, 2.5])
 @pytest.mark.sampled(every=2)

@@ -32,6 +32,7 @@ REPEATS = {
 """Shared payloads that wake no seat: further events of one opening, and a review without text."""
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(16, 19, 113, 122, 124, 126, 131)
 def test_only_addressed_seats_get_a_turn_and_each_gets_one(tmp_path: Path) -> None:
     company = Company(tmp_path)

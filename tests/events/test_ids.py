@@ -6,6 +6,8 @@ import os
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from crewlet.events.ids import AT_ONCE, IdPool, new_id, new_span
 
 
@@ -24,6 +26,7 @@ def test_threads_never_get_the_same_id() -> None:
     assert len(set(drawn)) == len(drawn) == 4 * each
 
 
+@pytest.mark.real
 def test_a_forked_child_gets_different_ids() -> None:
     pool = IdPool(8)
     pool.draw()  # the rest of the block is now in memory and will be forked

@@ -36,6 +36,7 @@ def node_in(data, **settings):
     return node
 
 
+@pytest.mark.real
 def test_a_feature_reaches_socket_http_assistant_and_turns_and_keeps_its_log(tmp_path):
     async def call(verb, **args):
         return await asyncio.to_thread(lambda: list(AdminClient(tmp_path).call(verb, args)))

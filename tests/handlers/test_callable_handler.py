@@ -20,6 +20,8 @@ from crewlet.handlers import build_handler, wrap
 from crewlet.turn import Abandon, Ack, Answered, Defer, Nak, Suspend, Turn
 from crewlet.turns.contract.outcomes import NO_RUN_ID, TimedOut
 
+pytestmark = pytest.mark.real
+
 
 def outcome_of_call(function: object, timeout_s: float = 30.0) -> object:
     return asyncio.run(wrap(function, timeout_s)(a_turn()))  # type: ignore[arg-type]

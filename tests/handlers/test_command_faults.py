@@ -51,6 +51,7 @@ def test_a_crlf_script_is_refused_at_load_time(tmp_path):
         handler("./work", folder=tmp_path)
 
 
+@pytest.mark.real
 @pytest.mark.field("R12")
 @pytest.mark.parametrize(
     ("command", "broken", "words"),
@@ -74,6 +75,7 @@ def test_a_command_that_breaks_later_holds_the_seat_until_it_is_mended(
     assert asyncio.run(call(a_turn())) == Nak("exit 127")
 
 
+@pytest.mark.real
 @pytest.mark.field("R34")
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
 def test_a_command_has_pipes_on_every_loop(run):
@@ -83,6 +85,7 @@ def test_a_command_has_pipes_on_every_loop(run):
     assert isinstance(run(handler("no-such-program")(turn)), Misconfigured)
 
 
+@pytest.mark.real
 @pytest.mark.field("LB2")
 def test_no_python_code_runs_between_fork_and_exec(monkeypatch):
     hooks, start = [], subprocess.Popen.__init__
@@ -96,6 +99,7 @@ def test_no_python_code_runs_between_fork_and_exec(monkeypatch):
     assert set(hooks) == {None}
 
 
+@pytest.mark.real
 @pytest.mark.field("R37")
 @pytest.mark.parametrize(
     ("stderr", "reason"),
@@ -132,6 +136,7 @@ def test_the_reason_is_the_error_and_not_the_end_of_its_trace(stderr, reason):
     assert warning["exception"] == stderr.replace("\n\n", "\n")
 
 
+@pytest.mark.real
 @pytest.mark.field("A5")
 @pytest.mark.parametrize(
     "detach",
@@ -153,6 +158,7 @@ def test_a_job_that_detaches_as_the_last_act_survives(tmp_path, detach, monkeypa
     asyncio.run(play())
 
 
+@pytest.mark.real
 @pytest.mark.field("A5")
 def test_a_job_that_is_slow_to_reach_setsid_survives(tmp_path, monkeypatch):
     monkeypatch.setattr("crewlet.agents.processes.process_group.IDLE_GRACE_S", 0.05)
@@ -164,6 +170,7 @@ def test_a_job_that_is_slow_to_reach_setsid_survives(tmp_path, monkeypatch):
     asyncio.run(until((tmp_path / "done").exists))
 
 
+@pytest.mark.real
 @needs_jq
 @pytest.mark.field("A5")
 def test_the_guides_long_run_starts_one_build_and_ends_with_its_result(tmp_path, monkeypatch):
@@ -180,6 +187,7 @@ def test_the_guides_long_run_starts_one_build_and_ends_with_its_result(tmp_path,
         assert asyncio.run(call(with_event(type=end, body="so"))) == Ack(f"{end}: so")
 
 
+@pytest.mark.real
 @needs_jq
 @pytest.mark.field("G1")
 def test_the_guides_script_posts_its_answer_to_the_issue(tmp_path, monkeypatch):

@@ -23,7 +23,7 @@ from crewlet.handlers import build_handler
 from crewlet.turn import Ack, Defer, Misconfigured, Nak, Outcome, Turn, Unavailable
 from crewlet.turns.contract.outcomes import TimedOut
 
-pytestmark = pytest.mark.certifies(275)
+pytestmark = [pytest.mark.real, pytest.mark.certifies(275)]
 
 
 def shell(script: str) -> tuple[str, ...]:

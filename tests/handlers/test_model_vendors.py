@@ -61,6 +61,7 @@ def company(block: str) -> str:
 # -- errors ---------------------------------------------------------------------------
 
 
+@pytest.mark.real
 @pytest.mark.field("A1", "R05", "V2", "V9", "VB7")
 @pytest.mark.parametrize(
     ("answer", "fix"),
@@ -88,6 +89,7 @@ def test_an_error_that_concerns_no_message_is_a_wrong_setup(answer: Response, fi
     assert isinstance(outcome, Misconfigured) and fix in outcome.fix, outcome
 
 
+@pytest.mark.real
 @pytest.mark.field("R01", "V9")
 @pytest.mark.parametrize(
     ("answer", "kind", "reason"),
@@ -113,11 +115,13 @@ def test_an_error_is_read_wherever_it_stands(answer: Response, kind: type, reaso
     assert type(outcome) is kind and reason in outcome.reason, outcome
 
 
+@pytest.mark.real
 def test_text_that_an_error_quotes_does_not_hold_the_seat() -> None:
     quoting = status(400, "cannot parse " + "x" * 200 + " my credit balance")
     assert type(run(Models(quoting, text("to a probe")))) is Nak
 
 
+@pytest.mark.real
 def test_a_key_is_hidden_where_the_message_is_cut() -> None:
     key = "sk-" + "k" * 60
     for code in (200, 401):
@@ -125,6 +129,7 @@ def test_a_key_is_hidden_where_the_message_is_cut() -> None:
         assert "sk-k" not in outcome.reason
 
 
+@pytest.mark.real
 @pytest.mark.field("VB6")
 def test_a_prompt_beyond_the_context_is_not_retried() -> None:
     outcome = run(Models(error(400, "too many tokens", code="context_length_exceeded")))
@@ -134,6 +139,7 @@ def test_a_prompt_beyond_the_context_is_not_retried() -> None:
 # -- answers --------------------------------------------------------------------------
 
 
+@pytest.mark.real
 @pytest.mark.field("R02", "V9", "VB4")
 @pytest.mark.parametrize(
     "content",
@@ -147,6 +153,7 @@ def test_reasoning_is_not_part_of_the_answer(content: object) -> None:
     assert run(Models(completion({"content": content}))) == Ack("Yes.")
 
 
+@pytest.mark.real
 @pytest.mark.field("R04", "V9")
 def test_a_cut_answer_is_asked_for_again_once() -> None:
     fragment = completion({"content": "First, sto"}, "length")
@@ -159,6 +166,7 @@ def test_a_cut_answer_is_asked_for_again_once() -> None:
     assert "cut off" in run(Models(fragment), rounds=1).reason
 
 
+@pytest.mark.real
 @pytest.mark.field("R06", "VB3")
 @pytest.mark.parametrize(
     ("made", "answer"),
@@ -174,6 +182,7 @@ def test_every_call_of_an_answer_is_run(made, answer: str) -> None:
     assert team.asked == ["qa", "ops"]
 
 
+@pytest.mark.real
 @pytest.mark.field("R06")
 def test_one_failed_call_is_reported_and_no_question_is_repeated() -> None:
     team = Team()
@@ -189,6 +198,7 @@ def test_one_failed_call_is_reported_and_no_question_is_repeated() -> None:
 REPLY = '{"name": "reply", "arguments": {"text": "Yes."}}'
 
 
+@pytest.mark.real
 @pytest.mark.field("R08")
 @pytest.mark.parametrize(
     ("content", "answer"),
@@ -208,6 +218,7 @@ def test_a_call_written_as_text_is_a_call(content: str, answer: str | None) -> N
     assert run(Models(text(content), text("second round"))) == Ack(answer or content)
 
 
+@pytest.mark.real
 @pytest.mark.field("V9", "VB5")
 def test_the_next_round_gets_reasoning_signatures_and_usable_ids() -> None:
     made = [
@@ -227,6 +238,7 @@ def test_the_next_round_gets_reasoning_signatures_and_usable_ids() -> None:
 # -- requests -------------------------------------------------------------------------
 
 
+@pytest.mark.real
 @pytest.mark.field("V2", "VC6", "A7")
 def test_the_settings_of_the_company_file_reach_the_request() -> None:
     block = "tools: false, reasoning_effort: none, max_completion_tokens: 99, temperature: 1, "
@@ -265,6 +277,7 @@ def said(words: str) -> dict[str, object]:
     return {"type": "message", "content": [{"type": "output_text", "text": words}]}
 
 
+@pytest.mark.real
 @pytest.mark.field("V2", "VC6")
 def test_a_turn_of_two_rounds_over_the_responses_api() -> None:
     thought = {"type": "reasoning", "id": "r1", "summary": [], "encrypted_content": "sealed"}
@@ -279,6 +292,7 @@ def test_a_turn_of_two_rounds_over_the_responses_api() -> None:
     assert (sent["input"][4]["type"], sent["input"][4]["call_id"]) == ("function_call_output", "c1")
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("body", "kind"),
     [
@@ -291,6 +305,7 @@ def test_failures_of_the_responses_api(body: object, kind: type) -> None:
     assert type(run(Models(raw(body)), api="responses")) is kind
 
 
+@pytest.mark.real
 def test_the_client_returns_message_finish_reason_and_usage_for_both_apis() -> None:
     cached = {"cached_tokens": 4}
     chat = {"prompt_tokens": 9, "completion_tokens": 2, "prompt_tokens_details": cached}
@@ -308,6 +323,7 @@ def test_the_client_returns_message_finish_reason_and_usage_for_both_apis() -> N
 # -- the environment ------------------------------------------------------------------
 
 
+@pytest.mark.real
 @pytest.mark.field("R10")
 def test_odd_proxy_variables_cost_no_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:

@@ -40,6 +40,7 @@ def test_a_missing_function_names_the_file_that_was_read(tmp_path):
         load("queue:answer", tmp_path)
 
 
+@pytest.mark.real
 @pytest.mark.field("A10")
 @pytest.mark.parametrize("file", ["actors.py", "actors/__init__.py"])
 def test_a_file_that_hides_crewlets_actors_is_named(tmp_path, file):

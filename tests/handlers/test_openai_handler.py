@@ -25,7 +25,7 @@ from crewlet.turn import Abandon, Ack, Misconfigured, Nak, Outcome, SeatView, Tu
 from crewlet.turns.context import AskOrigin, Asks, NodeTurnContext
 from crewlet.turns.running import RunningTurn, TurnRegistry
 
-pytestmark = pytest.mark.certifies(275)
+pytestmark = [pytest.mark.real, pytest.mark.certifies(275)]
 
 KEY = "sk-only-for-tests-7QhT"
 

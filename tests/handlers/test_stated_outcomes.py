@@ -53,11 +53,13 @@ def states(text: str, *, prints: str = "") -> Outcome:
     return run('printf %s "$1" > "$CREWLET_OUTCOME"; printf %s "$2"', text, prints)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(("text", "expected"), STATED)
 def test_an_outcome_is_stated_in_its_file(text: str, expected: Outcome) -> None:
     assert states(text, prints="and says this") == expected
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("text", [text for text, _ in STATED])
 def test_printed_text_is_always_an_answer(text: str) -> None:
     assert run('printf %s "$1"', text) == Ack(text)
@@ -74,6 +76,7 @@ def test_text_returned_by_a_function_is_an_answer(text: str) -> None:
     assert asyncio.run(wrap(lambda _: text)(a_turn())) == Ack(text)
 
 
+@pytest.mark.real
 def test_stdout_is_the_answer_if_the_file_has_none() -> None:
     assert states('{"type": "ack"}', prints=" done ") == Ack("done")
     shown = '{"type": "answered", "shown": ["m1"]}'
@@ -81,6 +84,7 @@ def test_stdout_is_the_answer_if_the_file_has_none() -> None:
     assert states(shown) == Answered(None, ("m1",))
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("text", "why"),
     [
@@ -98,6 +102,7 @@ def test_an_invalid_outcome_file_is_a_nak(text: str, why: str) -> None:
     assert isinstance(outcome, Nak) and why in outcome.reason
 
 
+@pytest.mark.real
 @pytest.mark.field("R14")
 @pytest.mark.parametrize(
     ("text", "why"),
@@ -113,18 +118,21 @@ def test_a_command_that_says_it_has_finished_is_not_run_again(text: str, why: st
     assert isinstance(outcome, Abandon) and why in outcome.reason
 
 
+@pytest.mark.real
 @pytest.mark.field("R14")
 def test_a_command_is_not_run_again_for_the_size_of_its_outcome() -> None:
     outcome = run(f'head -c {MAX_BYTES + 1} /dev/zero > "$CREWLET_OUTCOME"')
     assert isinstance(outcome, Abandon) and "longer than" in outcome.reason
 
 
+@pytest.mark.real
 def test_the_file_of_a_failed_command_is_ignored() -> None:
     text = '{"type": "suspend", "run_id": "r1"}'
     assert run('printf %s "$1" > "$CREWLET_OUTCOME"; exit 3', text) == Nak("exit 3")
     assert run('printf %s "$1" > "$CREWLET_OUTCOME"; exit 75', text) == Defer("exit 75")
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     "script",
     [
@@ -139,6 +147,7 @@ def test_an_unreadable_outcome_file_is_a_nak_and_does_not_block(script: str) -> 
     assert len(outcome.reason) <= 500
 
 
+@pytest.mark.real
 def test_each_turn_has_its_own_file_which_is_deleted_afterwards(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

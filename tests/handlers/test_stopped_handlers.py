@@ -55,6 +55,7 @@ def command(script: str) -> Handler:
     return build_handler(HandlerSpec(command=("/bin/sh", "-c", script), timeout_s=600))
 
 
+@pytest.mark.real
 def test_a_process_gets_sigterm_and_may_clean_up(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("crewlet.agents.processes.process.TERM_GRACE_S", 30)
     up, clean = tmp_path / "up", tmp_path / "clean"
@@ -63,6 +64,7 @@ def test_a_process_gets_sigterm_and_may_clean_up(tmp_path: Path, monkeypatch) ->
     assert clean.exists()
 
 
+@pytest.mark.real
 def test_a_process_that_ignores_sigterm_is_killed(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("crewlet.agents.processes.process.TERM_GRACE_S", 0.2)
     up = tmp_path / "up"
@@ -71,6 +73,7 @@ def test_a_process_that_ignores_sigterm_is_killed(tmp_path: Path, monkeypatch) -
     assert asyncio.run(ended) == "ann stopped this turn"
 
 
+@pytest.mark.real
 def test_a_process_that_ended_first_has_its_own_outcome() -> None:
     async def main() -> Outcome:
         seat = Seat()
@@ -81,6 +84,7 @@ def test_a_process_that_ended_first_has_its_own_outcome() -> None:
     assert asyncio.run(main()) == Ack("done")
 
 
+@pytest.mark.real
 def test_a_coroutine_ends_at_its_checkpoint() -> None:
     async def body(turn: Turn) -> str:
         while True:
@@ -90,6 +94,7 @@ def test_a_coroutine_ends_at_its_checkpoint() -> None:
     assert asyncio.run(stopped(wrap(body, 30), Seat())) == "ann stopped this turn"
 
 
+@pytest.mark.real
 def test_a_thread_ends_at_its_checkpoint(tmp_path: Path) -> None:
     def body(turn: Turn) -> str:
         (tmp_path / "up").touch()
@@ -100,6 +105,7 @@ def test_a_thread_ends_at_its_checkpoint(tmp_path: Path) -> None:
     assert asyncio.run(stopped(wrap(body, 30), Seat(), tmp_path / "up")) == "ann stopped this turn"
 
 
+@pytest.mark.real
 def test_a_coroutine_can_wait_for_the_stop() -> None:
     async def body(turn: Turn) -> str:
         await turn.stopping()
@@ -109,6 +115,7 @@ def test_a_coroutine_can_wait_for_the_stop() -> None:
     assert asyncio.run(stopped(wrap(body, 30), Seat())) == "ann stopped this turn"
 
 
+@pytest.mark.real
 def test_a_turn_outside_a_node_is_never_stopped() -> None:
     async def main() -> None:
         turn = a_turn()

@@ -46,6 +46,7 @@ def crewlet(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str])
         yield run
 
 
+@pytest.mark.real
 @pytest.mark.field("G4")
 def test_a_turn_is_listed_drawn_searched_and_charged(crewlet) -> None:
     (turn,) = json.loads(crewlet("turn ls --seat dev -o json").out)
@@ -62,6 +63,7 @@ def test_a_turn_is_listed_drawn_searched_and_charged(crewlet) -> None:
     assert json.loads(crewlet("events --category task -o json").out)[0]["text"] == HOSTILE
 
 
+@pytest.mark.real
 @pytest.mark.certifies(189, 193)
 def test_events_are_paged_and_a_partial_answer_exits_with_4(crewlet) -> None:
     wanted = [row["id"] for row in json.loads(crewlet("events --category system -o json").out)]
@@ -83,6 +85,7 @@ def test_the_command_line_knows_every_category() -> None:
     assert events_command.CATEGORIES == types.CATEGORIES
 
 
+@pytest.mark.real
 def test_the_start_of_an_id_finds_a_turn_or_an_event(crewlet) -> None:
     (turn,) = json.loads(crewlet("turn ls -o json").out)
     short = turn["id"].removeprefix("turn-")[:8]

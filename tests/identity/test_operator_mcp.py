@@ -21,6 +21,8 @@ from tests.api.served import bearer, close_code, done, token
 from tests.identity.people import COMPANY, iam, stall, with_session
 from tests.node.operated import Operated
 
+pytestmark = pytest.mark.real
+
 ACTS = {"send", "seat_pause", "seat_resume", "seat_tell", "dlq_replay"}
 LIST = {"jsonrpc": "2.0", "id": 1, "method": "tools/list"}
 

@@ -1,6 +1,6 @@
 """Changes people and uses their tokens on a fleet under faults, and judges each answer.
 
-The seeded simulation and `make chaos-logs` both run it. Their fleets have two methods:
+The seeded simulation and the chaos run both run it. Their fleets have two methods:
 `call(verb, **args)` asks any node's socket and returns rows, the code of a refusal or None, and
 `status(secret, line, body)` asks any node's API and returns the status, or 0.
 """

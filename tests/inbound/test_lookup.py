@@ -159,6 +159,7 @@ def company(target: str) -> Company:
     return parse_company(FILE % target, env={"S": "secret"})
 
 
+@pytest.mark.real
 def test_a_lookup_module_is_found_beside_the_company_file(tmp_path: Path) -> None:
     (tmp_path / "our_lookups.py").write_text("def issue_of(metadata):\n    return 'POC-7'\n")
     lookups, acme = Lookups({}, tmp_path), company("our_lookups:issue_of")

@@ -221,6 +221,7 @@ def test_pruning_keeps_what_another_node_has_just_written():
     attend(lambda school: prune_during_other_writes(school.node.parts.broker.store), COMPANY)
 
 
+@pytest.mark.real
 def test_pruning_keeps_it_on_jetstream_too(tmp_path):
     async def main():
         async with connected(tmp_path) as broker:
@@ -229,6 +230,7 @@ def test_pruning_keeps_it_on_jetstream_too(tmp_path):
     asyncio.run(main())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(22)
 def test_each_row_has_a_subject_that_keeps_one_message_within_the_limits(tmp_path) -> None:
     async def main() -> None:

@@ -257,6 +257,7 @@ def test_the_context_size_is_learnt_from_an_overflow():
     run_virtual(main)
 
 
+@pytest.mark.real
 def test_an_unreadable_ca_bundle_is_named_with_its_path(monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", "/nowhere/ca.pem")
 
@@ -269,6 +270,7 @@ def test_an_unreadable_ca_bundle_is_named_with_its_path(monkeypatch):
     assert "SSL_CERT_FILE" in error.fix
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     "entry", ["openai: m", pytest.param("anthropic: m, key: '${KEY}'", marks=pytest.mark.long)]
 )

@@ -19,6 +19,8 @@ from crewlet.company.starter import Starter
 from tests.doubles import Answer, Vendor
 from tests.models.rig import running
 
+pytestmark = pytest.mark.real
+
 ROOT = Path(__file__).parents[2]
 SERVER = [sys.executable, "-S", str(ROOT / "tests/tools/tiny_server.py")]
 

@@ -76,6 +76,7 @@ def test_a_phase_that_raises_has_failed_and_is_still_charged():
     play(test, PRICED)
 
 
+@pytest.mark.real
 def test_a_thread_reports_with_a_plain_with_and_the_loop_may_not():
     def blocking(turn):
         with turn.phase("think") as phase:
@@ -104,6 +105,7 @@ def test_a_turn_without_phases_records_nothing_more():
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("end", ["exit 0", "exit 1", "exec sleep 30"])
 def test_a_command_reports_its_phases_however_it_ends(tmp_path, end, monkeypatch):
     rounds = [{"model": "main", "input_tokens": 1000, "ms": 40}, {"cost_usd": 0.5}]

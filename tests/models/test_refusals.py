@@ -37,6 +37,7 @@ def classified(status, body, **headers):
     return trouble(status, headers, json.dumps(body).encode(), now=datetime.now(UTC))
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     "failure",
     [
@@ -59,6 +60,7 @@ def test_a_refusal_of_every_request_is_a_wrong_setup_in_any_words(failure):
     assert len(main.seen) <= 2  # it is benched
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     "failure",
     [
@@ -83,11 +85,13 @@ def test_a_refusal_of_one_conversation_never_holds_the_seat(failure):
     assert play(two_conversations, main, Vendor("spare")) == ["spare", "fine"]
 
 
+@pytest.mark.real
 def test_a_spares_refusal_during_an_outage_lets_the_message_wait():
     spare = refusing("Hello", Failure(400, "no"))
     assert play(lambda ask: ask(), Vendor(Failure(503)), spare).kind == "outage"
 
 
+@pytest.mark.real
 def test_a_smaller_request_is_tried_once_before_the_next_model():
     main = Vendor(lambda asked: Failure(400, "too much") if asked.tokens > 2000 else LOOK)
 
@@ -99,6 +103,7 @@ def test_a_smaller_request_is_tried_once_before_the_next_model():
     assert play(test, main, Vendor("spare")).text == "spare"
 
 
+@pytest.mark.real
 def test_a_spare_that_refuses_foreign_calls_gets_them_as_text():
     def needs_reasoning(asked):
         calls = any(one["calls"] for one in asked.messages)
@@ -113,6 +118,7 @@ def test_a_spare_that_refuses_foreign_calls_gets_them_as_text():
     assert spare.seen[-1].messages == [{"role": "user", "text": told, "calls": []}]
 
 
+@pytest.mark.real
 def test_a_server_without_tool_choice_still_gives_the_last_answer():
     main = refusing("tool_choice", Failure(400, "unknown field"))
     assert play(lambda ask: ask(final=True), main).text == "fine"

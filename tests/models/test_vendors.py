@@ -72,6 +72,7 @@ def schemas_of(asked):
     return [next(filter(None, map(one.get("function", one).get, keys))) for one in tools]
 
 
+@pytest.mark.real
 @each()
 @pytest.mark.parametrize("stream", ["true", "false"])
 def test_a_turn_of_three_rounds_only_appends_and_ends_without_tools(name, stream):
@@ -120,6 +121,7 @@ def test_claudes_blocks_go_back_as_they_came_and_are_cached(name):
     assert (first.input_tokens, first.cached_tokens, first.cache_write_tokens) == (159, 100, 50)
 
 
+@pytest.mark.real
 @each("responses", "gemini")
 @pytest.mark.certifies(340)
 def test_other_vendors_blocks_go_back_as_they_came(name):
@@ -169,6 +171,7 @@ def test_thinking_is_left_out_after_a_change_before_it(name, change):
     assert vendor.seen[4].body["messages"][-2]["content"][0]["type"] == "thinking"
 
 
+@pytest.mark.real
 @each("anthropic", "responses", "gemini", "gemini-chat")
 def test_refused_reasoning_costs_one_more_request_once(name):
     async def test(ask):
@@ -195,6 +198,7 @@ def test_a_conversation_moves_through_all_vendors_and_back():
     )
 
 
+@pytest.mark.real
 @each()
 def test_calls_of_a_model_with_odd_ids_and_empty_messages_are_accepted(name):
     def exchange(call_id):
@@ -207,6 +211,7 @@ def test_calls_of_a_model_with_odd_ids_and_empty_messages_are_accepted(name):
     assert ask_once(Vendor("done"), ENTRIES[name], messages).text == "done"
 
 
+@pytest.mark.real
 @each("anthropic", "responses", "gemini")
 def test_a_round_as_version_0_2_stored_it_is_continued(name):
     call = {"id": "c1", "type": "function", "function": {"name": "look", "arguments": "{}"}}
@@ -249,6 +254,7 @@ ODD = [
 ]
 
 
+@pytest.mark.real
 @each()
 @pytest.mark.certifies(340)
 def test_a_schema_leaves_as_it_was_listed_unless_the_vendor_refuses_that(name):
@@ -265,6 +271,7 @@ def test_a_schema_leaves_as_it_was_listed_unless_the_vendor_refuses_that(name):
         assert json.dumps(vendor.seen[0].body).count("must also fit") == 3
 
 
+@pytest.mark.real
 @each()
 def test_a_refused_tool_is_a_wrong_setup_and_is_named(name):
     tools = [*TOOLS, tool("no name", {"type": "object"})]
@@ -272,6 +279,7 @@ def test_a_refused_tool_is_a_wrong_setup_and_is_named(name):
     assert error.kind == "setup" and error.reason.endswith("(the tool no name)")
 
 
+@pytest.mark.real
 @each("chat", "gemini")
 def test_too_many_tools_are_a_wrong_setup(name):
     tools = [tool(f"t{n}", {"type": "object"}) for n in range(513)]
@@ -279,6 +287,7 @@ def test_too_many_tools_are_a_wrong_setup(name):
     assert error.kind == "setup" and "of 513 tools" in error.reason and "fewer" in error.fix
 
 
+@pytest.mark.real
 @each()
 def test_a_full_context_tells_its_size(name):
     vendor = Vendor(context_tokens=2000, expected="tokens")
@@ -303,6 +312,7 @@ ERRORS = [
 ]
 
 
+@pytest.mark.real
 @each()
 def test_errors_are_classified_alike_and_never_retried(name):
     vendor = Vendor(*(step for step, _, _ in ERRORS))
@@ -317,6 +327,7 @@ def test_errors_are_classified_alike_and_never_retried(name):
     play(vendor, test, ENTRIES[name])
 
 
+@pytest.mark.real
 @each("chat", "anthropic", "gemini")
 def test_the_probe_lists_the_models_and_a_lost_connection_is_an_outage(name):
     async def main():
@@ -332,11 +343,13 @@ def test_the_probe_lists_the_models_and_a_lost_connection_is_an_outage(name):
     assert error.kind == "outage" and "cannot be reached" in error.reason
 
 
+@pytest.mark.real
 @each("chat", "responses", "anthropic", "gemini")
 def test_a_cut_answer_is_marked(name):
     assert ask_once(Vendor(Answer("Once", cut=True)), ENTRIES[name]).finish_reason == "length"
 
 
+@pytest.mark.real
 @each("anthropic", "gemini", "chat")
 def test_an_error_inside_a_stream_is_classified(name):
     error = {"type": "overloaded_error", "message": "Overloaded", "code": 503}
@@ -390,6 +403,7 @@ def test_the_effort_has_the_form_that_the_model_takes(entry, sent):
     assert sent in json.dumps(vendor.seen[0].body)
 
 
+@pytest.mark.real
 @each("anthropic", "gemini", "responses")
 def test_a_refused_setting_is_named_by_its_key_in_the_company_file(name):
     refusal = Failure(400, "reasoning.effort or thinking_level has a wrong value")
@@ -397,6 +411,7 @@ def test_a_refused_setting_is_named_by_its_key_in_the_company_file(name):
     assert (error.kind, error.fix) == ("setup", "change or remove `reasoning_effort`")
 
 
+@pytest.mark.real
 @each("chat", "anthropic")
 def test_a_model_without_images_gets_a_note_from_then_on(name):
     def blind(asked):

@@ -1,1 +1,1 @@
-"""Mutants: deliberate bugs that named tests must catch (`make mutants`)."""
+"""Mutants: deliberate bugs that named tests must catch (`python -m tests.mutants`)."""

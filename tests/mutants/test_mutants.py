@@ -70,6 +70,7 @@ def test_a_change_of_the_catalogue_shows_in_the_baseline(tmp_path: Path) -> None
     assert baseline.differences([one], tmp_path / "none") == [f"{one.name} is not in none"]
 
 
+@pytest.mark.real
 def test_every_test_that_a_mutant_names_exists() -> None:
     cases = sorted({case for mutant in MUTANTS.values() for case in mutant.cases})
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *cases]
@@ -207,16 +208,19 @@ def _shell(*command: str, mutant: str) -> SimpleNamespace:
     return SimpleNamespace(code=run.returncode, output=run.stdout + run.stderr)
 
 
+@pytest.mark.real
 def test_a_node_refuses_to_start_with_a_mutant() -> None:
     run = _shell("crewlet", "up", mutant="free-defer")
     assert run.code == 3 and "CREWLET_MUTANT is set" in run.output
 
 
+@pytest.mark.real
 def test_pytest_refuses_an_unknown_mutant() -> None:
     run = _shell("pytest", "-p", "tests.mutants.plugin", "tests/test_topics.py", mutant="nobody")
     assert run.code == 4 and "no such mutant" in run.output
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("name", EACH_TIME)
 @pytest.mark.sampled(every=3)
 def test_a_sample_mutant_is_caught(name: str) -> None:

@@ -73,6 +73,7 @@ def a_node(tmp_path, monkeypatch):
     return Node("a.yaml", broker=MemoryBroker().client("node-0"), web=False, admin=False)
 
 
+@pytest.mark.real
 @pytest.mark.field("R15")
 def test_commands_keep_their_folder_after_a_chdir(tmp_path, monkeypatch):
     async def main():

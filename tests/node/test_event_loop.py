@@ -20,6 +20,7 @@ def run(main, loop_factory=new_event_loop):
         return runner.run(main())
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("loop_factory", [asyncio.SelectorEventLoop, uvloop.Loop])
 def test_an_embedded_node_runs_on_the_loop_of_its_host(loop_factory):
     async def main():
@@ -40,6 +41,7 @@ def test_an_embedded_node_runs_on_the_loop_of_its_host(loop_factory):
     run(main, loop_factory)
 
 
+@pytest.mark.real
 def test_child_processes_behave_as_on_asyncio():
     async def main():
         assert isinstance(asyncio.get_running_loop(), uvloop.Loop)

@@ -13,6 +13,8 @@ from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings, parse_company
 from tests.broker.real import until
 
+pytestmark = pytest.mark.real
+
 COMPANY = "name: T\nroles: [{name: Dev, handle: dev}]\n"
 
 

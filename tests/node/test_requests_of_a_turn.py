@@ -27,6 +27,8 @@ from crewlet.turn import Turn
 from crewlet.turns.ledger_keys import LIST_AFTER
 from tests.broker.real import until
 
+pytestmark = pytest.mark.real
+
 COMPANY: Final = """
 name: Company T
 integrations: {github: {secret: "${T_SECRET}"}}

@@ -19,6 +19,7 @@ from crewlet.topics import inbox
 from tests.node.operated import COMPANY, Operated, on_nodes
 
 
+@pytest.mark.real
 @pytest.mark.field("D7")
 def test_the_watchdog_is_armed_before_the_seats_start(monkeypatch) -> None:
     order, start = [], SeatRuntime.start

@@ -44,6 +44,7 @@ def with_poster(test, company=COMPANY):
         asyncio.run(main(url))
 
 
+@pytest.mark.real
 def test_a_notice_mentions_its_people_and_is_posted_once_for_a_key() -> None:
     async def test(poster, vendors) -> None:
         for conversation in MENTIONS:
@@ -60,6 +61,7 @@ def test_a_notice_mentions_its_people_and_is_posted_once_for_a_key() -> None:
     with_poster(test)
 
 
+@pytest.mark.real
 def test_a_direct_message_uses_a_chat_that_both_seats_have() -> None:
     async def test(poster, vendors) -> None:
         assert (await poster.direct("dev", "ada", "look", key="k")).posted
@@ -71,6 +73,7 @@ def test_a_direct_message_uses_a_chat_that_both_seats_have() -> None:
     with_poster(test, COMPANY.replace(", slack_user_id: UADA", ""))
 
 
+@pytest.mark.real
 @pytest.mark.certifies(373)
 def test_a_token_follows_no_redirect_and_no_name_leaves_its_path() -> None:
     async def test(poster, vendors) -> None:
@@ -93,6 +96,7 @@ def test_an_event_of_a_self_hosted_server_needs_its_url_in_the_file() -> None:
     assert server_of(Posting(urls={"gitlab": "http://127.0.0.1"}), place) == "http://127.0.0.1"
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("url", "token", "mention"),
     [

@@ -1,4 +1,4 @@
-"""The scenarios of detached runs. `make test` plays them with a stand-in, `make real` with the
+"""The scenarios of detached runs. `make gate` plays them with a stand-in, `make real` with the
 vendors' programs. A test module imports them and provides the fixture `program`."""
 
 import asyncio

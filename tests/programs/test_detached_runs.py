@@ -36,7 +36,7 @@ from tests.programs.detached import (
 from tests.programs.several_runs import test_two_runs_survive_a_kill_on_a_node_with_one_slot
 from tests.workspaces.conftest import needs_bwrap, origin, site
 
-pytestmark = needs_bwrap
+pytestmark = [pytest.mark.real, needs_bwrap]
 
 
 def shell(line):

@@ -2,9 +2,13 @@
 
 import json
 
+import pytest
+
 from tests.node.operated import Operated
 from tests.programs.company import until
 from tests.programs.test_program_turns import company, in_loop  # noqa: F401
+
+pytestmark = pytest.mark.real
 
 
 @in_loop

@@ -11,6 +11,8 @@ import pytest
 from crewlet.agents.mcp_server.listener import McpSocket
 from tests.programs.company import Company, running
 
+pytestmark = pytest.mark.real
+
 CREWLET = [sys.executable, "-m", "crewlet"]
 
 

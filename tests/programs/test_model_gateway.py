@@ -69,6 +69,7 @@ def test_a_name_covers_its_dated_versions_and_an_alias_its_family():
     assert alias.names_model("claude-sonnet-5-5") and not alias.names_model("claude-opus-5")
 
 
+@pytest.mark.real
 @pytest.mark.certifies(368)
 @in_loop
 async def test_only_inference_with_the_seats_models_reaches_the_provider(company):
@@ -140,6 +141,7 @@ async def asked_through_the_gateway(acme, bodies):
     return answers
 
 
+@pytest.mark.real
 @in_loop
 async def test_a_start_makes_a_limited_number_of_requests(company):
     with mock.patch("crewlet.agents.gateway.meter.MAX_REQUESTS", 2):
@@ -158,6 +160,7 @@ def test_several_answers_are_not_reserved_as_one(count):
     assert not unbounded_in(providers.GEMINI, {"generationConfig": {"candidateCount": 1}})
 
 
+@pytest.mark.real
 def test_a_bearer_token_of_pass_env_reaches_the_provider_beside_the_key(company, monkeypatch):
     monkeypatch.setenv("ANTHROPIC_AUTH_TOKEN", "token-of-the-router")
     more = {"pass_env": ["STAND_IN", "ANTHROPIC_AUTH_TOKEN"]}
@@ -172,6 +175,7 @@ def test_a_bearer_token_of_pass_env_reaches_the_provider_beside_the_key(company,
     assert asked.headers.get("authorization") == "Bearer token-of-the-router"
 
 
+@pytest.mark.real
 @needs_openssl
 def test_the_gateway_trusts_the_authority_that_node_js_was_given(tmp_path, monkeypatch):
     authority = Authority(tmp_path, "ours")
@@ -194,6 +198,7 @@ def test_the_gateway_trusts_the_authority_that_node_js_was_given(tmp_path, monke
     assert asyncio.run(main()) == 204
 
 
+@pytest.mark.real
 @in_loop
 async def test_a_run_makes_no_request_after_max_cost_usd(company):
     async with company({"sub_agents": [1000]}, more={"max_cost_usd": 0.03}) as acme:
@@ -204,6 +209,7 @@ async def test_a_run_makes_no_request_after_max_cost_usd(company):
     assert len(acme.vendor.seen) == len(phase.value("rounds", list, [])) == 3
 
 
+@pytest.mark.real
 @pytest.mark.certifies(369)
 def test_programs_on_three_nodes_and_their_sub_agents_stay_within_one_budget(company, tmp_path):
     async def main():
@@ -236,6 +242,7 @@ def test_programs_on_three_nodes_and_their_sub_agents_stay_within_one_budget(com
     assert 37 <= asyncio.run(main()) <= 40
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("plan", "most"),
     [

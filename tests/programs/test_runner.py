@@ -13,6 +13,8 @@ from crewlet.agents.programs.run_folder import End, RunFolder
 from tests.programs.company import until
 from tests.programs.detached import in_loop, leftovers
 
+pytestmark = pytest.mark.real
+
 
 @asynccontextmanager
 async def started(tmp_path, *argv):

@@ -3,6 +3,10 @@
 import re
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.real
+
 PAGE = (Path(__file__).parents[2] / "docs/guide/testing.md").read_text()
 
 

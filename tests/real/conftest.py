@@ -1,4 +1,4 @@
-"""Keeps this folder out of `make test` and `make long`; `python -m tests.real` names its files."""
+"""Keeps this folder out of a plain run of pytest; `python -m tests.real` names its files."""
 
 import socket
 

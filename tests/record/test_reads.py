@@ -118,6 +118,7 @@ def test_counts_equal_rows():
     run(test, [*events, *events[:40]])
 
 
+@pytest.mark.real
 @pytest.mark.certifies(183, 186)
 def test_files_are_private_and_events_come_back_whole_after_a_restart(tmp_path):
     trace = Trace.root()
@@ -192,6 +193,7 @@ def test_spend_is_summed_by_day_seat_model_and_the_work_item_of_the_turn():
     run(test, [start, *phases, phases[0]])
 
 
+@pytest.mark.real
 def test_a_sum_that_is_out_of_time_is_refused(tmp_path, monkeypatch):
     monkeypatch.setattr(store_module, "READ_S", -1)
 

@@ -69,6 +69,7 @@ def test_sums_stay_exact_while_the_period_moves_and_late_events_arrive(seed):
     run(test, [])
 
 
+@pytest.mark.real
 def test_a_repeated_read_takes_only_the_rows_that_differ(rows_read, tmp_path):
     events = [request(NOON - n * HOUR, f"s{n}") for n in range(50)]
 

@@ -120,6 +120,7 @@ def test_a_corrupt_file_is_set_aside_and_refilled(tmp_path, intact):
     run_virtual(main)
 
 
+@pytest.mark.real
 def test_a_read_that_meets_a_corrupt_day_returns_the_others_and_names_it(tmp_path):
     async def main():
         store = EventStore(tmp_path, SetClock())
@@ -245,6 +246,7 @@ def test_the_retention_of_the_node_file_covers_the_event_store(tmp_path, hours, 
     run_virtual(main)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(181)
 def test_a_stalled_disk_delays_no_publish(tmp_path, monkeypatch):
     resume, insert = threading.Event(), inserts.insert

@@ -101,6 +101,7 @@ def test_the_list_is_complete():
     assert sizes == [(488, 3035), (932, 5920), (1284, 8158)]
 
 
+@pytest.mark.quick
 def test_every_released_name_resolves_to_its_successor():
     found = []
     # All modules first, because importing one can replace a name in its package.
@@ -145,6 +146,8 @@ def test_no_alias_hides_a_source_file():
     assert [file for file in files if file.exists()] == [], "list its names in NAMES instead"
 
 
+@pytest.mark.quick
+@pytest.mark.real
 def test_released_imports_work_in_a_new_process_without_warnings():
     python(
         "from actors.tenure import Lost\n"
@@ -163,6 +166,7 @@ def test_released_imports_work_in_a_new_process_without_warnings():
     )
 
 
+@pytest.mark.real
 def test_importing_crewlet_loads_no_alias_target():
     loaded = python("import sys, crewlet; print(*sys.modules)").split()
     assert {name for name in loaded if name.startswith(("actors.", "crewlet."))} == {
@@ -179,6 +183,7 @@ def test_unknown_names_fail_as_usual():
         assert not hasattr(import_module(module), "nothing")
 
 
+@pytest.mark.real
 def test_a_table_can_move_rename_and_remove(tmp_path: Path):
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").write_text(

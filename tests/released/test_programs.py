@@ -21,13 +21,19 @@ from tests.released.programs.support import FILES, fields, load, missing
 from tests.released.record import LATER
 from tests.released.runner import PROGRAMS, run_program
 
+SMOKE = ("config_files", "webhooks", "agents", "team")
+
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
     return checkout(tmp_path_factory.mktemp("release"))
 
 
-@pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.real
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=pytest.mark.quick if name in SMOKE else ()) for name in PROGRAMS],
+)
 def test_a_released_program_runs_on_todays_code(name):
     run_program(name, {**os.environ, "PYTHONPATH": str(ROOT)})
 
@@ -52,6 +58,7 @@ def test_every_command_and_flag_of_a_later_release_exists(version):
         assert flags.items() <= today.items(), line
 
 
+@pytest.mark.real
 def test_a_process_of_the_release_imports_none_of_todays_code(release):
     script = (
         "import importlib.util, actors, crewlet\n"

@@ -56,6 +56,7 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
     assert accepts(parameters(lambda a, b=0, *, c=0: 0), parameters(current)) is fits
 
 
+@pytest.mark.real
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(
     ("version", "commit"), [("0.3", LAST_RELEASE), ("0.2", RELEASE_WITH_AGENTS), ("0.1", RELEASE)]

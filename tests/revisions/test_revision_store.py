@@ -22,6 +22,7 @@ def after(last: Revision | None, goal: str, by: str = "ann") -> Revision:
     return revision_of(parse_company(text), after=last, by=by, at=NOW)
 
 
+@pytest.mark.real
 @both
 def test_numbers_rise_and_all_are_kept(kind: str, tmp_path: Path):
     async def play(one: Store, other: Store) -> None:
@@ -40,6 +41,7 @@ def test_numbers_rise_and_all_are_kept(kind: str, tmp_path: Path):
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 def test_the_second_of_two_concurrent_applies_gets_a_conflict(kind: str, tmp_path: Path):
     async def play(one: Store, other: Store) -> None:
@@ -59,6 +61,7 @@ def test_the_second_of_two_concurrent_applies_gets_a_conflict(kind: str, tmp_pat
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 def test_an_interrupted_apply_leaves_no_visible_change(kind: str, tmp_path: Path):
     """The active revision was copied to the past but not replaced."""
@@ -78,6 +81,7 @@ def test_an_interrupted_apply_leaves_no_visible_change(kind: str, tmp_path: Path
     run(kind, tmp_path, play)
 
 
+@pytest.mark.real
 @both
 def test_an_unreadable_revision_is_unknown_and_not_absent(kind: str, tmp_path: Path):
     async def play(one: Store, other: Store) -> None:

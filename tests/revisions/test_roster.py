@@ -23,6 +23,7 @@ async def state(roster: Roster, handle: str) -> str:
     return known.record.state
 
 
+@pytest.mark.real
 @both
 @pytest.mark.certifies(148, 151)
 def test_register_makes_a_seat_present_from_any_record(kind: str, tmp_path: Path):

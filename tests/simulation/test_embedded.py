@@ -191,6 +191,7 @@ async def follows_a_set(turn: Turn) -> None:
     await asyncio.sleep(sum(at * len(name) for at, name in enumerate(order)) / 100)
 
 
+@pytest.mark.real
 @pytest.mark.field("D9")
 def test_a_handler_that_follows_the_order_of_a_set_is_found():
     with pytest.raises(Different, match="different hash seeds"):
@@ -360,6 +361,7 @@ def test_bad_input_is_refused_by_name(given: dict[str, Any], sentence: str):
         simulate(**{"company": COMPANY, "handler": quick, **given})
 
 
+@pytest.mark.real
 def test_a_company_is_named_by_its_file_as_for_a_node(tmp_path: Path):
     file = tmp_path / "acme.yaml"
     with pytest.raises(ConfigError, match=r"acme\.yaml"):
@@ -375,6 +377,7 @@ def test_a_company_without_seats_has_nothing_to_simulate():
         simulate(no_agents, quick, seeds=[0])
 
 
+@pytest.mark.real
 def test_speeds_are_measured():
     report = simulate(COMPANY, quick, seeds=[0], minutes=0.3)
     assert report.set_order_checked

@@ -73,6 +73,7 @@ def test_a_node_may_leave_while_its_purges_are_late():
     assert played(plan(167, "poison").only(left), 300.0).violations == ()
 
 
+@pytest.mark.real
 def test_the_same_seed_is_the_same_run_in_any_process():
     """Two processes that hash strings differently, one of them over two workers."""
     seeds = ("--seeds", "1..4", "--minutes", "0.5")
@@ -93,6 +94,7 @@ def test_a_run_leaves_nothing_behind_for_the_next():
     assert play(Task(141, "swarm")).digest == alone.digest
 
 
+@pytest.mark.real
 def test_the_json_summary_has_the_documented_fields():
     summary = commanded("--seed", "3", "--minutes", "0.5")
     wanted = {
@@ -102,6 +104,7 @@ def test_the_json_summary_has_the_documented_fields():
     assert wanted <= set(summary) and set(summary["sometimes"]) == set(NAMES)
 
 
+@pytest.mark.real
 def test_a_trace_has_every_record(tmp_path: Path):
     trace = tmp_path / "t.jsonl"
     commanded("--seed", "3", "--minutes", "0.2", "--trace", str(trace))
@@ -161,6 +164,7 @@ def test_a_ledger_that_forgets_is_found(monkeypatch: pytest.MonkeyPatch):
 # -- an embedder's own -------------------------------------------------------------------
 
 
+@pytest.mark.real
 def test_the_guide_s_examples_run():
     text = "".join(page.read_text() for page in PAGES)
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL)

@@ -24,7 +24,7 @@ from crewlet.sources import Notification, Skip, parse
 from crewlet.sources.body import RULE
 from crewlet.sources.generic_rule import PATHS, Rule, written
 from crewlet.sources.skip_reasons import PHRASES
-from tests.clocks import at_most_cpu
+from tests.clocks import at_most_cpu, within
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 CASES = [
@@ -209,6 +209,7 @@ PIECES = [
 
 @pytest.mark.parametrize("vendor", chats.CHATS)
 @pytest.mark.parametrize("piece", PIECES)
+@pytest.mark.timed
 def test_t20_a_text_of_megabytes_is_parsed_quickly(vendor: str, piece: str) -> None:
     text = piece * (2_000_000 // len(piece))
     value = chats.payload("slack", "message__channel")
@@ -228,6 +229,7 @@ def test_t20_a_text_of_megabytes_is_parsed_quickly(vendor: str, piece: str) -> N
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
+@pytest.mark.timed
 def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:
     chance = random.Random(FUZZ_SEED)
     kept = [(vendor, inner_post(value)) for vendor, _, value in CASES]
@@ -251,4 +253,4 @@ def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:
         slowest = max(slowest, time.process_time() - start)
         for one in read:
             assert_sound(one, vendor)
-    assert slowest < SLOWEST_S
+    assert within(slowest, SLOWEST_S)

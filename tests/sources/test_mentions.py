@@ -101,6 +101,7 @@ def test_a_login_in_code_or_quotes_is_not_a_mention(login: str, frame: str) -> N
     ["`" * 1, "<!--", "@a", "@a/", "```\n", "> ", "<pre>", "@" + "a-" * 20, "\n\n", "    \n", "- ",
      "https://", "`a``b```c", "[bot]", "@x[bot]", "\\`", "~~~\n", "@a.a", "</code>", "<code>`"],
 )  # fmt: skip
+@pytest.mark.timed
 def test_t20_the_worst_texts_are_read_in_bounded_time(piece: str) -> None:
     text = "@z " + piece * (1_000_000 // len(piece))
     with at_most_cpu(1.0):

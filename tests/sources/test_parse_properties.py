@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from oddities import ODD, ODD_VALUES, assert_sound, mutate, places
 
 from crewlet.sources import Notification, parse
-from tests.clocks import at_most_cpu
+from tests.clocks import at_most_cpu, within
 
 PAYLOADS = {name: own.body(name) for name in own.own_names()}
 
@@ -65,6 +65,7 @@ def test_any_json_under_any_event_keeps_the_invariants(value: object) -> None:
             assert_sound(one)
 
 
+@pytest.mark.timed
 def test_t20_a_6_mib_body_is_parsed_quickly() -> None:
     value = own.payload("issue_comment__created.json")
     value["comment"]["body"] = "@a `b` <!-- > \n" * 400_000
@@ -81,6 +82,7 @@ FUZZ_SEED = 20_260_301
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
+@pytest.mark.timed
 def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:
     chance = random.Random(FUZZ_SEED)
     kept = [(own.event_of(name), json.loads(body)) for name, body in PAYLOADS.items()]
@@ -100,4 +102,4 @@ def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:
         slowest = max(slowest, time.process_time() - start)
         for one in read:
             assert_sound(one)
-    assert slowest < 0.05
+    assert within(slowest, 0.05)

@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 from oddities import DROP, ODD, ODD_VALUES, assert_sound, mutate, places
 
 from crewlet.sources import Notification, parse
-from tests.clocks import at_most_cpu
+from tests.clocks import at_most_cpu, within
 
 OWN = vendors.own()
 BY_VENDOR = {name: vendors.own(name) for name in vendors.VENDORS}
@@ -157,6 +157,7 @@ PIECES = [
 
 @pytest.mark.parametrize("path", HUGE)
 @pytest.mark.parametrize("piece", PIECES)
+@pytest.mark.timed
 def test_t20_a_body_of_megabytes_is_parsed_quickly(path: str, piece: str) -> None:
     value = vendors.payload(path)
     inner: Any = value
@@ -172,6 +173,7 @@ def test_t20_a_body_of_megabytes_is_parsed_quickly(path: str, piece: str) -> Non
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
+@pytest.mark.timed
 def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:
     chance = random.Random(FUZZ_SEED)
     known = [(each, value, places(value)) for each in [*OWN, *vendors.shared()]
@@ -192,4 +194,4 @@ def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:
             gc.enable()
         for one in read:
             assert_sound(one, source.vendor)
-    assert slowest < SLOWEST_S
+    assert within(slowest, SLOWEST_S)

@@ -17,6 +17,7 @@ from crewlet.testing.statelog.registers import ADD, BUMP, LIST, REGISTERS, Under
 from tests.statelog.replicas import refused, with_fleet
 
 
+@pytest.mark.real
 @pytest.mark.certifies(690)
 def test_the_loop_makes_no_checkpoint_and_the_wal_stays_short(tmp_path, monkeypatch):
     monkeypatch.setattr(store_module, "WAL_PAGES", 20)

@@ -49,6 +49,7 @@ def row(answer):
     return answer.json()["rows"][0]
 
 
+@pytest.mark.real
 @pytest.mark.certifies(441)
 def test_a_change_is_tried_applied_written_and_reverted(tmp_path):
     def stored(text):
@@ -83,6 +84,7 @@ def test_a_change_is_tried_applied_written_and_reverted(tmp_path):
     with_file(link, test)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(442)
 def test_revert_brings_back_no_python_target_and_imports_nothing(tmp_path):
     (tmp_path / "old_target.py").write_text("def work(turn): ...\n")
@@ -100,6 +102,7 @@ def test_revert_brings_back_no_python_target_and_imports_nothing(tmp_path):
     with_file(path, test)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("key", ["name", "goal", "manages", "schedules", "handler.agent.models"])
 def test_a_value_of_any_shape_is_applied_or_refused_with_a_reason(tmp_path, key):
     (path := tmp_path / "company.yaml").write_text(FILE)
@@ -124,6 +127,7 @@ def test_a_fleet_takes_the_change_and_offers_the_file():
     on_nodes(test, "n1", "n2", company=FILE)
 
 
+@pytest.mark.real
 def test_the_prompt_that_is_shown_is_the_one_that_the_model_gets(tmp_path):
     vendor = Vendor("done")
 
@@ -142,6 +146,7 @@ def test_the_prompt_that_is_shown_is_the_one_that_the_model_gets(tmp_path):
         with_file(path, test)
 
 
+@pytest.mark.real
 def test_a_name_may_come_from_the_env_file(tmp_path):
     (tmp_path / ".env").write_text("FOUNDERS_NAME=Ada\n")
     (path := tmp_path / "company.yaml").write_text(FILE.replace("Boss", '"${FOUNDERS_NAME}"'))

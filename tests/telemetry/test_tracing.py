@@ -108,6 +108,7 @@ def task(trace, text="hello"):
     return Event.new(types.TASK_ASSIGNED, at=at, trace=trace, payload=keys, body=body)
 
 
+@pytest.mark.real
 @pytest.mark.field("L11")
 @pytest.mark.certifies(206)
 def test_the_collector_gets_the_tree_of_the_events(collector, monkeypatch):
@@ -136,6 +137,7 @@ def test_the_collector_gets_the_tree_of_the_events(collector, monkeypatch):
     assert b"private" not in collector.raw
 
 
+@pytest.mark.real
 def test_content_is_exported_when_asked_for(collector, monkeypatch):
     monkeypatch.setenv(CAPTURE_CONTENT, "true")
     asyncio.run(one_task())
@@ -145,6 +147,7 @@ def test_content_is_exported_when_asked_for(collector, monkeypatch):
         assert message["parts"] == [{"type": "text", "content": text}]
 
 
+@pytest.mark.real
 def test_instruments_on_the_nodes_meter_are_exported(collector):
     async def main():
         async with running() as (node, _):
@@ -285,6 +288,7 @@ def test_the_variables_decide(variables, enabled, problem):
     assert problem in found_problem
 
 
+@pytest.mark.real
 @pytest.mark.field("C29")
 def test_the_stop_gives_up_on_a_silent_collector(collector, monkeypatch):
     monkeypatch.setattr(telemetry, "FLUSH_S", 0.05)

@@ -133,6 +133,7 @@ def test_a_chat_remembers_and_stays_a_chat(monkeypatch):
     on_nodes(test, turn=rig._turn, company=rig.text)
 
 
+@pytest.mark.real
 def test_a_notice_is_posted_with_a_link_and_calls_no_channel():
     got = []
 

@@ -15,6 +15,8 @@ from crewlet.agents.mcp_server.turn_tools import PROGRAM_NAME, TurnTools
 from tests.tools.servers import answer, answers_of, calling, company_text, running, tiny, until
 from tests.tools.shop import PNG
 
+pytestmark = pytest.mark.real
+
 
 @asynccontextmanager
 async def client_of(*words, env=None, mode="auto"):

@@ -54,6 +54,7 @@ def test_a_command_with_relative_paths_stays_in_the_company_folder(
     assert Folders(tmp_path, None).in_company_folder(spec) == in_company_folder
 
 
+@pytest.mark.real
 def test_each_seats_server_has_a_folder_of_its_own(tmp_path):
     async def main():
         async with Seats({"t": tiny(tmp_path)}, folder=tmp_path, data=tmp_path) as seats:
@@ -63,6 +64,7 @@ def test_each_seats_server_has_a_folder_of_its_own(tmp_path):
     asyncio.run(main())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(319)
 def test_conversations_do_not_share_a_server_or_its_folder(tmp_path):
     async def main():
@@ -78,6 +80,7 @@ def test_conversations_do_not_share_a_server_or_its_folder(tmp_path):
     assert not Path(asyncio.run(main())).exists()
 
 
+@pytest.mark.real
 def test_a_conversations_server_starts_in_the_checkout_with_the_companys_files(
     tmp_path, monkeypatch
 ):
@@ -99,6 +102,7 @@ def test_a_conversations_server_starts_in_the_checkout_with_the_companys_files(
     asyncio.run(main())
 
 
+@pytest.mark.real
 def test_a_server_that_a_turn_waits_with_is_the_last_to_make_room(tmp_path):
     async def main():
         options = {
@@ -112,6 +116,7 @@ def test_a_server_that_a_turn_waits_with_is_the_last_to_make_room(tmp_path):
     asyncio.run(main())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(357)
 def test_a_server_in_a_checkout_is_in_the_seats_sandbox(tmp_path):
     if not is_confined("auto"):

@@ -12,6 +12,8 @@ from crewlet.turns.contract.tool import ToolsUnavailable
 from crewlet.turns.contract.turn import Misconfigured, Unavailable
 from tests.tools.servers import Seats
 
+pytestmark = pytest.mark.real
+
 JSON = "content-type: application/json"
 SSE = "content-type: text/event-stream"
 STARTED = {

@@ -29,6 +29,7 @@ async def log_in(seats):
     await logins.finish(spec, await approved((await logins.start(spec, 1)).url))
 
 
+@pytest.mark.real
 def test_a_server_that_needs_oauth_says_so():
     async def main():
         async with open_shop(oauth=True) as shop, Seats({"t": shop.keys}) as seats:
@@ -40,6 +41,7 @@ def test_a_server_that_needs_oauth_says_so():
     asyncio.run(main())
 
 
+@pytest.mark.real
 @pytest.mark.certifies(321)
 @pytest.mark.parametrize("sse", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_a_login_works_on_every_node_and_one_of_them_refreshes_it(sse, caplog):
@@ -86,6 +88,7 @@ def test_a_login_works_on_every_node_and_one_of_them_refreshes_it(sse, caplog):
     assert not any(token in f"{logs}{caplog.text}" for token in tokens)
 
 
+@pytest.mark.real
 def test_another_account_does_not_get_the_login():
     async def main():
         async with open_shop(oauth=True) as shop:

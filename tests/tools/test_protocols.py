@@ -21,6 +21,8 @@ from tests.tools.servers import (
 )
 from tests.tools.shop import PNG, listening, open_shop
 
+pytestmark = pytest.mark.real
+
 
 @pytest.mark.sampled(every=2)
 @pytest.mark.parametrize(

@@ -23,6 +23,8 @@ from tests.tools.servers import (
 )
 from tests.tools.shop import open_shop
 
+pytestmark = pytest.mark.real
+
 ASK = calling(("t__ask", {}))
 
 

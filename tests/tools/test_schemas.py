@@ -105,6 +105,7 @@ def test_any_schema_becomes_one_that_the_vendors_accept(schema):
     assert fitted(sent).schema == sent
 
 
+@pytest.mark.real
 def test_the_server_gets_its_own_argument_names_and_unusable_tools_are_withheld(tmp_path):
     deep = of()
     for _ in range(40):

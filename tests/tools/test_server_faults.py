@@ -9,7 +9,7 @@ from crewlet import redaction
 from crewlet.turns.contract.tool import ToolsUnavailable
 from tests.tools.servers import Seats, alive, starts, tiny, until
 
-pytestmark = pytest.mark.certifies(316)
+pytestmark = [pytest.mark.real, pytest.mark.certifies(316)]
 
 
 @pytest.mark.parametrize("writes", [False, True])

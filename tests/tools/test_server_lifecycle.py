@@ -11,7 +11,7 @@ from crewlet.agents.processes.environment import child_environment
 from crewlet.company import parse_company
 from tests.tools.servers import COUNTING, Seats, alive, company_text, starts, tiny, until
 
-pytestmark = pytest.mark.certifies(317)
+pytestmark = [pytest.mark.real, pytest.mark.certifies(317)]
 
 
 def test_a_server_gets_its_own_environment_and_a_lower_priority(tmp_path, monkeypatch):

@@ -10,6 +10,8 @@ import pytest
 
 from tests.released.checkout import LAST_RELEASE, RELEASE_WITH_AGENTS, ROOT, checkout, environment
 
+pytestmark = pytest.mark.real
+
 # The steps are those of tests/released/programs/support_agents.py. Each script prints one object.
 BUILD = """
 with node(killed=True):
@@ -92,7 +94,7 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
     assert like(play(RESTORE, new, today), documents) == like(documents, documents)
 
 
-@pytest.mark.real
+@pytest.mark.quick
 def test_the_stores_and_the_running_program_of_the_last_release_go_on(tmp_path):
     released = environment(checkout(tmp_path / "code", LAST_RELEASE))
     today = {**os.environ, "PYTHONPATH": str(ROOT)}

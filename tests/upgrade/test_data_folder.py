@@ -10,6 +10,8 @@ from tests.upgrade.data_folder import CONVERSATIONS, build
 from tests.upgrade.deployment import CURRENT
 from tests.upgrade.formats import FORMATS, StorageFormat, cases
 
+pytestmark = pytest.mark.real
+
 WITH_AGENTS = StorageFormat(number=2, commit=RELEASE_WITH_AGENTS, protocol=2)
 IGNORE_A_STALE_FILE = FORMATS[:2]
 """Their single node ran the active revision. Since then it runs its file."""

@@ -21,7 +21,7 @@ from tests.upgrade.formats import FORMATS
 from tests.upgrade.old_broker import OWN, check_migrated, ended, eventually, filled
 from tests.upgrade.test_mixed_fleet import broker_state
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
 
 STEPS = [name for name in failpoints.NAMES if name.startswith("migration_")]
 QUICK = ("migration_before_retention", "migration_after_durable")

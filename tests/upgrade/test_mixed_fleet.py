@@ -17,6 +17,8 @@ from tests.released.checkout import checkout
 from tests.upgrade.deployment import CURRENT, Deployment, role
 from tests.upgrade.formats import FORMATS, cases
 
+pytestmark = pytest.mark.real
+
 SEATS = ("s1", "s2", "s3", "s4")
 ROLES = "".join(map(role, SEATS))
 

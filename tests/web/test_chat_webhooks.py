@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import hmac
 import json
@@ -17,6 +16,7 @@ from web_edge import Node, node, parsed
 
 from crewlet.sources.body import RULE
 from crewlet.sources.generic_rule import Rule, written
+from tests.clocks import run_on_idle_time
 
 SECRET = b"signing-secret-8f742231b10e8888"
 TOKEN = b"4xp9fdt77pncbef59f4k1qe83o"
@@ -59,7 +59,7 @@ def test_only_a_signed_challenge_is_answered_and_it_is_not_published() -> None:
             assert (response.status_code, parsed(response)) == (200, {"challenge": "3eZbrw1aB"})
             assert n.edge.accepted == []
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 @pytest.mark.certifies(131)
@@ -75,7 +75,7 @@ def test_t15_only_deliveries_of_the_last_five_minutes_are_published(
             assert response.status_code == status
             assert len(n.edge.accepted) == (status == 202)
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 def test_t15_a_repeated_header_does_not_verify() -> None:
@@ -87,7 +87,7 @@ def test_t15_a_repeated_header_does_not_verify() -> None:
                 assert (await post(n, "slack", EVENT, doubled)).status_code == 401
             assert n.edge.accepted == []
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 def test_t15_a_sender_cannot_set_the_arrival_time() -> None:
@@ -102,7 +102,7 @@ def test_t15_a_sender_cannot_set_the_arrival_time() -> None:
             assert answer.startswith(b"HTTP/1.1 400 ")
             assert n.edge.accepted == []
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 def test_the_delivery_id_of_a_slack_event_is_its_event_id() -> None:
@@ -111,7 +111,7 @@ def test_the_delivery_id_of_a_slack_event_is_its_event_id() -> None:
             response = await post(n, "slack", EVENT, slack(EVENT))
             assert parsed(response) == {"status": "accepted", "delivery": "Ev1"}
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 def test_a_command_gets_an_empty_200_and_is_published() -> None:
@@ -123,7 +123,7 @@ def test_a_command_gets_an_empty_200_and_is_published() -> None:
             assert (response.status_code, response.content) == (200, b"")
             assert [vendor for vendor, *_ in n.edge.accepted] == ["slack"]
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 @pytest.mark.certifies(131)
@@ -144,7 +144,7 @@ def test_t16_mattermost_is_verified_by_the_token_in_the_body(kind: str) -> None:
             assert broken.status_code == 401  # an unreadable body has no token
             assert len(n.edge.accepted) == 1
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 @pytest.mark.certifies(131)
@@ -164,7 +164,7 @@ def test_a_generic_source_is_verified_by_its_rule() -> None:
             assert vendor == "generic/deploys"
             assert headers[RULE] == written(rule)
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 def test_an_unknown_generic_source_is_404() -> None:
@@ -173,7 +173,7 @@ def test_an_unknown_generic_source_is_404() -> None:
             for path in ("generic", "generic/", "generic/other", "generic/deploys/x", "deploys"):
                 assert (await post(n, path, b"{}", {})).status_code == 404, path
 
-    asyncio.run(play())
+    run_on_idle_time(play())
 
 
 def test_no_secret_and_no_signature_is_in_a_log() -> None:
@@ -189,6 +189,6 @@ def test_no_secret_and_no_signature_is_in_a_log() -> None:
 
     secrets = [SECRET.decode(), "old-verification-token"]
     with capture_logs() as lines:
-        asyncio.run(play())
+        run_on_idle_time(play())
     assert lines
     assert not [secret for secret in secrets if secret in repr(lines)]

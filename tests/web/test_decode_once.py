@@ -1,6 +1,5 @@
 """The edge decodes a webhook body once, and accepts sources that do not inherit from Source."""
 
-import asyncio
 import hashlib
 import hmac
 import json
@@ -16,6 +15,7 @@ from crewlet.node.ingress import WebhookEdge
 from crewlet.sources import body as bodies
 from crewlet.sources import registry
 from crewlet.web import make_app
+from tests.clocks import run_on_idle_time
 
 SECRET = "signing-secret-8f742231b10e8888"
 NOW = datetime(2026, 3, 1, tzinfo=UTC)
@@ -65,7 +65,7 @@ def post(vendor, extra=()):
             headers = {**headers_for(BODY), **dict(extra)}
             return await client.post(f"/webhooks/{vendor}", content=BODY, headers=headers)
 
-    response = asyncio.run(send())
+    response = run_on_idle_time(send())
     [raw] = published
     return response, raw
 

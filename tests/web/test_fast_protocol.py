@@ -8,6 +8,8 @@ from starlette.responses import Response
 
 from crewlet.web.server import WebServer
 
+pytestmark = pytest.mark.real
+
 
 def request(body, more=b""):
     head = b"POST / HTTP/1.1\r\nHost: h\r\n%sContent-Length: %d\r\n\r\n"

@@ -84,6 +84,7 @@ def play(test: Callable[[Fleet, Mattermost], Awaitable[None]]) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.real
 @pytest.mark.field("V3")
 @pytest.mark.parametrize("account", ["listener", "dev"])
 def test_every_mentioned_seat_is_woken_whichever_account_listens(account: str) -> None:
@@ -98,6 +99,7 @@ def test_every_mentioned_seat_is_woken_whichever_account_listens(account: str) -
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("V3")
 def test_an_outgoing_webhook_that_comes_first_does_not_hide_the_mentions() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:
@@ -110,6 +112,7 @@ def test_an_outgoing_webhook_that_comes_first_does_not_hide_the_mentions() -> No
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("V1")
 def test_a_reply_wakes_the_agents_that_wrote_in_the_thread() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:
@@ -122,6 +125,7 @@ def test_a_reply_wakes_the_agents_that_wrote_in_the_thread() -> None:
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("VC5")
 def test_each_account_hears_its_direct_messages_and_a_shared_post_is_one_turn() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:
@@ -136,6 +140,7 @@ def test_each_account_hears_its_direct_messages_and_a_shared_post_is_one_turn() 
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("VC4")
 def test_a_persons_reaction_to_an_agents_post_wakes_it_in_the_thread() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:
@@ -149,6 +154,7 @@ def test_a_persons_reaction_to_an_agents_post_wakes_it_in_the_thread() -> None:
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("D5")
 def test_posts_are_fetched_after_a_lost_connection_and_by_the_next_node() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:
@@ -166,6 +172,7 @@ def test_posts_are_fetched_after_a_lost_connection_and_by_the_next_node() -> Non
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("D5")
 def test_a_failed_fetch_is_on_record_and_is_retried_while_new_posts_arrive() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:
@@ -185,6 +192,7 @@ def test_a_failed_fetch_is_on_record_and_is_retried_while_new_posts_arrive() -> 
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("D5")
 def test_posts_that_cannot_be_fetched_are_a_gap_on_record(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mattermost_history, "MAX_POSTS", 3)
@@ -207,6 +215,7 @@ def test_posts_that_cannot_be_fetched_are_a_gap_on_record(monkeypatch: pytest.Mo
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("D5")
 def test_a_skipped_frame_number_starts_a_fetch() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:
@@ -219,6 +228,7 @@ def test_a_skipped_frame_number_starts_a_fetch() -> None:
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("L12")
 def test_a_redirect_to_another_server_gets_no_token() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:

@@ -121,6 +121,7 @@ def play(scene: Play, *, token: str = TOKEN, refuse: int = 0) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.real
 def test_a_post_is_handed_to_the_edge_and_reads_as_a_notification() -> None:
     async def scene(chat: Chat, receiver: Receiver, url: str) -> None:
         await until(lambda: len(chat.connected) == 1)
@@ -136,6 +137,7 @@ def test_a_post_is_handed_to_the_edge_and_reads_as_a_notification() -> None:
     play(scene)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(128)
 def test_only_posts_are_published() -> None:
     async def scene(chat: Chat, receiver: Receiver, url: str) -> None:
@@ -155,6 +157,7 @@ def test_only_posts_are_published() -> None:
     play(scene)
 
 
+@pytest.mark.real
 def test_a_reconnect_asks_for_the_missed_frames() -> None:
     async def scene(chat: Chat, receiver: Receiver, url: str) -> None:
         await until(lambda: len(chat.connected) == 1)
@@ -169,6 +172,7 @@ def test_a_reconnect_asks_for_the_missed_frames() -> None:
     play(scene)
 
 
+@pytest.mark.real
 def test_a_refused_handshake_is_retried_without_resuming() -> None:
     async def scene(chat: Chat, receiver: Receiver, url: str) -> None:
         await until(lambda: len(chat.connected) == 1)
@@ -177,6 +181,7 @@ def test_a_refused_handshake_is_retried_without_resuming() -> None:
     play(scene, refuse=3)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("fault", [Unavailable("away"), TimeoutError(), ConnectionError()])
 def test_a_post_waits_for_the_broker_and_the_order_stays(fault: Exception) -> None:
     async def scene(chat: Chat, receiver: Receiver, url: str) -> None:
@@ -189,6 +194,7 @@ def test_a_post_waits_for_the_broker_and_the_order_stays(fault: Exception) -> No
     play(scene)
 
 
+@pytest.mark.real
 def test_an_oversized_post_is_dropped() -> None:
     async def scene(chat: Chat, receiver: Receiver, url: str) -> None:
         receiver.faults = [TooLarge("9 MiB")]
@@ -200,6 +206,7 @@ def test_an_oversized_post_is_dropped() -> None:
     play(scene)
 
 
+@pytest.mark.real
 @pytest.mark.certifies(130)
 def test_two_clients_publish_a_post_under_the_same_id() -> None:
     async def run() -> None:
@@ -220,6 +227,7 @@ def test_two_clients_publish_a_post_under_the_same_id() -> None:
     asyncio.run(run())
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("token", [TOKEN, "a-wrong-token-that-is-secret-too"])
 def test_the_token_is_in_no_log(token: str, caplog: pytest.LogCaptureFixture) -> None:
     async def scene(chat: Chat, receiver: Receiver, url: str) -> None:
@@ -260,6 +268,7 @@ def test_no_socket_is_opened_without_an_access_token(
     asyncio.run(run())
 
 
+@pytest.mark.real
 def test_the_socket_runs_for_the_duration_of_the_block() -> None:
     async def run() -> None:
         chat = Chat()
@@ -279,6 +288,7 @@ integrations: {mattermost: {url: %s, access_token: "${TOKEN}"}}
 """
 
 
+@pytest.mark.real
 @pytest.mark.certifies(130)
 def test_a_node_that_listens_wakes_the_seat_that_a_post_mentions_once() -> None:
     worked: list[str] = []

@@ -80,6 +80,7 @@ def play(test: Callable[[Slack, Node], Awaitable[None]], tokens: str = "xapp-1")
     asyncio.run(run())
 
 
+@pytest.mark.real
 @pytest.mark.field("VC4")
 def test_events_and_commands_arrive_by_socket_mode_also_after_a_refresh() -> None:
     async def test(slack: Slack, node: Node) -> None:
@@ -96,6 +97,7 @@ def test_events_and_commands_arrive_by_socket_mode_also_after_a_refresh() -> Non
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("VC4")
 def test_an_event_is_acknowledged_only_after_it_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*arguments: object) -> bool:
@@ -113,6 +115,7 @@ def test_an_event_is_acknowledged_only_after_it_is_stored(monkeypatch: pytest.Mo
     play(test)
 
 
+@pytest.mark.real
 @pytest.mark.field("VC4")
 def test_a_refused_token_is_reported_without_stopping_the_other_app() -> None:
     async def test(slack: Slack, node: Node) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import httpx
 import msgspec
 from hypothesis import given, settings
@@ -11,6 +9,7 @@ from hypothesis import strategies as st
 from web_edge import FakeEdge, signature, signed
 
 from crewlet.web import make_app
+from tests.clocks import run_on_idle_time
 
 REAL = msgspec.json.encode(
     {
@@ -58,4 +57,4 @@ def test_never_a_5xx(body: bytes, sign: bool, odd: dict[str, str]) -> None:
         assert response.status_code in ((202, 400) if sign else (401,)), response.text
         assert len(edge.accepted) == (response.status_code == 202)
 
-    asyncio.run(play())
+    run_on_idle_time(play())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import hmac
 from datetime import UTC, datetime
@@ -18,6 +17,7 @@ from crewlet.company.sections.integrations import VENDORS
 from crewlet.events.bodies import RawWebhook
 from crewlet.node.ingress import WebhookEdge
 from crewlet.web import make_app
+from tests.clocks import run_on_idle_time
 
 SECRET = "it is a secret to everybody"
 BODY = b'{"event": "page_trashed", "page": {"id": 4711}}'
@@ -51,7 +51,7 @@ def post(path: str, company: Any = COMPANY, **headers: str) -> tuple[int, list[R
         async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
             return (await client.post(path, content=BODY, headers=sent)).status_code
 
-    return asyncio.run(play()), [event.read(RawWebhook) for event in queue.events]
+    return run_on_idle_time(play()), [event.read(RawWebhook) for event in queue.events]
 
 
 def signature(prefix: str = "sha256=") -> str:

@@ -15,7 +15,9 @@ from web_edge import SECRET, node, parsed, signature, signed, until
 from actors.ports import NotLive, TooLarge, Unavailable
 from crewlet.errors import CorruptEvent, NodeRefused, PublishUnknown, StoreUnavailable
 from crewlet.web import Limits
-from tests.clocks import cpu_clock
+from tests.clocks import cpu_clock, within
+
+pytestmark = pytest.mark.real
 
 BODY = b'{"action":"opened"}'
 
@@ -326,6 +328,7 @@ class TestRouting:
         asyncio.run(play())
 
 
+@pytest.mark.timed
 def test_a_large_body_does_not_block_the_loop() -> None:
     """A pause is the CPU time of the loop's thread between two ticks, about 20 ms."""
 
@@ -346,7 +349,7 @@ def test_a_large_body_does_not_block_the_loop() -> None:
             assert (await n.post(big[:-1])).status_code == 400
             watcher.cancel()
             assert n.edge.accepted[0][2] == big
-        assert max(pauses) < 0.5
+        assert within(max(pauses), 0.5)
 
     with cpu_clock() as used_s:
         asyncio.run(play())

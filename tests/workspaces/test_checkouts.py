@@ -21,6 +21,8 @@ from crewlet.errors import SeatBlocked
 from crewlet.turn import Conversation, SeatView, Turn, TurnEvent
 from tests.workspaces.conftest import sh
 
+pytestmark = pytest.mark.real
+
 COMMIT = "echo x >> fix; git add .; git commit -qm fix"
 
 

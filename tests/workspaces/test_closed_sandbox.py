@@ -26,6 +26,8 @@ from tests.workspaces.conftest import needs_bwrap, person, sh
 from tests.workspaces.git_server import BASIC, TOKEN, serving
 from tests.workspaces.test_model_seat import Seat
 
+pytestmark = pytest.mark.real
+
 GUIDE = Path(__file__).parents[2] / "docs/guide/sandbox.md"
 
 REACH = """

@@ -44,6 +44,7 @@ def model(provider: str) -> dict:
     return {"models": {"m": {"provider": provider, "model": "x"}}}
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("variable", "keys"),
     [
@@ -63,6 +64,7 @@ def test_a_key_that_is_used_by_default_reaches_no_command(tmp_path, monkeypatch,
     assert answer_of(tmp_path, {"command": ["sh", "-c", script]}, **keys) == "0 0 9"
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("answer", [KEY, KEY.encode(), {"key": KEY}])
 @pytest.mark.certifies(361)
 def test_an_answer_is_stored_without_secrets_but_with_plain_words(tmp_path, monkeypatch, answer):
@@ -72,6 +74,7 @@ def test_an_answer_is_stored_without_secrets_but_with_plain_words(tmp_path, monk
     assert redaction.redacted_for_storage("restart postgresql") == "restart postgresql"
 
 
+@pytest.mark.real
 @pytest.mark.certifies(361)
 def test_notify_and_git_get_none_of_the_nodes_secrets(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("CREWLET_STREAM_EXAMPLE_TOKEN", "x")
@@ -102,6 +105,7 @@ def test_the_basic_variables_reach_the_network_and_nothing_else() -> None:
     }
 
 
+@pytest.mark.real
 def test_the_git_header_is_for_one_host_and_is_a_known_secret() -> None:
     env = {**child_environment("basic"), **credentials("https://git.example/a/it's", KEY)}
 

@@ -18,6 +18,8 @@ from tests.workspaces.conftest import person, sh
 from tests.workspaces.git_server import BASIC, TOKEN, serving
 from tests.workspaces.test_checkouts import COMMIT, Machine, event
 
+pytestmark = pytest.mark.real
+
 PULL = "github:octo/app#9"
 STATE = """find . -name .git -prune -o -type l -print -o -type f -print | sort | xargs cksum
 git for-each-ref --format='%(refname) %(objectname) %(symref)' | grep -v /crewlet/

@@ -51,6 +51,7 @@ roles: [{{name: Dev}}]
     return asyncio.run(main())
 
 
+@pytest.mark.real
 @needs_bwrap
 @pytest.mark.certifies(357)
 def test_a_sandboxed_command_can_commit_and_push_and_write_nothing_else(tmp_path, origin) -> None:
@@ -60,10 +61,12 @@ def test_a_sandboxed_command_can_commit_and_push_and_write_nothing_else(tmp_path
     assert (row["state"], row["unpushed"]) == ("unpushed", "1 changed file")
 
 
+@pytest.mark.real
 def test_the_sandbox_can_be_switched_off(tmp_path, origin) -> None:
     assert answer_of(tmp_path, "sandbox: off")[0].split() == [*["writable"] * 5, "visible"]
 
 
+@pytest.mark.real
 def test_a_function_gets_the_path(tmp_path, origin) -> None:
     answer, row = answer_of(tmp_path, "per: seat", lambda turn: str(turn.workspace))
     assert (answer, row["state"]) == (row["path"], "clean")
@@ -78,6 +81,7 @@ def test_without_bwrap_only_a_required_sandbox_holds_the_seat(tmp_path, monkeypa
     assert "install bubblewrap" in caught.value.fix
 
 
+@pytest.mark.real
 @needs_bwrap
 def test_a_sandboxed_command_has_time_to_clean_up_after_sigterm() -> None:
     script = "trap 'sleep 0.1; echo cleaned; exit' TERM; echo ready; while :; do sleep 0.05; done"

@@ -83,6 +83,7 @@ def pushed(origin, name: str) -> str:
     return sh(origin, f"git show $(git branch --list 'crewlet/*'):{name}")
 
 
+@pytest.mark.real
 @needs_bwrap
 @pytest.mark.certifies(360)
 def test_a_model_fixes_a_bug_and_pushes_with_a_token_that_it_never_sees(tmp_path, origin, site):
@@ -152,6 +153,7 @@ def test_a_model_pushes_lfs_files_and_rebases_after_a_refused_push(tmp_path, ori
     )
 
 
+@pytest.mark.real
 @needs_bwrap
 @pytest.mark.certifies(360)
 def test_a_command_is_confined_and_bounded(tmp_path, origin, monkeypatch) -> None:
@@ -179,6 +181,7 @@ def test_a_command_is_confined_and_bounded(tmp_path, origin, monkeypatch) -> Non
     assert not [p for p in psutil.process_iter(["cmdline"]) if p.info["cmdline"] == nap.split()]
 
 
+@pytest.mark.real
 @needs_bwrap
 @pytest.mark.certifies(360)
 def test_a_push_runs_nothing_that_a_command_wrote_and_goes_nowhere_else(tmp_path, origin) -> None:
@@ -192,6 +195,7 @@ def test_a_push_runs_nothing_that_a_command_wrote_and_goes_nowhere_else(tmp_path
     assert not ran.exists() and sh(tmp_path / "other.git", "git branch") == ""
 
 
+@pytest.mark.real
 @pytest.mark.certifies(360)
 def test_without_a_sandbox_a_model_edits_and_pushes_but_runs_nothing(tmp_path, origin, monkeypatch):
     monkeypatch.setattr(sandbox, "_problem", lambda bwrap: "bwrap does not work here")
@@ -216,6 +220,7 @@ def test_the_keys_choose_the_tools(tmp_path, origin, keys, tools) -> None:
     assert seat.tools == tools and (tmp_path / "data/workspaces").exists() == bool(tools)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(("rule", "tools"), [({}, ["read", "search"]), ({"tools": "all"}, ALL)])
 @pytest.mark.certifies(360)
 def test_an_outsiders_turn_only_reads_by_default(tmp_path, origin, rule, tools) -> None:
@@ -230,6 +235,7 @@ def test_an_outsiders_turn_only_reads_by_default(tmp_path, origin, rule, tools) 
     assert seat.tools == tools and ("only read" in seat.told) == (not rule)
 
 
+@pytest.mark.real
 def test_a_push_waits_for_its_approval(tmp_path, origin) -> None:
     edit = ("edit", {"path": "README", "old": "hello", "new": "bye"})
     seat = Seat(tmp_path, edit, ("push", {"message": "Say bye"}), approve=["push"])
@@ -260,6 +266,7 @@ def test_rules_that_would_not_hold_for_a_command_are_refused() -> None:
     assert check_text(text % "{name: Dev, workspace: {approve: [], tools: read}}")
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     "name",
     ["../secret", "ABSOLUTE", "file-link", "folder-link/secret", "dangling", "loop/../file-link"]
@@ -294,6 +301,7 @@ def test_an_edit_changes_one_place_and_keeps_all_else(tmp_path) -> None:
     assert path.read_bytes() == b"caf\xe9\r\n1\r\n2\r\none\r\n" and os.access(path, os.X_OK)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("make", ["mkfifo f", "printf 'a\\0' > f", "truncate -s 11M f"])
 def test_only_text_files_are_read(tmp_path, make) -> None:
     sh(tmp_path, make)

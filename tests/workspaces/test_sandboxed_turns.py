@@ -14,6 +14,8 @@ from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings, parse_company
 from tests.workspaces.conftest import needs_bwrap, sh
 
+pytestmark = pytest.mark.real
+
 CREWLET = f"{sys.executable} -m crewlet"
 
 

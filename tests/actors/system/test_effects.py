@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextvars
 
+import pytest
+
 from actors.system import Actor, AsyncioSystemBase, EffectEnded, Supervision, handles
 
 from .stage import Diary, Do, Say, fail, rest, stage
@@ -179,6 +181,7 @@ def test_an_effects_end_is_handled_in_the_same_loop_iteration():
     assert diary[1:3] == [EffectEnded("a"), "the next turn"]
 
 
+@pytest.mark.real
 def test_messages_caused_by_an_effects_end_do_not_block_the_loop():
     """The actor sends to itself from `EffectEnded` on, until a loop callback stops it."""
     over = False

@@ -174,6 +174,7 @@ def test_a_parent_stopped_while_it_creates_a_child_leaves_none():
     stage(play)
 
 
+@pytest.mark.real
 @pytest.mark.field("C47")
 @pytest.mark.parametrize("failing", [False, True])
 def test_holds_and_stops_are_handled_under_a_flood(failing):

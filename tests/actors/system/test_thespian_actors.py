@@ -271,6 +271,7 @@ def test_blocking_methods_raise_on_the_loops_thread():
     stage(play)
 
 
+@pytest.mark.real
 def test_a_program_without_a_loop_gets_one_in_a_thread():
     base = AsyncioSystemBase()
     system = ActorSystem(systemBase=base, capabilities={"x": 1}, transientUnique=True)
@@ -289,6 +290,7 @@ def test_a_program_without_a_loop_gets_one_in_a_thread():
     assert base.loop.is_closed()
 
 
+@pytest.mark.real
 def test_threads_ask_a_system_on_a_running_loop():
     async def main() -> None:
         base = AsyncioSystemBase()

@@ -67,6 +67,7 @@ def test_remaining_tasks_are_cancelled():
     assert ends == ["cancelled"]
 
 
+@pytest.mark.real
 def test_threads_are_waited_for_in_real_time():
     async def main() -> tuple[str, float]:
         loop = asyncio.get_running_loop()
@@ -156,6 +157,7 @@ def trace(seed: int, hash_seed: str) -> str:
     return subprocess.run(argv, env=env, capture_output=True, text=True, check=True).stdout
 
 
+@pytest.mark.real
 def test_a_seed_gives_one_trace_under_any_hash_seed():
     first = trace(11, "0")
     assert first.count("(") > 50

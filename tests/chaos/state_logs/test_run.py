@@ -1,4 +1,4 @@
-"""The run of `make chaos-logs` at its shortest: each kind of fault once."""
+"""The chaos run of the logs at its shortest: each kind of fault once."""
 
 import asyncio
 

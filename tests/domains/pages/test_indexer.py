@@ -48,6 +48,7 @@ async def found(replica, query="word"):
                 return sorted(hit.page for hit in answer.value.hits)
 
 
+@pytest.mark.real
 def test_a_lost_or_corrupt_index_file_is_rebuilt_at_the_start(tmp_path):
     async def scenario():
         broker, index = MemoryBroker(), tmp_path / "pages.search"

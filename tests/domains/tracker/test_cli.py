@@ -38,6 +38,7 @@ def test_the_choices_are_the_same_everywhere():
     assert work_write.PRIORITIES == items.PRIORITIES == get_args(arguments.Priority)
 
 
+@pytest.mark.real
 def test_an_item_from_filing_to_purge(work, tmp_path):
     (tmp_path / "body.md").write_text("It is \x1b[31mblank\n#9  boss  forged\n")
     work("new '- Sign-up \u202e' -F body.md -l bug --due 2027-01-01 -a boss")
@@ -80,6 +81,7 @@ def test_an_item_from_filing_to_purge(work, tmp_path):
     work("show ENG-1", 3)
 
 
+@pytest.mark.real
 def test_a_handler_in_a_thread_takes_and_finishes_an_item(node, work):
     results = queue.Queue()
 

@@ -68,7 +68,7 @@ SIMULATED: Final = "tests/simulation"
 SEEDS: Final = f"{SIMULATED}/test_seeds.py::test_keeps"
 
 RARE: Final = ("S4-zombies",)
-"""Prefixes of cases that only the campaign and `make long` run. They need many seeds, and another
+"""Prefixes of cases that only the campaign and `make gate` run. They need many seeds, and another
 fault with the same number is caught with few.
 """
 
