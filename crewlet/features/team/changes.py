@@ -23,20 +23,24 @@ Value: TypeAlias = Scalar | Annotated[list[Scalar | dict[str, Scalar]], Meta(max
 IN_THE_FILE: Final = "change it in the company file, then run `crewlet apply`"
 
 
-class Change(Struct, frozen=True, forbid_unknown_fields=True):
+class Change(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """One change of the role `seat`, or else of the unit with the path `unit`, or of the company.
 
     `hire` and `add_unit` add to `unit`. An `edit` with both `seat` and `unit` moves the role there.
-    `set` has values by dotted key, such as `budget.day`; null or an empty value removes the key."""
+    `set` has values by dotted key, such as `budget.day`; null or an empty value removes the key.
+    A `hire` with `workspace_of` gets a copy of the `workspace` of that seat's role."""
 
     op: Literal["edit", "hire", "add_unit", "remove"] = "edit"
     seat: str = ""
     unit: tuple[str, ...] | None = None
     set: Annotated[dict[str, Value], Meta(max_length=200)] = {}
+    workspace_of: str = ""
 
 
 def changed(text: str, change: Change, env: Variables = os.environ) -> str:
     """Raises Refused and NotRewritten."""
+    if change.workspace_of and change.op != "hire":
+        raise Refused("bad_args", "only `hire` takes `workspace_of`", exit=2)
     for step in _steps(change):
         data = data_of(text)
         step(data, change, env)
@@ -84,6 +88,9 @@ def _add(data: dict[str, Data], change: Change, env: Variables) -> None:
         "role" if change.op == "hire" else "unit", {"name": ""}, (*outer.outer, outer), env=env
     )
     _set_all(new, change)
+    if change.workspace_of:
+        colleague = _find(data, env, change.workspace_of, None)
+        _put(new.data, "workspace", copy.deepcopy(colleague.data.get("workspace")))
     key = "roles" if new.kind == "role" else next((k for k in UNITS if k in outer.data), UNITS[0])
     outer.data[key] = [*(outer.data.get(key) or ()), new.data]
 

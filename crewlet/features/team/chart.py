@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from crewlet.company import Company, Seat, Unit
 from crewlet.features.team.levels import Level, Variables, levels_of
-from crewlet.features.team.rules import EDITABLE, is_editable, kind_of, values_of
+from crewlet.features.team.rules import EDITABLE, is_editable, kind_of, names_repo, values_of
 from crewlet.features.team.spans import data_of
 
 
@@ -47,6 +47,8 @@ class Member(Struct, frozen=True, kw_only=True):
     tools: list[Server]
     remembers: bool
     form: Form
+    own_repo: bool = False
+    """Its role names a repository, which a new seat would not inherit."""
 
 
 class Team(Struct, frozen=True, kw_only=True):
@@ -126,6 +128,7 @@ def _member(company: Company, seat: Seat, role: Level | None) -> Member:
         tools=_servers(seat, {} if role is None else role.data.get("tools") or {}),
         remembers=seat.handle in company.remembering,
         form=Form() if role is None else _form(role),
+        own_repo=role is not None and names_repo(role),
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import difflib
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial, reduce
 from pathlib import Path
 from typing import Annotated, Final, Literal
@@ -50,7 +50,15 @@ class Edited(Struct, frozen=True, kw_only=True):
 
 
 class Editor:
-    def __init__(self, revisions: Revisions, variables: Callable[[], Variables]) -> None:
+    """`left_by` warns of what the seat with a handle would leave behind, or returns ''."""
+
+    def __init__(
+        self,
+        revisions: Revisions,
+        variables: Callable[[], Variables],
+        left_by: Callable[[str], Awaitable[str]] | None = None,
+    ) -> None:
+        self._left_by = left_by
         self._variables = variables
         self._revisions = revisions
         self._lock = asyncio.Lock()
@@ -77,6 +85,9 @@ class Editor:
                 )
                 raise Refused("file_changed", why, exit=3)
             new, warnings = await self._proposed(edit, old)
+            for seat in (one for one in old.seats if new.seat(one.handle) is None):
+                if self._left_by is not None and (left := await self._left_by(seat.handle)):
+                    warnings.append(left)
             diff = await asyncio.to_thread(diff_of, old.source_text, new.source_text)
             result = Edited(
                 revision=edit.revision,

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
 from crewlet.company import env_file
+from crewlet.errors import CrewletError
 from crewlet.features.feature import Host, Parts
 from crewlet.features.operation import Nothing, Rows, Verbs, this_node
 from crewlet.features.people import includes, is_local
@@ -20,13 +21,14 @@ from crewlet.features.team.editor import Edit, Edited, Editor, diff_of
 from crewlet.redaction import redacted
 
 BODY_BYTES: Final = 1024 * 1024
+NAMED_ITEMS: Final = 20
 
 
 class Service:
     def __init__(self, host: Host) -> None:
         self.revisions = host.revisions
         self._variables = partial(env_file.variables, host.folder)
-        self.editor = Editor(host.revisions, self._variables)
+        self.editor = Editor(host.revisions, self._variables, partial(_items_left_by, host))
         self.company = host.company
         self._drawn: tuple[object, Chart] | None = None
 
@@ -39,6 +41,20 @@ class Service:
             env = self._variables()
             self._drawn = key, await asyncio.to_thread(chart_of, company, number, saved, env)
         return self._drawn[1]
+
+
+async def _items_left_by(host: Host, handle: str) -> str:
+    if not host.company().projects:
+        return ""
+    from crewlet.features.tracker import queries, questions  # only with a `project`
+
+    wanted = queries.Filter(assignee=handle, limit=NAMED_ITEMS)
+    try:
+        found = (await host.state_logs.read(questions.LIST, wanted, surface="operator")).value
+    except CrewletError as error:
+        return f"could not read the items of {handle}: {error}"
+    keys = ", ".join(item.key for item in found.items) + (" and more" if found.next else "")
+    return keys and f"{handle} has open items, which wait until you assign them anew: {keys}"
 
 
 class Number(Struct, frozen=True, forbid_unknown_fields=True):

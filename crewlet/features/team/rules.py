@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import os
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final
 
@@ -19,6 +19,7 @@ from crewlet.company import Company, Seat
 from crewlet.company.environment import has_reference
 from crewlet.company.sections.handler import KINDS, HandlerSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.domains.seats import has_model
 from crewlet.features.team.levels import NESTED, Level, Variables, levels_of, roles_of
 from crewlet.features.team.spans import Data, data_of
 
@@ -92,13 +93,33 @@ def violations(old: Company, new: Company, env: Variables = os.environ) -> list[
     for seat in new.seats:
         if (earlier := old.seat(seat.handle)) is None:
             kind = {"kind": seat.kind} if "kind" in now[seat.handle].data else {}
-            found += _changed(seat.handle, kind, now[seat.handle])
+            shared = _shared_workspace(new, now[seat.handle], was.values())
+            found += _changed(seat.handle, kind | shared, now[seat.handle])
             found += _less_confined(new, seat, sandboxes)
         else:
             found += _changed(seat.handle, _locked(was[seat.handle]), now[seat.handle])
             found += _moved(was[seat.handle], now[seat.handle])
             found += _effects(old, earlier, new, seat)
     return found
+
+
+def names_repo(role: Level) -> bool:
+    workspace = role.data.get("workspace")
+    return isinstance(workspace, dict) and workspace.get("repo") not in (None, "none")
+
+
+def _shared_workspace(company: Company, hired: Level, roles: Iterable[Level]) -> dict[str, Data]:
+    """A new model may work exactly where a model of the company works, and under the same rules.
+
+    That gives a browser no new access, because it can already instruct that colleague."""
+    stated = hired.data.get("workspace")
+    is_shared = has_model(company, hired.handle) and any(
+        has_model(company, role.handle)
+        and role.data.get("workspace") == stated
+        and company.workspaces.get(role.handle) == company.workspaces.get(hired.handle)
+        for role in filter(names_repo, roles)
+    )
+    return {"workspace": stated} if is_shared else {}
 
 
 def _locked(level: Level) -> dict[str, Data]:

@@ -103,13 +103,23 @@ function reportingChanges(chart, seat, chosen) {
   ].filter(Boolean);
 }
 
-function Place({ chart, seat, unit }) {
+/** Where a unit has no lead, a new seat reports to the one agent at the top. */
+function firstManager(chart, unit) {
+  if (chart.units.some(({ path, lead }) => lead && samePath(path, unit))) return null;
+  const agents = chart.seats.filter((one) => one.kind === "agent");
+  const isTop = (one) => !agents.some(({ handle }) => one.reports_to.includes(handle));
+  const tops = agents.filter((one) => one.manages.length && isTop(one));
+  return tops.length === 1 ? tops[0] : null;
+}
+
+function Place({ chart, seat, unit, manager = seat && managerOf(chart, seat) }) {
+  const none = chart.units.some(({ lead }) => lead) ? "The unit's lead" : "No manager";
   const others = seatOptions(chart.seats.filter((one) => one !== seat));
   return html`<div class="pairs">
     <${SelectField} name="unit" label="Unit" options=${unitOptions(chart)}
       initial=${JSON.stringify(unit)} />
-    <${SelectField} name="manager" label="Reports to" options=${[["", "The unit's lead"], ...others]}
-      initial=${(seat && managerOf(chart, seat)?.handle) ?? ""} />
+    <${SelectField} name="manager" label="Reports to" options=${[["", none], ...others]}
+      initial=${manager?.handle ?? ""} />
   </div>`;
 }
 
@@ -132,12 +142,15 @@ export function HireForm({ chart: current, unit = [], onClose }) {
   const chart = useFirst(current);
   const [kind, setKind] = useState("agent");
   const models = [...(chart.runs ? [["", "The company's default"]] : []), ...modelOptions(chart)];
+  const owners = chart.seats.filter((one) => one.own_repo);
+  const repositories = owners.map(({ handle, name }) => [handle, `The same as ${name}`]);
   function edit(values) {
     const set = changedTexts(values, BLANK, [...ROLE_KEYS, "handle"]);
     if (kind === "human") set.kind = kind;
     if (values.get("model")) set["handler.agent.models"] = [values.get("model")];
     const hired = { handle: set.handle ?? set.name };
     const hire = { op: "hire", unit: JSON.parse(values.get("unit")), set };
+    if (values.get("workspace_of")) hire.workspace_of = values.get("workspace_of");
     return { changes: [hire, ...reportingChanges(chart, hired, values.get("manager"))] };
   }
   return html`<${ChangeDialog} title="Hire" edit=${edit} done="Hired" onClose=${onClose}>
@@ -147,7 +160,11 @@ export function HireForm({ chart: current, unit = [], onClose }) {
         initial="agent" onChange=${(event) => setKind(event.target.value)} />
     </div>
     <${Text} form=${BLANK} name="goal" label="Goal" rows="2" />
-    <${Place} chart=${chart} unit=${unit} />
+    <${Place} key=${kind} chart=${chart} unit=${unit}
+      manager=${kind === "agent" ? firstManager(chart, unit) : null} />
+    ${kind === "agent" && repositories.length > 0 &&
+    html`<${SelectField} name="workspace_of" label="Repository" initial=${repositories[0][0]}
+      options=${[...repositories, ["", "That of its unit or the company, if any"]]} />`}
     <div class="pairs">
       <${Text} form=${BLANK} name="handle" label="Handle" placeholder="Made from the name" />
       ${kind === "agent" && models.length > 0 &&
