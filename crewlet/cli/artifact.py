@@ -175,6 +175,24 @@ def publish(call: StateCall, out: Output, paths: tuple[Path, ...], **args: Any) 
     out.written(reply, WRITTEN)
 
 
+def attached(call: StateCall, paths: tuple[Path, ...], item: str = "") -> Iterator[str]:
+    """Store each file as an attachment, and yield the Markdown that links it."""
+    from crewlet.features.artifacts import names
+
+    upload = replace(call, options={})
+    for path, data in _read(paths).items() if paths else ():
+        title = path.replace("[", "").replace("]", "")[:200]
+        about = {"title": title, "item": item, "note": names.ATTACHMENT}
+        # The key makes a repeated command link the same artifact, as `--op-id` needs.
+        digest = hashlib.sha256(f"{item} {path} ".encode() + data).hexdigest()
+        about["key"] = f"attached-{digest[:24]}"
+        stored = upload("artifact.publish", {**about, "files": [_sent(upload, path, data)]})
+        if "id" not in stored:
+            raise Failed(f"{path} is not stored yet; run the command again", FAILED)
+        is_picture = Path(path).suffix.lower() in (".png", ".jpg", ".jpeg", ".gif", ".webp")
+        yield f"{'!' if is_picture else ''}[{title}](#/artifacts/{stored['id']})"
+
+
 def _read(paths: tuple[Path, ...]) -> Mapping[str, bytes]:
     from crewlet.features.artifacts import folder, names
     from crewlet.storage.statelog.domain import Rejected

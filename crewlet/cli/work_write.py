@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any, Final
 
 import click
 
+from crewlet.cli.artifact import attached
 from crewlet.cli.exits import REFUSED, Failed
-from crewlet.cli.output import Output
+from crewlet.cli.output import Output, note
 from crewlet.cli.state import Callback, Json, StateCall, write_options
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
@@ -96,6 +98,12 @@ _list_edits: Final = _options(
         for act in ("add", "remove")
     )
 )
+_attach: Final = click.option(
+    "--attach",
+    multiple=True,
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="Attach a picture or file of up to 16 MiB; repeatable.",
+)
 _if_match: Final = click.option(
     "--if-match", type=int, metavar="VERSION", help="Refuse if the item has another version."
 )
@@ -136,12 +144,14 @@ def _text(text: str | None, file: str | None) -> str | None:
 @click.option("--reference", "references", multiple=True, help="A URL or a name elsewhere.")
 @_question
 @click.option("--question", metavar="TEXT", help="With --ask; default: the title.")
+@_attach
 @write_options
 def new(call: StateCall, out: Output, body: str | None, file: str | None, **args: Any) -> None:
     """File a new work item.
 
-    It wakes its assignee; without one, the lead of its project."""
-    item = {**given(args), "body": _text(body, file) or ""}
+    It wakes its assignee; without one, the lead of its project or the top agent."""
+    parts = [_text(body, file), *attached(call, args.pop("attach", ()))]
+    item = {**given(args), "body": "\n\n".join(filter(None, parts))}
     out.written(call("work.new", _with_unit(item)), WRITTEN)
 
 
@@ -203,12 +213,17 @@ def set_(call: StateCall, out: Output, key: str, clear: tuple[str, ...], **args:
 @_question
 @click.option("--answers", type=int, metavar="N", help="Answer the question in comment N.")
 @click.option("--choice", metavar="OPTION", help="With --answers: the option that you choose.")
+@_attach
 @write_options
 def comment(call: StateCall, out: Output, text: str | None, file: str | None, **args: Any) -> None:
     """Comment on an item, ask a question or answer one.
 
     A TEXT of `-` is read from standard input."""
-    out.written(call("work.comment", {**given(args), "text": _text(text, file) or ""}), COMMENTED)
+    parts = [_text(text, file), *attached(call, args.pop("attach", ()), args["key"])]
+    reply = call("work.comment", {**given(args), "text": "\n\n".join(filter(None, parts))})
+    if "note" in reply:
+        note(visible(reply["note"]))
+    out.written(reply, COMMENTED)
 
 
 @click.command("purge", epilog=examples("purge ENG-7", "purge ENG-7 --yes"))

@@ -66,7 +66,7 @@ class Day:
         shows(self.main, "Working…")
         self.main.get_by_label("New comment").fill("Only the March invoice.")
         button(self.main, "Comment").click()
-        shows(self.page, "passed to the running turn")
+        shows(self.main.locator(".thread"), "Only the March invoice.")
         self.answers.put(LOOK_UP)
         shows(self.main.locator(".call"), "kim@example.org")
         self.page.evaluate("() => { window.setTimeout = window.realTimeout; }")

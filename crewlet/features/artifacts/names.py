@@ -30,6 +30,9 @@ HOUR_US: Final = 3600 * 10**6
 GRACE_US: Final = 24 * HOUR_US
 """How long a blob stays after the log has stopped naming it. A running backup relies on this."""
 
+ATTACHMENT: Final = "attachment"
+"""The note of an artifact that a person has attached to a text."""
+
 CONTENT: Final = "content"
 """The scope of every record that changes which bytes are named."""
 

@@ -41,3 +41,6 @@ export function groupBy(items, keyOf) {
   }
   return groups;
 }
+
+/** Whether a key belongs to an input method. Safari ends the composition before its last Enter. */
+export const isComposing = (event) => event.isComposing || event.keyCode === 229;

@@ -1,5 +1,6 @@
-// Markdown as elements. HTML in the text stays text, an image becomes a link, and only http and
-// https addresses are linked. Every pattern is bounded, so that the time stays linear in the text.
+// Markdown as elements. HTML in the text stays text, an image from elsewhere becomes a link, and
+// only artifacts and http and https addresses are linked.
+// Every pattern is bounded, so that the time stays linear in the text.
 
 import { domains } from "../domains.js";
 import { h, html, useMemo } from "../lib.js";
@@ -14,6 +15,7 @@ const HEADING = /^ {0,3}(#{1,6})[ \t](.*)/s;
 const RULE = /^ {0,3}([-*_])(?: {0,3}\1){2,200} {0,20}$/;
 const QUOTE = /^ {0,3}> ?/;
 const BULLET = /^( {0,3})([-*+]|\d{1,9}[.)])[ \t]{1,4}/;
+const ARTIFACT = /^#\/artifacts\/[0-9a-f]{16}$/;
 const UNDERLINE = /^(?:={2,200}|-{2,200}) {0,20}$/;
 
 const ADDRESS = String.raw`(?:[^\s()]|\([^\s()]{0,200}\)){1,2000}`;
@@ -43,6 +45,12 @@ function emphasis(mark, children) {
   return h(mark.length === 2 ? "strong" : "em", null, children);
 }
 
+/** An empty path names the artifact's only file. */
+function attachment(url, text, isImage) {
+  const picture = isImage && h("img", { class: "attached", src: `.${url.slice(1)}/0/`, alt: text });
+  return h("a", { href: url }, picture || text);
+}
+
 function span(found, context) {
   const { escaped, code, page, label, image, text, url, angled, bare, key, project } = found.groups;
   const inner = { ...context, depth: context.depth + 1 };
@@ -55,6 +63,7 @@ function span(found, context) {
   if (key && !context.projects.includes(project)) return key;
   if (key) return h("a", { href: href("work", key) }, key);
   if (angled ?? bare) return h(Link, { url: angled ?? bare });
+  if (ARTIFACT.test(url)) return attachment(url, text, image);
   if (url.startsWith("#") && context.pageLink) return context.pageLink(url, text);
   if (!/^https?:\/\//i.test(url)) return (!image && context.fileLink?.(url, text)) || found[0];
   const shown = inline(text || url, { ...inner, inLink: true });

@@ -1,6 +1,6 @@
 // A list that is narrowed by typing and chosen from by keyboard, and a button that opens one.
 
-import { html, useLayoutEffect, useRef, useState } from "../lib.js";
+import { html, isComposing, useLayoutEffect, useRef, useState } from "../lib.js";
 import { Icon } from "./icons.js";
 
 const SHOWN = 50;
@@ -19,7 +19,7 @@ export function Chooser({ label, options, onText, onChoose, first = 0, below = n
   }, [at]);
   function pressed(event) {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    if (event.isComposing || (!step && event.key !== "Enter")) return;
+    if (isComposing(event) || (!step && event.key !== "Enter")) return;
     event.preventDefault();
     if (step) setWanted(options.length && (at + step + options.length) % options.length);
     else onChoose(options[at], event.target.value);

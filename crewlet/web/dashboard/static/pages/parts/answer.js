@@ -15,7 +15,7 @@ export function Answer({ item, question, onClose }) {
   }
   const option = (choice) =>
     html`<label class="check">
-      <input type="radio" name="choice" value=${choice} />${choice}
+      <input type="radio" name="choice" value=${choice} required />${choice}
     </label>`;
   const title = `Answer ${nameOf(question.by)}`;
   return html`<${Confirm} title=${title} label="Answer" run=${run} onClose=${onClose}>

@@ -5,6 +5,7 @@ import { Name, Section } from "../../components.js";
 import { domains } from "../../domains.js";
 import { html } from "../../lib.js";
 import { href } from "../../router.js";
+import { ATTACHMENT } from "./attach.js";
 import { Change } from "./thread.js";
 
 const REFRESH_S = 5;
@@ -20,7 +21,8 @@ function link({ id, title, version, latest_version: latest }) {
 }
 
 export function useEntries(item) {
-  return useArtifacts(item).map((one) => ({
+  // An attachment is shown by the text that links it.
+  return useArtifacts(item).filter((one) => one.note !== ATTACHMENT).map((one) => ({
     at: Date.parse(one.at),
     view: html`<${Change} key="artifact ${one.id}" at=${one.at}>
       <b><${Name} handle=${one.by} /></b> published ${one.version > 1 && `version ${one.version} of `}

@@ -6,10 +6,11 @@ import { Picker, Section, TextField, Time, notify } from "../../components.js";
 import { ITEM_KEY, domains, useWrite } from "../../domains.js";
 import { draftOf } from "../../drafts.js";
 import { counted, money, number } from "../../format.js";
-import { html, useEffect, useLayoutEffect, useRef, useState } from "../../lib.js";
+import { html, isComposing, useEffect, useLayoutEffect, useRef, useState } from "../../lib.js";
 import { roster } from "../../roster.js";
 import { href, navigate } from "../../router.js";
 import { known, readRecent } from "../../titles.js";
+import { Attach } from "./attach.js";
 import { Editor } from "./editor.js";
 import { Text } from "./item-thread.js";
 import { PRIORITY_OPTIONS, Priority, STATES, STATE_OPTIONS, State, StateMark } from "./work.js";
@@ -57,7 +58,7 @@ function TitleInput({ item, onDone }) {
     });
   }
   function pressed(event) {
-    if (event.isComposing || !["Enter", "Escape"].includes(event.key)) return;
+    if (isComposing(event) || !["Enter", "Escape"].includes(event.key)) return;
     event.preventDefault();
     if (event.key === "Escape") input.current.value = base.current;
     finish();
@@ -87,7 +88,7 @@ export function Description({ item }) {
     return html`<${Editor} name=${name} label="Description" text=${textOf(item)}
       preview=${(body) => html`<${Text} text=${body} />`} reread=${() => latest(item).then(textOf)}
       save=${({ body }, base) => write("PATCH", itemPath(item.key), { body }, base.version)}
-      onDone=${() => setEditing(false)} />`;
+      onDone=${() => setEditing(false)}><${Attach} item=${item.key} /><//>`;
   }
   const edit = () => setEditing(true);
   return html`<div class="description">

@@ -1,16 +1,18 @@
 // An item's comments, changes, turns and requests as one thread.
 
 import { act, session, useOperator } from "../../api.js";
-import { Avatar, Badge, Failure, Name, Picker, notify } from "../../components.js";
+import { Badge, Failure, Name, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { domains, useWrite } from "../../domains.js";
-import { groupBy, html, useState } from "../../lib.js";
+import { groupBy, html } from "../../lib.js";
 import { nameOf } from "../../roster.js";
+import { Attach } from "./attach.js";
+import { Mentions, unknownMentions } from "./mentions.js";
 import { linkByTitle } from "./page-links.js";
 import { Change, Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./thread.js";
 import { TurnEntry, useTurnTexts } from "./thread.js";
 import { withoutRetries } from "./turns-table.js";
-import { STATES, commas, dayText, itemPath, seatOptions } from "./work.js";
+import { STATES, commas, dayText, itemPath } from "./work.js";
 
 const LISTS = new Map([
   ["labels", "label"],
@@ -22,7 +24,6 @@ const SHOWN_AS = new Map(
   Object.entries({ state: (state) => STATES.get(state), assignee: nameOf, due: dayText }),
 );
 const ANSWERS_READ = 20;
-const NOTE_CHARS = 8000;
 const NOTICE = /`crewlet run answer \S+ ((?:approval|question|loop)-[0-9a-f]{10})\b/;
 
 export function Text({ text }) {
@@ -66,6 +67,7 @@ function whatChanged({ field, old, new: now }) {
   const name = field === "due" ? "due date" : field.replaceAll("_", " ");
   const value = (text) => bold(SHOWN_AS.get(field)?.(text) ?? text);
   if (field === "created") return "filed it";
+  if (field === "stopped") return ["stopped ", bold(nameOf(now.split(" ")[0]))];
   if (field === "body") return "edited the description";
   if (field === "assignee" && now) return ["assigned ", value(now)];
   if (field === "state") return ["moved it to ", value(now)];
@@ -157,7 +159,6 @@ function answeredByAct(text, rows) {
 export function ItemThread({ item, comments, changes, conversation, answer, added }) {
   const write = useWrite("tracker");
   const operator = useOperator();
-  const [ask, setAsk] = useState(null);
   const comment = (body) => write("POST", `${itemPath(item.key)}/comments`, body);
   const running = conversation.turns.find((turn) => turn.outcome === "running");
   async function send({ text }) {
@@ -167,12 +168,9 @@ export function ItemThread({ item, comments, changes, conversation, answer, adde
       const [{ note }] = await act("run.answer", { handle, run_id: id, text });
       return notify(note);
     }
-    await comment({ text, ask });
-    setAsk(null);
-    // If the turn has ended meanwhile, the comment wakes the next one.
-    const note = { handle: running?.seat, text: text.slice(0, NOTE_CHARS) };
-    const told = running && (await act("seat.tell", note).catch(() => null));
-    if (told) notify(`Comment added, and passed to the running turn of ${nameOf(running.seat)}`);
+    await comment({ text });
+    const unknown = unknownMentions(text);
+    if (unknown.length) notify(`Comment added, but no seat is called ${unknown.join(" or ")}`, "bad");
   }
   const retry = (turn) => comment({ text: `@${turn.seat} ${TRY_AGAIN}` });
   const parts = { item, comments, changes, conversation, retry, answer: operator && answer };
@@ -181,9 +179,6 @@ export function ItemThread({ item, comments, changes, conversation, answer, adde
     <${Thread} entries=${[...entriesOf(parts), ...added]} />
     <${Composer} label="New comment" draft="comment ${item.id}" button="Comment" send=${send}
       placeholder=${to ? `Write to ${nameOf(to)}…` : "Write a comment. @handle wakes an agent."}>
-      <${Picker} class="ghost ask" label="Who must answer" chosen=${[ask]} onPick=${setAsk}
-        options=${seatOptions({ none: "No question" })}>
-        ${ask ? html`<${Avatar} name=${ask} size="sm" />Asks ${nameOf(ask)}` : "As a question"}
-      <//>
+      <${Attach} item=${item.key} /><${Mentions} />
     <//>`;
 }

@@ -8,6 +8,7 @@ import { html, useState } from "../../lib.js";
 import { nameOf, roster } from "../../roster.js";
 import { href, navigate, route } from "../../router.js";
 import { ITEM_PARTS } from "../../routes.js";
+import { Attach } from "./attach.js";
 import { PRIORITY_OPTIONS, Priority, STATE_OPTIONS, State, seatOptions } from "./work.js";
 
 const EMPTY = { title: "", body: "", state: "todo", priority: "normal", labels: [] };
@@ -37,6 +38,7 @@ function Pills({ item, projects, change }) {
       create=${(value) => ({ value, text: `Add ${value}` })} onPick=${toggle}>
       <${Icon} name="tag" /><span class="cut">${item.labels.join(", ") || "Labels"}</span>
     <//>
+    <${Attach} />
   </div>`;
 }
 

@@ -5,7 +5,7 @@ import { Confirm, Field, Icon, TextField, notify } from "../../components.js";
 import { html, useState } from "../../lib.js";
 import { href, navigate } from "../../router.js";
 
-async function upload(form) {
+export async function upload(form) {
   const response = await fetch("./artifacts", { method: "POST", body: form }).catch(() => {
     throw new ApiError(0, "unreachable", "The node does not answer.");
   });

@@ -6,7 +6,7 @@ import { Markdown } from "../../components/markdown.js";
 import { draftOf, saveDraft } from "../../drafts.js";
 import { duration } from "../../format.js";
 import { inbox } from "../../inbox.js";
-import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
+import { html, isComposing, useLayoutEffect, useRef, useState } from "../../lib.js";
 import { useNews } from "../../live.js";
 import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
@@ -164,7 +164,7 @@ export function Composer({ label, draft, placeholder, button, send, enterSends, 
   }
   function pressed(event) {
     const sends = event.ctrlKey || event.metaKey || (enterSends && !event.shiftKey);
-    if (event.key !== "Enter" || !sends || event.isComposing) return;
+    if (event.key !== "Enter" || !sends || isComposing(event)) return;
     event.preventDefault();
     event.target.form.requestSubmit();
   }

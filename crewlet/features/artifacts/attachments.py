@@ -1,0 +1,87 @@
+"""Shows a model the files that people have attached to an item.
+
+An attachment is an artifact of one file with the note `attachment`, which a text links. It is part
+of its item, so a seat that may read the item needs no tool for artifacts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from crewlet.agents.tools.images import MAX_IMAGES, image_of
+from crewlet.features.artifacts import operations, questions
+from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
+from crewlet.features.artifacts.names import ATTACHMENT, MIB
+from crewlet.features.domains.parts import Access
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.text_files import decoded
+from crewlet.turns.contract.tool import Image
+
+MAX_PICTURE_BYTES: Final = 3 * MIB
+"""Of one result. In base64, Anthropic refuses a picture of more than 5 MB."""
+
+PIECE_CHARS: Final = 4000
+
+ALONE: Final = "give its id as `attachment` to see it"
+
+_LINK: Final = re.compile(r"\]\(#/artifacts/([0-9a-f]{16})\)")
+
+
+def linked_in(texts: Iterable[str]) -> list[str]:
+    """Return the ids of the artifacts that the texts link, the last one first."""
+    return list(dict.fromkeys(id for text in texts for id in _LINK.findall(text)))[::-1]
+
+
+async def shown(access: Access, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:
+    """Return `attachments`, each with its text or the reason why it has none, and `images`."""
+    rows: list[dict[str, Any]] = []
+    images: list[Image] = []
+    room = MAX_PICTURE_BYTES
+    for id in ids[:MAX_IMAGES]:
+        row: dict[str, Any] = {"id": id}
+        rows.append(row)
+        try:
+            row["name"], data = await _file(access, id)
+            if piece := _piece(data, offset):
+                row |= piece
+            else:
+                images.append(_picture(data, room))
+                room -= len(data)
+                row["image"] = len(images)
+        except (Rejected, ValueError) as error:
+            row["not_shown"] = str(error)
+    rows += [{"id": id, "not_shown": ALONE} for id in ids[MAX_IMAGES:]]
+    return {"attachments": rows, "images": images}
+
+
+async def _file(access: Access, id: str) -> tuple[str, bytes]:
+    found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
+    # A seat can write any link, and must not reach other artifacts that way.
+    if found.note != ATTACHMENT or found.turn or found.trashed:
+        raise Rejected("not_found", "it is not a file that a person has attached, or it is trashed")
+    asked = OfFile(artifact=found.id, version=found.version, path=found.entry)
+    _, data = await operations.file_of(access, asked)
+    return found.entry, data
+
+
+def _piece(data: bytes, offset: int) -> dict[str, Any]:
+    """Return a piece of a text file; nothing for any other file."""
+    try:
+        text = decoded(data)
+    except UnicodeDecodeError:
+        text = data.decode("cp1252", "replace")  # as from a spreadsheet on Windows
+    if "\0" in text:
+        return {}
+    end = offset + PIECE_CHARS
+    more = {"more": f"give its id as `attachment`, and `offset`: {end}"} if end < len(text) else {}
+    return {"text": text[offset:end], **more}
+
+
+def _picture(data: bytes, room: int) -> Image:
+    if len(data) > MAX_PICTURE_BYTES:
+        raise ValueError(f"it is no text and has over {MAX_PICTURE_BYTES // MIB} MiB")
+    if len(data) > room:
+        raise ValueError(ALONE)
+    return image_of(data)
