@@ -106,15 +106,20 @@ class Watch:
             if not rules.overruling(cause)
         ]
         digest = turn.digest if tuple(events) == turn.events else ""
-        begins_late = any(cause.reason in (UNBLOCKED, UNCLAIMED) for cause in self._causes)
-        if begins_late or rules.unheard_ending or rules.item.is_blocked:
-            shown = digest or "\n".join(event.body for event in events)
-            if missed := wording.recap(rules, await self._board.detail(self._key), shown):
-                events[-1] = replace(events[-1], body=f"{events[-1].body}\n\n{missed}")
-                digest = digest and f"{digest}\n\n{missed}"
+        shown = digest or "\n".join(event.body for event in events)
+        if missed := await self._missed(rules, shown):
+            events[-1] = replace(events[-1], body=f"{events[-1].body}\n\n{missed}")
+            digest = digest and f"{digest}\n\n{missed}"
         addressed = any(event.addressed for event in events)
         changed = replace(turn, events=tuple(events), digest=digest, addressed=addressed)
         self._turn = changed.at(self._context)
+
+    async def _missed(self, rules: Rules, shown: str) -> str:
+        recap = ""
+        begins_late = any(cause.reason in (UNBLOCKED, UNCLAIMED) for cause in self._causes)
+        if begins_late or rules.unheard_ending or rules.item.is_blocked:
+            recap = wording.recap(rules, await self._board.detail(self._key), shown)
+        return f"{recap}\n\n{wording.attachment_hint(shown + recap, self._key)}".strip()
 
     def _known_position(self, rules: Rules) -> int:
         """Later changes are news, also those from while a run or a retry had no turn."""

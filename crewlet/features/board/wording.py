@@ -17,7 +17,14 @@ MAX_COMMENTS: Final = 10
 
 def note_about(acts: Sequence[Act], item: Detail, seat: str) -> str:
     """One write of a person, for a turn that is running."""
-    return "\n".join(line for act in acts for line in _lines(act, item, seat))
+    text = "\n".join(line for act in acts for line in _lines(act, item, seat))
+    return f"{text}\n{attachment_hint(text, item.key)}".rstrip()
+
+
+def attachment_hint(text: str, key: str) -> str:
+    """Models get pictures only in the results of tools."""
+    has_link = "](#/artifacts/" in text
+    return f"To see the attached files, call work_get with the key {key}." if has_link else ""
 
 
 def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:

@@ -26,7 +26,7 @@ from crewlet.storage.statelog.answers import Surface, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SEAT, Author
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
-from crewlet.turns.contract.tool import Tool, ToolResult
+from crewlet.turns.contract.tool import Image, Tool, ToolResult
 from crewlet.turns.contract.turn import Turn
 
 
@@ -123,11 +123,12 @@ async def _call(
         return ToolResult(tool_text(refusal_of(error)), failed=True)
     unknown = isinstance(outcome, Written) and outcome.outcome == "unknown"
     reply = reply_of(outcome, tokens=True)
+    images = tuple(Image(**image) for image in reply.pop("images", ()))
     if turn is not None and not arguments.get(EXACT) and company.has_model(turn.seat.handle):
         reply = for_model(reply)
     if ignored := [name for name in tool.clears if name in arguments and name not in given]:
         reply["ignored"] = f"empty: {', '.join(ignored)}; to erase a field, name it in `{CLEAR}`"
-    return ToolResult(tool_text(reply), failed=unknown, unknown=unknown)
+    return ToolResult(tool_text(reply), failed=unknown, unknown=unknown, images=images)
 
 
 @cache

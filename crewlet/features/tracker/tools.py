@@ -31,6 +31,9 @@ class Get(OneItem, kw_only=True):
         Meta(description="Return only one text that was cut: `body`, or a comment's number."),
     ] = None
     offset: Annotated[int, Meta(ge=0, description="With `whole`: the `next_offset`.")] = 0
+    attachment: Annotated[
+        str, Meta(max_length=64, description="Return only the attached file with this id.")
+    ] = ""
 
 
 class WholeText(Struct, frozen=True):
@@ -44,7 +47,17 @@ async def get(access: Access, args: Get) -> Answer[Any]:
         return await _whole(access, args)
     show = Show(key=args.key, comments=LATEST_COMMENTS, comments_before=args.comments_before)
     answer = await operations.show(access, show)
-    return replace(answer, value=replace(answer.value, turns=answer.value.turns[-LATEST_TURNS:]))
+    item = replace(answer.value, turns=answer.value.turns[-LATEST_TURNS:])
+    if not access.company.artifacts:
+        return replace(answer, value=item)
+    from crewlet.features.artifacts import attachments  # only with `artifacts: true`
+
+    if args.attachment:
+        shown = await attachments.shown(access, [args.attachment], args.offset)
+        return replace(answer, value={"key": item.key, **shown})
+    ids = attachments.linked_in([item.body, *(comment.text for comment in item.comments)])
+    shown = await attachments.shown(access, ids) if ids else {}
+    return replace(answer, value=msgspec.to_builtins(item) | shown)
 
 
 async def _whole(access: Access, args: Get) -> Answer[Any]:
