@@ -48,6 +48,8 @@ NAMES: Final = (
     "mid_config_take",
     "after_artifact_bytes",
     "after_artifact_staged",
+    "before_merge_pushed",
+    "after_merge_pushed",
     "migration_before_retention",
     "migration_after_retention",
     "migration_after_marker",

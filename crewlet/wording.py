@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 import shlex
+from typing import Final
+
+CHECK_FAILED: Final = "Check failed"
+"""The start of the node's line about work that has not passed `workspace.check`."""
 
 
 def counted(count: int, noun: str) -> str:

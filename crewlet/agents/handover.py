@@ -12,7 +12,8 @@ from crewlet.agents.rows import Start
 from crewlet.agents.transcripts.listing import conversations_by_digest
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.workspaces.pull_requests import is_branch_of
-from crewlet.agents.workspaces.service import branch_of
+from crewlet.agents.workspaces.service import branches_of
+from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Turn, state_of
 
 PROGRAM_SESSION: Final = "program_session"
@@ -26,11 +27,12 @@ async def first_row(logs: Transcripts, turn: Turn, conversation: str, now: datet
     """Return the row that starts a conversation's new log. Raises StoreUnavailable."""
     handle, workspace = turn.seat.handle, state_of(turn).workspace
     branch = "" if workspace is None else workspace.branch
-    if not is_branch_of(handle, branch) or branch == branch_of(handle, conversation):
+    if not is_branch_of(handle, branch) or branch in branches_of(handle, conversation):
         return Start(at=now)
     state = LogState()
-    for name in await conversations_by_digest(logs, handle, branch.rpartition("-")[2]):
-        if branch_of(handle, name) == branch:
+    item = f"{TRACKER}:{branch.rpartition('/')[2].upper()}"
+    for name in await conversations_by_digest(logs, handle, branch.rpartition("-")[2]) or [item]:
+        if branch in branches_of(handle, name):
             for position, row in await (await logs.reader(handle, name)).read():
                 state.apply(position, row)
     start = state.fold(now)

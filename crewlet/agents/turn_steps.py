@@ -32,6 +32,9 @@ PAGE_STEPS: Final = 500
 CHANGES: Final = "changes"
 """The tool of the step that names the commits and files of a program's turn."""
 
+CHECK: Final = "check"
+"""The tool of the step with the output of `workspace.check`."""
+
 
 class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One step of a turn. A `call` has its arguments as `text`, and its `result` the same `call`.
@@ -73,7 +76,7 @@ def steps_of(rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[s
 
 def _drop_repetition(steps: list[Step], answer: str) -> None:
     """The answer is usually the last text."""
-    last = next((one for one in reversed(steps) if one.tool != CHANGES), None)
+    last = next((one for one in reversed(steps) if one.tool not in (CHANGES, CHECK)), None)
     if last is not None and (last.kind, last.text) == ("text", answer):
         steps.remove(last)
 

@@ -42,6 +42,9 @@ WRITES = {"before_write_begun", "after_write_begun", "after_write_called", "afte
 UPLOADS = {"after_artifact_bytes", "after_artifact_staged"}
 """Reached only when an artifact is published (tests/domains/artifacts/test_real_node.py)."""
 
+MERGES = {"before_merge_pushed", "after_merge_pushed"}
+"""Reached only when the node merges a branch (tests/checks)."""
+
 MIGRATION = {
     name for name in failpoints.NAMES if name.startswith(("migration_", "fold_", "memory_"))
 }
@@ -116,7 +119,7 @@ def test_each_name_is_one_place_and_chaos_runs_arm_it() -> None:
     assert {name for name, count in places.items() if count > 1} == TWO_PLACES
     assert (
         set(NTH) | set(OF_APPLIES) | {"after_dlq_before_term"} | ASKS | RUNS | FIRES | WRITES
-        == set(failpoints.NAMES) - MIGRATION - UPLOADS
+        == set(failpoints.NAMES) - MIGRATION - UPLOADS - MERGES
     )
     assert not set(failpoints.NOT_YET) & set(failpoints.NAMES)
 

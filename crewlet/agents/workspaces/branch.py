@@ -65,6 +65,11 @@ async def changes_between(git_dir: Path, base: str, head: str) -> tuple[FileChan
     except GitFailed:  # there is no base, or no common commit
         start = await git(git_dir, "hash-object", "-t", "tree", "--stdin")
     listing = await git(git_dir, "diff-tree", "-r", "-z", "--numstat", start, head)
+    return changes_in(listing)
+
+
+def changes_in(listing: str) -> tuple[FileChange, ...]:
+    """Read the output of `git diff-tree -z --numstat`."""
     return tuple(_change(entry) for entry in listing.split("\0") if entry)
 
 

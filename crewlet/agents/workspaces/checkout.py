@@ -54,6 +54,16 @@ class Fetched(Struct, frozen=True, kw_only=True):
     default: str
     pull_ref: str = ""
     follows_pull: bool = True
+    start: str = ""
+    """The base with the work that this conversation has waited for."""
+
+
+class Conflicts(GitFailed):
+    """A merge has failed. `paths` is empty if the cause is no single file."""
+
+    def __init__(self, message: str, paths: list[str]) -> None:
+        super().__init__(message)
+        self.paths = paths
 
 
 class Checkout:
@@ -243,6 +253,34 @@ class Checkout:
         commit = await tree.git("commit-tree", *parent, "-m", message, await tree.git("write-tree"))
         await tree.git("update-ref", "HEAD", commit)
 
+    async def merge(self, head: str, message: str) -> str:
+        """Merge into a checkout that no turn has had. Return the new commit, or raise Conflicts.
+
+        The bare clone gets that commit at once, before any process could change it here."""
+        tree = self._tree
+        await tree.fetch_lfs(head)
+        try:
+            await tree.git("merge", "--quiet", "--no-ff", "--no-gpg-sign", "-m", message, head)
+        except GitFailed as error:
+            paths = await tree.git("diff", "-z", "--name-only", "--diff-filter=U")
+            raise Conflicts(str(error), paths.split("\0")[:-1]) from None
+        await tree.git("clean", "--quiet", "-ffd")  # a merge leaves a removed submodule behind
+        tree = await self._reclaimed()  # and the old URL of one that has moved
+        async for path, reason in submodules.fill(tree, self.clone.path.parents[2]):
+            log.warning("workspace_submodule_not_updated", submodule=path.name, reason=reason)
+            await asyncio.to_thread(remove_tree, path)  # its old files must make nothing pass
+        quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
+        async with self.clone.lock:
+            await git(self.clone.path, "fetch", *quietly, "--", str(tree.git_dir), "HEAD")
+        return await tree.commit_of("HEAD")
+
+    async def resolve(self, name: str) -> str:
+        """Return the id of an object as a push would send it, or ''."""
+        tree = await self._reclaimed()
+        with suppress(GitFailed):
+            return await tree.git("--no-replace-objects", "rev-parse", "--verify", name)
+        return ""
+
     async def head(self) -> str:
         """The commit of a checkout that has just been updated; empty if it has none."""
         return await self._tree.commit_of("HEAD")
@@ -314,6 +352,7 @@ class Checkout:
             pull=pull,
             trusted=on_branch,
             wants_pull=fetched.follows_pull,
+            start=fetched.start,
         )
 
     async def _found(self, upstream: Upstream, seen: str) -> Found:

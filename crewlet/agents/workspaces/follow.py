@@ -19,6 +19,7 @@ class Upstream(Struct, frozen=True, kw_only=True):
     - `pull`: the head of the pull request that the conversation is about, known as `pull_name`.
       It is `trusted` if it is a branch of the repository, so that its author may write there.
       Code from a fork is never checked out: the turn may run it beside the token.
+    - `start`: where new work begins in place of the base.
     """
 
     branch: str
@@ -30,6 +31,7 @@ class Upstream(Struct, frozen=True, kw_only=True):
     pull: str = ""
     trusted: bool = False
     wants_pull: bool = True
+    start: str = ""
 
     @property
     def follows(self) -> Literal["pushed", "pull", "base"]:
@@ -39,7 +41,8 @@ class Upstream(Struct, frozen=True, kw_only=True):
 
     @property
     def target(self) -> str:
-        return {"pushed": self.pushed, "pull": self.pull, "base": self.base}[self.follows]
+        base = self.start or self.base
+        return {"pushed": self.pushed, "pull": self.pull, "base": base}[self.follows]
 
 
 class Found(Struct, frozen=True, kw_only=True):

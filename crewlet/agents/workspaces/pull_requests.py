@@ -9,6 +9,9 @@ from msgspec import Struct
 
 from crewlet.turns.contract.turn import Turn
 
+ITEM_NAME: Final = "[a-z][a-z0-9]{0,39}-[0-9]{1,12}"
+"""An item's key in the name of its branch."""
+
 _LOGINS: Final = {"gitlab": "gitlab_username"}
 _THREAD: Final = re.compile(r"\w+:(?P<repo>.+)(?P<sign>[#!])(?P<number>[0-9]{1,15})")
 
@@ -59,5 +62,5 @@ def _may_be(repo: str, url: str) -> bool:
 
 def is_branch_of(handle: str, branch: str) -> bool:
     """Whether the name has the form of the seat's conversation branches."""
-    form = rf"crewlet/{re.escape(handle)}/[a-z0-9-]{{1,40}}-[0-9a-f]{{10}}"
+    form = rf"crewlet/{re.escape(handle)}/([a-z0-9-]{{1,40}}-[0-9a-f]{{10}}|{ITEM_NAME})"
     return re.fullmatch(form, branch) is not None

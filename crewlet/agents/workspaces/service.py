@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import re
+import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime, timedelta
@@ -22,23 +23,34 @@ from msgspec import Struct, structs
 
 from actors.ports import Clock
 from crewlet.agents.origins import log_of_event
+from crewlet.agents.workspaces.blockers import start_after
 from crewlet.agents.workspaces.branch import Branch
 from crewlet.agents.workspaces.checkout import Checkout, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.agents.workspaces.pull_requests import is_branch_of, own_pull_request, pull_ref
+from crewlet.agents.workspaces.pull_requests import (
+    ITEM_NAME,
+    is_branch_of,
+    own_pull_request,
+    pull_ref,
+)
+from crewlet.agents.workspaces.repository import Repository
 from crewlet.agents.workspaces.tree import Damaged, remove_tree
 from crewlet.company.secret import Secret, as_written
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.events import types
+from crewlet.sources.native import TRACKER
 from crewlet.turns.context import adopted_by, conversation_in
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 
 SWEEP_S: Final = 6 * 3600.0
 MAX_NOTES_CHARS: Final = 4000
+
+SHORT_BRANCHES: Final = "short_branches"
+"""The fact in a node's session that it knows both names of `branches_of`."""
 
 NEW: Final = "It was just made, so it has only what was pushed, and no other edits from earlier."
 
@@ -71,6 +83,7 @@ class Workspaces:
     """`folder` is the company file's folder, where a relative `repo` starts.
 
     `has_runner` says whether a program of a seat may be at work although no turn attends it.
+    `may_shorten` says whether a new branch gets the short name.
     """
 
     def __init__(
@@ -80,7 +93,9 @@ class Workspaces:
         clock: Clock,
         reveal: Callable[[Secret], Awaitable[str]] = as_written,
         has_runner: Callable[[str], bool] = lambda handle: False,
+        may_shorten: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._may_shorten = may_shorten
         self._has_runner = has_runner
         self._reveal = reveal
         self._root = data.resolve() / "workspaces"
@@ -110,10 +125,12 @@ class Workspaces:
         """
         url, record = self.url_of(spec.repo), self._record_of(turn, spec)
         env = credentials(url, await self.token_of(spec))
+        repository = Repository(url, self._clone(url), env)
         if spec.per != "seat":
+            record = await self._with_branch_in_use(record, repository)
             record = await self._following_pull_request(turn, record, env)
         branch = record.origin.branch
-        path = self._root / "seats" / record.seat / f"{branch.rpartition('/')[2]}-{_digest(url)}"
+        path = self.path_of(record.seat, branch, url)
         if is_adopted := adopted_by(turn) is not None:
             record = self.records(record.seat).get(path, record)
         one_host = spec.network is not None
@@ -126,7 +143,12 @@ class Workspaces:
                     self._write(path, record)  # first, so that a sweep keeps the clone
                     self.start()
                     fetched = await self._fetch(checkout, record, spec, env)
-                    notes = await self._prepare(checkout, fetched)
+                    blockers = state_of(turn).blockers
+                    start, waited = await start_after(
+                        repository, fetched.refs, fetched.base, blockers
+                    )
+                    notes = await self._prepare(checkout, structs.replace(fetched, start=start))
+                    notes += waited
                     self._write(path, record := structs.replace(record, base=fetched.base))
             except (GitFailed, Damaged, OSError) as error:
                 fix = f"check the disk and the folder {path}, or move that folder away"
@@ -150,6 +172,26 @@ class Workspaces:
                     self._write(path, structs.replace(record, used=self._clock.now()))
                     if not self._has_runner(record.seat):
                         checkout.rest()
+
+    async def repository(self, spec: WorkspaceSpec) -> Repository:
+        url = self.url_of(spec.repo)
+        return Repository(url, self._clone(url), credentials(url, await self.token_of(spec)))
+
+    @asynccontextmanager
+    async def scratch(self, handle: str, repository: Repository) -> AsyncIterator[Path]:
+        """A temporary folder. Its name keeps the clone, and after a crash a sweep deletes it."""
+        path = self.path_of(handle, f"_{secrets.token_hex(4)}", repository.url)
+        async with self._lock(path):
+            path.mkdir(parents=True)
+            self.start()
+            try:
+                yield path
+            finally:
+                with suppress(OSError):
+                    await asyncio.to_thread(remove_tree, path)
+
+    def path_of(self, handle: str, branch: str, url: str) -> Path:
+        return self._root / "seats" / handle / f"{branch.rpartition('/')[2]}-{_digest(url)}"
 
     def checkout_of(self, workspace: Workspace) -> Checkout:
         return self._open[workspace.path]
@@ -207,6 +249,9 @@ class Workspaces:
             if record.expires <= self._clock.now() and not (lock := self._lock(path)).locked():
                 async with lock:
                     await self._expire(path)
+        for path in list(self._root.glob("seats/*/_*")):
+            if not self._lock(path).locked():
+                await asyncio.to_thread(remove_tree, path)
         for bare in {path.with_suffix(".git") for path in self._root.glob("clones/*")}:
             async with self._clones.setdefault(bare, BareClone(bare)).lock:
                 # By name, so that a checkout with an unreadable record keeps its objects too.
@@ -280,6 +325,17 @@ class Workspaces:
         log.info("workspace_created", seat=path.parent.name, branch=branch, path=str(path))
         return [NEW, *notes]
 
+    async def _with_branch_in_use(self, record: Record, repository: Repository) -> Record:
+        """A conversation keeps the name under which this node or the repository has its work."""
+        names = branches_of(record.seat, record.conversation)
+        if len(names) == 1:
+            return record
+        used = [name for name in names if self.path_of(record.seat, name, repository.url).exists()]
+        used = used or await repository.existing(names)
+        new = names[0] if self._may_shorten() else names[-1]
+        origin = structs.replace(record.origin, branch=used[0] if used else new)
+        return structs.replace(record, origin=origin)
+
     async def _following_pull_request(self, turn: Turn, own: Record, env: dict[str, str]) -> Record:
         """A pull request is a new conversation, but its changes belong on the branch it has."""
         url, records = own.origin.url, await asyncio.to_thread(self.records, own.seat)
@@ -304,12 +360,7 @@ class Workspaces:
     def _record_of(self, turn: Turn, spec: WorkspaceSpec) -> Record:
         seat = turn.seat
         conversation = "" if spec.per == "seat" else conversation_of(turn)
-        origin = Origin(
-            url=self.url_of(spec.repo),
-            branch=branch_of(seat.handle, conversation),
-            name=seat.name,
-            email=seat.email or f"{seat.handle}@crewlet.invalid",
-        )
+        origin = origin_for(turn, self.url_of(spec.repo), branch_of(seat.handle, conversation))
         return Record(
             seat=seat.handle,
             conversation=conversation,
@@ -356,8 +407,25 @@ def conversation_of(turn: Turn) -> str:
     return log_of_event(triggers[0] if triggers else first.id)
 
 
+def origin_for(turn: Turn, url: str, branch: str) -> Origin:
+    seat = turn.seat
+    email = seat.email or f"{seat.handle}@crewlet.invalid"
+    return Origin(url=url, branch=branch, name=seat.name, email=email)
+
+
+def branches_of(handle: str, conversation: str) -> tuple[str, ...]:
+    """Return the short name of a conversation's branch, if it has one, and then the long name."""
+    long = branch_of(handle, conversation)
+    kind, _, key = conversation.partition(":")
+    if kind == TRACKER and key.isupper() and re.fullmatch(ITEM_NAME, key.lower()):
+        return f"crewlet/{handle}/{key.lower()}", long
+    if conversation == log_of_event(key):
+        return f"crewlet/{handle}/task-{_digest(conversation)}", long
+    return (long,)
+
+
 def branch_of(handle: str, conversation: str) -> str:
-    """Return the branch of a conversation, or of the whole seat. It is equal on all nodes."""
+    """Return the long name of a conversation's branch, or the seat's. It is equal on all nodes."""
     if not conversation:
         return f"crewlet/{handle}/work"
     words = re.sub(r"[^a-z0-9]+", "-", conversation.lower())[:40].strip("-") or "conversation"

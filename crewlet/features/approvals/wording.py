@@ -8,6 +8,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
+from crewlet.features.approvals.code import MERGE, publication_of
 from crewlet.inbound.quotes import own_and_quoted
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Run, command_for
@@ -106,9 +107,14 @@ def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
     assert run.question is not None
     head = "Reminder:" if request.notices else ""
     if request.kind == "approval":
-        shown = request.arguments[:SHOWN].replace("`", "\\u0060")
-        what = f"{run.handle} asks for approval to call `{request.tool}`:\n```\n{shown}\n```"
-        if len(request.arguments) > SHOWN:
+        action = f"call `{request.tool}`"
+        content = request.arguments
+        if asked := publication_of(request.tool, request.arguments):
+            action = asked.action
+            content = "\n".join(asked.lines()).replace("`", "'")
+        shown = content[:SHOWN].replace("`", "\\u0060")
+        what = f"{run.handle} asks for approval to {action}:\n```\n{shown}\n```"
+        if len(content) > SHOWN:
             what += (
                 f"\nThis is cut; `crewlet run show {run.handle} {argument(run.run_id)}` shows all."
             )
@@ -140,6 +146,10 @@ def effect(request: Request, verdict: Verdict) -> str:
         return f"the hold has ended; {counted(len(request.held), 'message')} {fate}"
     if request.kind == "question":
         return "the answer goes to the seat"
+    if request.tool == MERGE:
+        refused = "sent back with your words" if verdict.text else "refused: it stays on its branch"
+        approved = "approved: the node checks it on the current base, and then merges it"
+        return approved if verdict.answer == "yes" else refused
     if verdict.answer == "yes":
         return f"approved: the seat may call {request.tool} once, with these arguments"
     return "refused: the seat is told" + (" your words" if verdict.text else "")
@@ -153,6 +163,12 @@ def outcome(request: Request, verdict: Verdict) -> str:
     if request.kind != "approval":
         said = verdict.text if verdict.answer == "text" else f"{verdict.answer} {verdict.text}"
         return f"{verdict.by} answered: {said.strip()}"
+    asked = publication_of(request.tool, request.arguments)
+    if asked and verdict.answer == "yes":
+        return f"{verdict.by} approved the request to {asked.action}."
+    if request.tool == MERGE:
+        back = f"{verdict.by} did not merge your work, and sends it back: {verdict.text}"
+        return back if verdict.text else f"{verdict.by} did not merge your work."
     if verdict.answer == "yes":
         return f"{verdict.by} approved one call of {request.tool} with {request.arguments}."
     reason = f": {verdict.text}" if verdict.text else "."

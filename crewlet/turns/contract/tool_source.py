@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, runtime_checkable
 
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import Tool, ToolResult
@@ -23,3 +23,13 @@ class ToolSource(Protocol):
 
         After Parked the call waits for a person. The resumed turn continues it with an equal call.
         """
+
+
+@runtime_checkable
+class Previewing(Protocol):
+    """An optional part of `ToolSource`, for a call whose arguments do not show all that it does."""
+
+    async def preview(
+        self, turn: Turn, name: str, arguments: Mapping[str, Any]
+    ) -> Mapping[str, Any] | ToolResult:
+        """Return what a person approves in place of the arguments, or why the call must fail."""

@@ -25,3 +25,16 @@ class Workspace(Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return f"Workspace({str(self.path)!r}, {self.branch!r})"
+
+
+class Blocker(Struct, frozen=True):
+    """An item that the turn's item has waited for, and the branches that may have its work."""
+
+    key: str
+    state: str
+    branches: tuple[str, ...]
+
+    def tip_in(self, refs: Mapping[str, str]) -> tuple[str, str]:
+        """Return the first branch that exists, and its commit. Both are empty if there is none."""
+        tips = ((name, refs.get(f"refs/heads/{name}", "")) for name in self.branches)
+        return next(((name, commit) for name, commit in tips if commit), ("", ""))

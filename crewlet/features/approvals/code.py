@@ -1,0 +1,69 @@
+"""What a request to push or to merge shows to a person. No I/O.
+
+It is part of the request's arguments, so a yes holds for nothing else.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.wording import counted
+
+MERGE: Final = "workspace.merge"
+"""No tool can have this name, because of the dot."""
+
+PUSH: Final = "workspace_push"
+
+MAX_FILES: Final = 1000
+
+
+class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The diff runs from `start` to `commit`, or to `tree` if a push has yet to commit.
+
+    `files` has a line for each file, and `more_files` counts those beyond the limit. A merge has a
+    `base`, the verdict of its `check`, and the `items` that it finishes. `earlier` counts the
+    requests before it, so that a commit that was refused can be offered again.
+    """
+
+    branch: str
+    start: str
+    commit: str
+    files: tuple[str, ...]
+    more_files: int = 0
+    tree: str = ""
+    message: str = ""
+    force: bool = False
+    base: str = ""
+    check: str = ""
+    items: tuple[str, ...] = ()
+    earlier: int = 0
+
+    def with_files(self, files: Sequence[object]) -> Publication:
+        named = tuple(map(str, files[:MAX_FILES]))
+        return msgspec.structs.replace(self, files=named, more_files=len(files) - len(named))
+
+    @property
+    def action(self) -> str:
+        if not self.tree:
+            return f"merge {self.commit[:7]} into {self.base}"
+        return f"{'force-push' if self.force else 'push'} to {self.branch}"
+
+    def lines(self) -> list[str]:
+        """The agent's message comes last, so that it cannot push the files out of a notice."""
+        more = f"and {counted(self.more_files, 'more file')}" if self.more_files else ""
+        message = f"Message: {self.message!r}" if self.message else ""
+        return list(filter(None, [self.check, *self.files, more, message]))
+
+
+def publication_of(tool: str, arguments: str) -> Publication | None:
+    """None for another request, also for a push that an earlier version has asked about."""
+    if tool not in (MERGE, PUSH):
+        return None
+    try:
+        return msgspec.json.decode(arguments, type=Publication)
+    except msgspec.DecodeError:
+        return None

@@ -1,0 +1,89 @@
+"""Reads a diff from the bare clone, file by file and within limits.
+
+No attribute of the branch applies there, so an agent cannot mark a file as binary to hide it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import BinaryIO, Final
+
+from msgspec import Struct
+
+from crewlet.agents.workspaces.branch import shown
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.features.approvals.code import MAX_FILES
+from crewlet.redaction import redacted_for_storage
+
+FILE_BYTES: Final = 1024 * 1024
+ALL_BYTES: Final = 4 * 1024 * 1024
+"""In base64 it must fit into one message between nodes."""
+
+
+class FileDiff(Struct, frozen=True):
+    """`patch` is in git's format. It is bytes, because a file may have any encoding."""
+
+    path: str
+    patch: bytes
+    cut: bool
+
+
+class Diff(Struct, frozen=True):
+    """`more_files` counts the files beyond the limit."""
+
+    start: str
+    end: str
+    files: list[FileDiff]
+    more_files: int
+
+
+async def diff_of(repository: Repository, start: str, end: str, *, binary: bool) -> Diff:
+    """With `binary`, `git apply` can restore binary files too. Raises GitFailed and OSError."""
+    compare = ("diff-tree", "-r", "--no-renames", "--ignore-submodules=none", start, end)
+    paths = (await repository.git(*compare, "-z", "--name-status")).split("\0")[1::2]
+    with TemporaryDirectory(prefix="crewlet-diff-") as folder:
+        file = Path(folder, "patch")
+        await repository.git(*compare, "--binary" if binary else "--patch", f"--output={file}")
+        files = await asyncio.to_thread(_read, file, paths[:MAX_FILES])
+    return Diff(start, end, files, len(paths) - len(files))
+
+
+def _read(file: Path, paths: list[str]) -> list[FileDiff]:
+    with file.open("rb") as stream:
+        starts = list(_starts(stream))
+        spans = list(zip(starts, [*starts[1:], stream.tell()], strict=False))[: len(paths)]
+        limit = share_of([end - start for start, end in spans])
+        files = []
+        for path, (start, end) in zip(paths, spans, strict=True):
+            stream.seek(start)
+            whole_lines = stream.read(min(end - start, limit)).rpartition(b"\n")[0] + b"\n"
+            text = redacted_for_storage(whole_lines.decode(errors="surrogateescape"))
+            patch = text.encode(errors="surrogateescape")
+            files.append(FileDiff(shown(path), patch, cut=end - start > limit))
+    return files
+
+
+def _starts(stream: BinaryIO) -> Iterator[int]:
+    """The offset of each file. One that became a link has its header twice."""
+    header = b""
+    is_new_line = True
+    for part in iter(partial(stream.readline, FILE_BYTES), b""):
+        if is_new_line and part.startswith(b"diff --git ") and part != header:
+            header = part
+            yield stream.tell() - len(part)
+        is_new_line = part.endswith(b"\n")
+
+
+def share_of(sizes: list[int]) -> int:
+    """The most bytes of one file. The largest are cut first, so that they hide no small one."""
+    left = ALL_BYTES
+    for index, size in enumerate(sorted(sizes)):
+        share = min(FILE_BYTES, left // (len(sizes) - index))
+        if size > share:
+            return share
+        left -= size
+    return FILE_BYTES

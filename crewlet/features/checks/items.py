@@ -1,0 +1,118 @@
+"""Reads and changes the items that a turn has claimed. The tracker is imported on first use."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.errors import StoreUnavailable
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.domain import Command, Rejected
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.storage.statelog.service import StateLogService
+from crewlet.turns.contract.turn import Turn
+
+if TYPE_CHECKING:
+    from crewlet.features.tracker.results import Detail
+
+NODE: Final = "crewlet"
+CLOSED: Final = ("done", "dropped")
+TRIES: Final = 5
+
+
+def item_of(turn: Turn) -> str:
+    """Return the key of the item on whose branch the turn works, or ''."""
+    kind, _, key = conversation_of(turn).partition(":")
+    return key if kind == TRACKER else ""
+
+
+def assigner_of(item: Detail) -> str:
+    return next((one.by for one in reversed(item.history) if one.field == "assignee"), "")
+
+
+def is_work_of(item: Detail, handle: str) -> bool:
+    """Whether the item asks for this seat's work. Handing it on, as to a reviewer, keeps that."""
+    if item.state in CLOSED:
+        return False
+    changes = [one for one in item.history if one.field == "assignee"]
+    if changes and changes[-1].old == handle:
+        return changes[-1].by == handle
+    return item.assignee in (handle, None)
+
+
+async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> Detail | None:
+    """The read includes every confirmed write, or with `stale` those that this node knows of.
+
+    Raises LogRefusal."""
+    from crewlet.features.tracker import queries, questions
+
+    if all(domain.name != TRACKER for domain in logs.domains()):
+        return None
+    try:
+        asked = queries.Show(key=key, comments=1)
+        if not stale:
+            return (await logs.read(questions.SHOW, asked, surface="seat")).value
+        known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+        return (await logs.read(questions.SHOW, asked, surface="rest", freshness=known)).value
+    except (Rejected, ValueError):
+        return None
+
+
+class Items:
+    """Writes for the node in a seat's turn. Methods raise LogRefusal and StoreUnavailable."""
+
+    def __init__(self, logs: StateLogService, turn: Turn, *, outsider: bool) -> None:
+        self._logs = logs
+        self._handle = turn.seat.handle
+        # With the seat as its author too, a change does not wake it, and an answer does.
+        self._by = Author(
+            name=NODE, role=SYSTEM, seat=self._handle, turn=turn.turn_id, outsider=outsider
+        )
+
+    async def own(self, key: str) -> Detail | None:
+        """Return the item, unless it was closed or taken from the seat."""
+        item = await read_item(self._logs, key) if key else None
+        return item if item is not None and is_work_of(item, self._handle) else None
+
+    async def set_state(self, key: str, state: str) -> None:
+        """The write is conditional, so that it never undoes what a person has just decided."""
+        from crewlet.features.tracker.commands import UPDATE, UpdateItem
+
+        for _ in range(TRIES):
+            if (item := await self.own(key)) is None or item.state == state:
+                return
+            with suppress(Rejected):
+                await self._write(UPDATE, UpdateItem(key=key, state=state, if_match=item.version))
+                return
+        raise StoreUnavailable(f"could not change {key}: too many concurrent changes")
+
+    async def ask(self, key: str, person: str | None, text: str, op_id: str) -> None:
+        """A new question closes the node's earlier one, so that a person has one for each item."""
+        if (item := await self.own(key)) is not None:
+            await self._comment(op_id, key=key, text=text, ask=person, answers=_question(item))
+
+    async def close_question(self, key: str, text: str) -> None:
+        if (item := await self.own(key)) is not None and (number := _question(item)):
+            await self._comment("", key=key, text=text, answers=number)
+
+    async def _comment(self, op_id: str, **fields: Any) -> None:
+        from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+
+        try:
+            with suppress(Rejected):  # a person has just answered, or purged the item
+                await self._write(ADD_COMMENT, AddComment(**fields), op_id)
+        except LogRefusal as refusal:
+            if refusal.code != "op_reused":  # else an earlier attempt has written it
+                raise
+
+    async def _write(self, command: Command[Any], args: Any, op_id: str = "") -> None:
+        written = await self._logs.write(command, args, by=self._by, op_id=op_id)
+        if written.outcome == "unknown":
+            raise StoreUnavailable(f"the broker did not confirm the change of {args.key}")
+
+
+def _question(item: Detail) -> int | None:
+    return next((one.comment for one in item.questions if one.by == NODE), None)
