@@ -20,7 +20,7 @@ from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.waiting import may_ask_again, seconds_until
-from crewlet.wording import argument
+from crewlet.wording import CHECK_FAILED, argument
 from crewlet.words import word
 
 EPILOG = """\b
@@ -35,7 +35,7 @@ Returns once the task is stored. The seat handles it as soon as it is free.
 With --wait, the answer is printed, and failed attempts are reported on standard error.
 So is what a seat with a checkout has pushed or left unpushed; in JSON, that is `work`.
 It waits for a program's run to its end, also while the node restarts.
-Exit codes: 0 answered, 1 the task failed for good or the node stopped, 3 refused,
+Exit codes: 0 answered, 1 the task or its check failed, or the node stopped, 3 refused,
 4 no answer within the timeout; the task stays in the inbox.
 """
 
@@ -135,6 +135,10 @@ def _print_answer(
         )
     if result["outcome"] != "ack":
         raise Failed(_outcome_text(handle, result))
+    if result.get("work", "").startswith(CHECK_FAILED):
+        raise Failed(
+            f"the work did not pass; `crewlet turn show {result['turn_id']}` has the output"
+        )
     if not result["answer"] and out.format == "table":
         click.echo(f"crewlet: {handle} finished the task without an answer", err=True)
 

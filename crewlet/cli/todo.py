@@ -3,24 +3,31 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
-from crewlet.cli.exits import REFUSED, Failed
+from crewlet.cli import stdout as sink
+from crewlet.cli.exits import REFUSED, USAGE, Failed
 from crewlet.cli.node_client import UnknownVerb, ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import DONE
+from crewlet.cli.state import StateCall
 from crewlet.cli.table import Column, Row
 from crewlet.cli.terminal import visible
 from crewlet.cli.todo_items import item_rows
+from crewlet.cli.work_code import branches_of
+from crewlet.features.approvals.code import publication_of
 
 EXAMPLE: Final = "approval-3f9c2a71d0"
 
 
 def _with_subject(row: Row) -> Row:
+    if asked := publication_of(row["tool"], row.get("arguments", "")):
+        return {**row, "about": asked.action}
     call = row["tool"] and f"{row['tool']} {row['arguments']}"
     return {**row, "about": call or row.get("question") or row["text"]}
 
@@ -43,6 +50,11 @@ def todo(person: str | None, data: Path, out: Output) -> None:
     """
     rows = needs(data, person)
     out.rows(map(encode, map(_with_subject, rows) if out.format == "table" else rows), _COLUMNS)
+    # Below the table, which would cut them.
+    for row in rows if out.format == "table" else ():
+        if asked := publication_of(row["tool"], row.get("arguments", "")):
+            lines = [f"crewlet work diff {row['id']}", *(f"  {one}" for one in asked.lines())]
+            sink.write_text("\n".join(["", *map(visible, lines), ""]))
 
 
 def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
@@ -65,7 +77,7 @@ def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
 @click.argument("id")
 @remote_options
 def approve(id: str, data: Path, out: Output) -> None:
-    """Say yes to a request that `crewlet todo` lists."""
+    """Say yes to a request that `crewlet todo` lists, or accept an item in review."""
     _answer(id, "yes", data, out)
 
 
@@ -74,13 +86,18 @@ def approve(id: str, data: Path, out: Output) -> None:
 @click.argument("reason", required=False)
 @remote_options
 def refuse(id: str, reason: str | None, data: Path, out: Output) -> None:
-    """Say no to a request that `crewlet todo` lists."""
+    """Say no to a request that `crewlet todo` lists.
+
+    With a reason, a merge or an item in review goes back to its agent."""
     _answer(id, f"no: {reason}" if reason else "no", data, out)
 
 
 def _answer(id: str, text: str, data: Path, out: Output) -> None:
     rows: list[dict[str, Any]] = [json.loads(row) for row in ask(data, "todo")]
     seats = [row["handle"] for row in rows if row["id"] == id and row["kind"] != "failed"]
+    if not seats and re.fullmatch(r"[A-Z][A-Z0-9_]*-[0-9]+", id):
+        _review(id, text, data, out)
+        return
     if not seats:
         raise Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet todo`", REFUSED)
     if lesson := next((row for row in rows if (row["id"], row["kind"]) == (id, "lesson")), None):
@@ -90,3 +107,29 @@ def _answer(id: str, text: str, data: Path, out: Output) -> None:
     if len(seats) > 1:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
     out.rows(ask(data, "run.answer", {"handle": seats[0], "run_id": id, "text": text}), DONE)
+
+
+def _review(key: str, text: str, data: Path, out: Output) -> None:
+    """Accept an item in review, or send it back."""
+    call = StateCall(data, True, {})
+    item = call.read("work.show", {"key": key, "comments": 1})
+    if item["state"] != "review":
+        raise Failed(f"{key} is not in review, but {item['state']}; see `crewlet todo`", REFUSED)
+    for work in branches_of(data, key):
+        if work["request"] and text != "yes":
+            _answer(work["request"], text, data, out)
+            return
+        if work["request"]:  # its id stands for one commit, and the item's key does not
+            way = f"`crewlet approve {work['request']}` merges {work['head'][:7]}"
+            raise Failed(f"a merge waits for {key}: {way}", REFUSED)
+        is_merged = (work["check"] or {}).get("verdict") == "merged"
+        if text == "yes" and work["merges"] and work["files"] and not is_merged:
+            way = f"send it back to be asked again, or run `crewlet work set {key} --state done`"
+            raise Failed(f"the work on {key} is not merged, and no merge waits; {way}", REFUSED)
+    if text == "no":
+        raise Failed(f'say what must change: crewlet refuse {key} "REASON"', USAGE)
+    back = {"state": "doing", "comment": text.removeprefix("no: ")}
+    change = {"state": "done"} if text == "yes" else back
+    call("work.set", {"key": key, "if_match": item["version"], **change})
+    said = "accepted" if text == "yes" else "sent back"
+    out.rows([encode({"target": key, "node": "", "changed": True, "note": said})], DONE)

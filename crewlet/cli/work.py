@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final
 
 import click
 
 from crewlet.cli import stdout as sink
 from crewlet.cli import work_write
+from crewlet.cli.exits import Failed
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import group
 from crewlet.cli.state import Json, StateCall, read_options
 from crewlet.cli.table import columns_of
 from crewlet.cli.web import open_page, web_option
+from crewlet.cli.work_code import branches_of, diff
 from crewlet.cli.work_text import change_text, item_text
 from crewlet.cli.work_write import STATES, examples, given
 
@@ -101,7 +104,7 @@ def _with_questions(item: Json) -> Json:
 @web_option
 @read_options
 def show(call: StateCall, out: Output, key: str, web: bool) -> None:
-    """Show an item with its links, cost and all comments."""
+    """Show an item with its links, cost, branch, check and all comments."""
     item = call("work.show", {"key": key, "comments": BATCH})
     if web:
         open_page(call.data, out, "work", item["key"])
@@ -109,6 +112,9 @@ def show(call: StateCall, out: Output, key: str, web: bool) -> None:
     while item["comments"] and (first := item["comments"][0]["number"]) > 1:
         earlier = call("work.show", {"key": key, "comments": BATCH, "comments_before": first})
         item["comments"][:0] = earlier["comments"]
+    with suppress(Failed):  # an older node does not know them, and a turn may not read them
+        if branches := branches_of(call.data, item["key"]):
+            item["branches"] = branches
     if out.format == "table":
         sink.write_text(item_text(item))
     else:
@@ -164,7 +170,7 @@ def projects(call: StateCall, out: Output) -> None:
     out.rows(map(encode, call("work.projects")["projects"]), PROJECTS)
 
 
-_COMMANDS: Final = (ls, show, *work_write.EDITING, history, load, projects, work_write.purge)
+_COMMANDS: Final = (ls, show, diff, *work_write.EDITING, history, load, projects, work_write.purge)
 
 _ALSO: Final = "`create`, `view` and `edit` are other names of `new`, `show` and `set`."
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from crewlet.cli.state import Json
 from crewlet.cli.terminal import visible, visible_lines
+from crewlet.cli.work_code import branch_facts
 from crewlet.wording import counted
 
 _LISTS: Final = ("labels", "followers", "references", "blocked_by")
@@ -44,6 +45,8 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
     yield "opened", [f"{item['opened_at']} by {item['opened_by']}"]
     yield "changed", [f"{item['changed_at']} by {item['changed_by']}"]
     yield "version", [str(item["version"])]
+    for work in item.get("branches", ()):
+        yield from branch_facts(item["key"], work)
 
 
 def _related(other: Json) -> str:
