@@ -8,13 +8,19 @@ import { html } from "../lib.js";
 import { coverage } from "../live.js";
 import { href } from "../router.js";
 import { Chips, ConversationLink, IdLink } from "./parts/bits.js";
-import { Words, indented } from "./parts/requests.js";
+import { actionOf, publicationOf } from "./parts/code.js";
+import { Publication, Words, indented } from "./parts/requests.js";
 
 const EVERY_S = 5;
 const AT_ONCE = 10;
 
 /** All that is asked. It is never cut, because an approval releases exactly these arguments. */
 function Request({ run }) {
+  const asked = publicationOf(run);
+  if (asked) {
+    return html`<p>It wants to ${actionOf(asked)}.</p>
+      <${Publication} handle=${run.handle} id=${run.run_id} asked=${asked} />`;
+  }
   if (run.kind !== "approval") return html`<p class="said question" dir="auto">${run.text}</p>`;
   return html`<pre class="json arguments">${indented(run.arguments)}</pre>`;
 }

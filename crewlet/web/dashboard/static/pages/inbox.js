@@ -1,20 +1,22 @@
 // The first page: what waits for the person at this browser. Each row is settled in its place.
 
 import { get, session, useOperator } from "../api.js";
-import { Avatar, Confirm, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../components.js";
+import { Avatar, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../components.js";
 import { Rows, Section, Time, notify } from "../components.js";
-import { useWrite } from "../domains.js";
 import { inbox, isMine } from "../inbox.js";
 import { html, useState } from "../lib.js";
 import { canNotify, notifying, toggleNotifications } from "../notifications.js";
 import { href } from "../router.js";
 import { Hold, causeOf } from "../states.js";
 import { Answer } from "./parts/answer.js";
-import { Request, Words } from "./parts/requests.js";
+import { useBranches } from "./parts/item-work.js";
+import { Request } from "./parts/requests.js";
+import { ReviewButtons } from "./parts/review.js";
 import { useSeats } from "./parts/status.js";
 import { StateMark, itemPath } from "./parts/work.js";
 
 const SHOWN = 10;
+const MARKS = { unchanged: "no change", failed: "check failed" };
 
 const failed = (error) => notify(error.message, "bad");
 
@@ -64,21 +66,11 @@ function ItemRow({ row: item, children = null }) {
 }
 
 function ReviewRow({ row: item }) {
-  const [open, setOpen] = useState(false);
-  const write = useWrite("tracker");
-  const change = (fields) => write("PATCH", itemPath(item.key), fields, item.version);
-  const accept = () => change({ state: "done" }).then(() => notify(`${item.key} is done`), failed);
-  async function sendBack({ words }) {
-    await change({ state: "doing", comment: words });
-    notify(`Sent ${item.key} back`);
-  }
+  const branches = useBranches(item.key).data?.rows ?? [];
+  const mark = MARKS[branches[0]?.check?.verdict] ?? (branches[0]?.unpushed && "not pushed");
   return html`<${ItemRow} row=${item}>
-    <button type="button" class="ghost" aria-label="Send back ${item.key}"
-      onClick=${() => setOpen(true)}>Send back</button>
-    <button type="button" aria-label="Accept ${item.key}" onClick=${accept}>Accept</button>
-    ${open &&
-    html`<${Confirm} title="Send ${item.key} back" label="Send back" run=${sendBack}
-      onClose=${() => setOpen(false)}><${Words} label="What must change?" required /><//>`}
+    ${mark && html`<span class="status warn">${mark}</span>`}
+    <${ReviewButtons} item=${item} branches=${branches} />
   <//>`;
 }
 

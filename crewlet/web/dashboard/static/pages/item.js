@@ -2,12 +2,15 @@
 
 import { readRows, useReading } from "../domains.js";
 import { number } from "../format.js";
+import { inbox } from "../inbox.js";
 import { html, useState } from "../lib.js";
 import { useNews } from "../live.js";
 import { ITEM_PARTS } from "../routes.js";
 import { Answer } from "./parts/answer.js";
+import { MERGE } from "./parts/code.js";
 import { Description, Links, Properties, Title } from "./parts/item-fields.js";
 import { ItemThread } from "./parts/item-thread.js";
+import { Work, useWork } from "./parts/item-work.js";
 import { DomainPage } from "./parts/served.js";
 import { Status, statusOf, useSeats } from "./parts/status.js";
 import { useConversation } from "./parts/thread.js";
@@ -86,6 +89,11 @@ export default function Item({ params: { key } }) {
   const conversation = useConversation(item ? `tracker:${item.key}` : name, TURNS);
   const more = (what, count) => () => setWanted({ ...wanted, [what]: wanted[what] + count });
   const status = item && statusOf(item, { ...conversation, seats });
+  // The work may come from another conversation, such as a chat.
+  const work = useWork(item, inbox.use().data?.rows ?? []);
+  const rows = conversation.rows.filter((row) => work.merges.every(({ id }) => id !== row.id));
+  const isRunning = conversation.turns.some((turn) => turn.outcome === "running");
+  const busy = isRunning || rows.some((row) => row.tool === MERGE);
   return html`<div class="item-page">
     <${DomainPage} domain="tracker" title=${item ? `${item.key}: ${item.title}` : key}
       heading=${item && html`<${Title} item=${item} />`} of=${result}
@@ -94,7 +102,8 @@ export default function Item({ params: { key } }) {
         <${Side} item=${item} />
         <div class="stack">
           <${Description} item=${item} />
-          <${Activity} data=${data} more=${more} conversation=${conversation}
+          <${Work} item=${item} work=${work} busy=${busy} />
+          <${Activity} data=${data} more=${more} conversation=${{ ...conversation, rows }}
             answer=${setQuestion} />
         </div>
       </div>`}

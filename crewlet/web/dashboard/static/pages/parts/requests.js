@@ -3,12 +3,13 @@
 import { act, get, useGet, useOperator } from "../../api.js";
 import { ActButton, Failure, Json, Name, Picker, Prose, Time, notify } from "../../components.js";
 import { useWrite } from "../../domains.js";
-import { money } from "../../format.js";
+import { counted, money } from "../../format.js";
 import { HEADLINES, isMine } from "../../inbox.js";
 import { html, useState } from "../../lib.js";
 import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { toolName } from "../../words.js";
+import { Changes, MERGE, actionOf, publicationOf } from "./code.js";
 import { Subject, placeOf } from "./subject.js";
 import { itemPath, seatOptions } from "./work.js";
 
@@ -39,13 +40,18 @@ export function Words({ label, required }) {
   </label>`;
 }
 
-function Answers({ row }) {
+export function Answers({ row }) {
   const button = (label, text, props, children = null) =>
     html`<${ActButton} verb="run.answer" label=${label} ...${props}
       args=${({ words }) => ({ handle: row.handle, run_id: row.id, text: text(words?.trim()) })}
       done=${([{ note }]) => `${nameOf(row.handle)}: ${note}`}>${children}<//>`;
   const yes = () => "yes";
   const no = (words) => (words ? `no: ${words}` : "no");
+  if (row.tool === MERGE) {
+    const why = html`<${Words} label="What must change?" required />`;
+    const back = { confirm: `Send the work back to ${nameOf(row.handle)}` };
+    return [button("Merge", yes, { primary: true }), button("Send back", no, back, why)];
+  }
   if (row.kind === "approval") {
     const why = html`<${Words} label="Reason for the agent (optional)" />`;
     const refuse = { danger: true, confirm: `Refuse the call of ${toolName(row.tool)}?` };
@@ -114,7 +120,23 @@ export function Fold({ head, class: extra = "call", children }) {
   </details>`;
 }
 
-function headline({ kind, tool }) {
+/** `id` is that of the request, and `asked` its `publicationOf`. */
+export function Publication({ handle, id, asked }) {
+  const more = asked.more_files ? [`and ${counted(asked.more_files, "more file")}`] : [];
+  const files = [...asked.files, ...more].join("\n") || "No file changes.";
+  return html`${asked.check && html`<p class="said"><${Prose} text=${asked.check} /></p>`}
+    <pre class="json files" tabindex="0">${files}</pre>
+    ${asked.message && html`<p class="said muted">Its message: <bdi>${asked.message}</bdi></p>`}
+    ${useOperator() &&
+    html`<${Fold} class="details" head="Show the diff">
+      <${Changes} handle=${handle} of=${id} />
+    <//>`}`;
+}
+
+function headline(row) {
+  const { kind, tool } = row;
+  const asked = publicationOf(row);
+  if (asked) return html`wants to ${actionOf(asked)}`;
   if (tool === RAISE_BUDGET) return "needs a larger budget";
   if (kind !== "approval") return HEADLINES.get(kind);
   return html`wants to call <b title=${tool}>${toolName(tool)}</b>`;
@@ -122,6 +144,8 @@ function headline({ kind, tool }) {
 
 /** The arguments are never cut, because an approval releases exactly them. */
 function Content({ row }) {
+  const asked = publicationOf(row);
+  if (asked) return html`<${Publication} handle=${row.handle} id=${row.id} asked=${asked} />`;
   if (row.tool === RAISE_BUDGET) {
     const { item, from_usd: from, to_usd: to } = JSON.parse(row.arguments);
     return html`<p>

@@ -1,0 +1,28 @@
+// What a request to push or merge would publish, and the diff of a request or an item.
+
+import { get, useLoad } from "../../api.js";
+import { Loaded } from "../../components.js";
+import { html } from "../../lib.js";
+
+export const MERGE = "workspace.merge";
+const PUSH = "workspace_push";
+
+/** Null for another request, also for a push that an earlier version has asked about. */
+export function publicationOf({ tool, arguments: text }) {
+  const asked = [MERGE, PUSH].includes(tool) ? JSON.parse(text) : null;
+  return Array.isArray(asked?.files) && asked.start ? asked : null;
+}
+
+export function actionOf({ tree, force, branch, commit, base }) {
+  if (tree) return html`${force ? "force-push" : "push"} to <b>${branch}</b>`;
+  return html`merge <b>${commit.slice(0, 7)}</b> into <b>${base}</b>`;
+}
+
+/** `of` is an item's key or a request's id. Another `head` loads it anew. */
+export function Changes({ handle, of, head = "" }) {
+  const path = `/seats/${encodeURIComponent(handle)}/diffs/${encodeURIComponent(of)}`;
+  const load = () => Promise.all([import("../../components/patch.js"), get(path)]);
+  return html`<${Loaded} of=${useLoad(`${path} ${head}`, load)}>
+    ${([{ Patch }, { rows }]) => html`<${Patch} diff=${rows[0]} />`}
+  <//>`;
+}

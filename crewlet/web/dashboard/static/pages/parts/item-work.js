@@ -1,0 +1,85 @@
+// The work on an item: its branch, verdict and diff, and the buttons that decide on it.
+
+import { useGet, useOperator } from "../../api.js";
+import { Failure, Icon, Name, Prose, Section } from "../../components.js";
+import { counted } from "../../format.js";
+import { isMine } from "../../inbox.js";
+import { html } from "../../lib.js";
+import { Changes, publicationOf } from "./code.js";
+import { Answers, Fold } from "./requests.js";
+import { ReviewButtons } from "./review.js";
+import { itemPath } from "./work.js";
+
+const REFRESH_S = 3;
+const TONES = { passed: "good", merged: "good", failed: "bad" };
+
+/** The item's branches. A viewer may not read code, and gets none. */
+export function useBranches(key, every = 0) {
+  return useGet(useOperator() && key ? `${itemPath(key)}/branches` : null, {}, { every });
+}
+
+/** The merges among `rows` whose very commit the page shows. */
+export function useWork(item, rows) {
+  const result = useBranches(item?.key, REFRESH_S);
+  const branches = result.data?.rows ?? [];
+  const isShown = (row) => branches.some((work) => isMergeOf(row, work));
+  return { result, branches, merges: rows.filter((row) => isMine(row) && isShown(row)) };
+}
+
+function isMergeOf(row, { seat, head }) {
+  const asked = publicationOf(row);
+  return row.handle === seat && asked?.commit === head && !asked.tree;
+}
+
+function Verdict({ work: { check, sent_back: back } }) {
+  if (!check) return html`<p class="muted">No check has judged this commit.</p>`;
+  const tone = TONES[check.verdict] ?? "warn";
+  const times = back === 1 ? "once" : `${back} times`;
+  return html`<div class="banner verdict ${tone}">
+    <${Icon} name=${tone === "good" ? "circle-check" : "circle-alert"} tone=${tone} />
+    <span><${Prose} text=${check.text} />${back > 0 && ` The check sent it back ${times}.`}</span>
+  </div>`;
+}
+
+function Branch({ item, work, merge }) {
+  const { seat, branch, head, commits, commit_count: count, file_count: files, check } = work;
+  const commit = ({ id, subject }) =>
+    html`<li><code>${id.slice(0, 7)}</code> <bdi>${subject}</bdi></li>`;
+  return html`<div class="branch">
+    <p class="muted">
+      <${Name} handle=${seat} /> · <code>${branch}</code> · ${counted(files, "file")}
+    </p>
+    ${(check || files > 0) && html`<${Verdict} work=${work} />`}
+    ${work.unpushed && html`<p class="banner warn">Not pushed: ${work.unpushed}.</p>`}
+    <div class="folds">
+      ${check?.output &&
+      html`<${Fold} class="details" head="Output of the check">
+        <pre class="json" tabindex="0">${check.output}</pre>
+      <//>`}
+      ${count > 0 &&
+      html`<${Fold} class="details" head=${counted(count, "commit")}>
+        <ul class="plain">
+          ${count > commits.length && html`<li class="muted">The latest ${commits.length}:</li>`}
+          ${commits.map(commit)}
+        </ul>
+      <//>`}
+    </div>
+    ${files > 0 && html`<${Changes} handle=${seat} of=${merge?.id ?? item.key} head=${head} />`}
+  </div>`;
+}
+
+/** `busy`: a request waits or a turn runs, and either may still merge the work. */
+export function Work({ item, work: { result, branches, merges }, busy }) {
+  const decides = useOperator() && item.state === "review" && !busy && !result.loading;
+  if (!branches.length && !decides) return html`<${Failure} error=${result.error} />`;
+  const actions = merges.length
+    ? html`<${Answers} key=${merges[0].id} row=${merges[0]} />`
+    : decides && html`<${ReviewButtons} item=${item} branches=${branches} />`;
+  const branch = (work) => html`<${Branch} key=${work.seat} item=${item} work=${work}
+    merge=${merges.find((row) => isMergeOf(row, work))} />`;
+  return html`<div class="item-work">
+    <${Section} title=${branches.length ? "Changes" : "In review"} actions=${actions}>
+      <${Failure} error=${result.error} retry=${result.reload} />${branches.map(branch)}
+    <//>
+  </div>`;
+}
