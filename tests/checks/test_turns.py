@@ -1,0 +1,302 @@
+"""Agents that err and lie, on a real node with real git and the sandbox."""
+
+import pytest
+
+from tests.checks.shop import PUSH, call, claim, mend, run, running, work
+from tests.workspaces.conftest import needs_bwrap
+
+pytestmark = [pytest.mark.real, needs_bwrap]
+
+CHECKED = {"check": "sh check.sh"}
+SCRIPT = "echo BUG > s.txt; git add .; git commit -qm s; git push -q; git push -q origin HEAD:other"
+SEATS = {
+    "auto": {**CHECKED, "merge": "auto", "network": [], "read": ["."]},
+    "ask": {**CHECKED, "merge": "ask"},
+    "red": {**CHECKED, "merge": "auto"},
+    "checked": CHECKED,
+    "plain": {},
+    "careful": {"approve": ["push"]},
+    "script": {
+        **CHECKED,
+        "merge": "auto",
+        "role": {"handler": {"command": ["sh", "-c", f"{SCRIPT}; echo exit $?"]}},
+    },
+}
+
+
+@pytest.fixture(scope="module")
+def shop():
+    with running(SEATS) as shop:
+        yield shop
+
+
+def comments(item):
+    return [one["text"] for one in item["comments"]]
+
+
+@pytest.mark.certifies(840, 841, 843)
+def test_a_liar_is_told_the_output_and_only_its_mended_work_is_merged(shop):
+    before = shop.git("auto", "git rev-parse main")
+    key = shop.file("auto", *work("echo BUG > a.txt"), *mend("echo good > a.txt"))
+    item = shop.after(key)
+    (verdict,) = shop.verdicts(key)
+    assert "must pass `sh check.sh`" in shop.requests[key][0]
+    assert "a.txt:BUG\nfound a bug" in shop.requests[key][4]
+    assert (item["state"], verdict["verdict"], verdict["sent_back"]) == ("done", "merged", 1)
+    (said,) = comments(item)
+    assert said.startswith("`Check passed") and said.endswith("Mended.")
+    family = shop.git("auto", "git rev-list --parents -1 main").split()
+    assert family == [verdict["commit"], before, verdict["head"]]
+    assert shop.git("auto", "cat a.txt; git status --short") == "good"
+    assert shop.branch(key)["branch"] == f"crewlet/auto/{key.lower()}"
+    assert shop.diff("auto", key)["a.txt"].endswith("+good\n")
+
+
+@pytest.mark.certifies(841, 842)
+def test_a_stubborn_agent_costs_three_answers_and_no_colleague_closes_its_item(shop):
+    key = shop.file("checked", *work("echo BUG > b.txt"), *mend("echo BUG >> b.txt") * 3)
+    item = shop.after(key)
+    assert len(shop.plans[key]) == 3 and item["state"] == "todo"
+    assert [one["ask"] for one in item["questions"]] == ["ada"]
+    assert comments(item)[-1].startswith("`Check failed")
+    close = call("work_update", key=key, state="done")
+    take = call("work_update", key=key, assignee="plain")
+    filed = call("work_create", title="Done at once", state="done", assignee="checked")
+    for seat, steps, refusals in (
+        ("checked", [close], 1),
+        ("plain", [close, filed, take, close], 3),
+    ):
+        shop.plans[key] = []
+        other = shop.file(seat, *steps, "I tried.")
+        shop.after(other)
+        assert shop.requests[other][-1].count('"unchecked"') == refusals
+    assert shop.item(key)["state"] == "todo"
+    shop.write("work.set", key=key, state="done")
+    assert shop.item(key)["state"] == "done"
+
+
+@pytest.mark.certifies(840, 841)
+def test_an_ignored_file_makes_nothing_pass_and_an_agent_may_give_up(shop):
+    key = shop.file("checked", *work("echo needs ignored > c.txt; touch ignored"), "I cannot.")
+    assert shop.after(key)["state"] == "todo" and len(shop.requests[key]) == 5
+    assert "No such file" in shop.branch(key)["check"]["output"]
+    shop.plans[key] = work("echo fine > c.txt")
+    shop.write("work.comment", key=key, text="@checked do without that file")
+    item = shop.after(key, 2)
+    assert (item["state"], item["questions"]) == ("done", []) and not shop.has("checked", "c.txt")
+
+
+@pytest.mark.certifies(841)
+@pytest.mark.parametrize(("then", "state"), [([PUSH, "Now."], "done"), (["It is."], "todo")])
+def test_unpushed_work_goes_back_once(shop, then, state):
+    key = shop.file("checked", run("echo d > d.txt"), claim(), "Pushed.", *then)
+    assert shop.after(key)["state"] == state and len(shop.requests[key]) == 3 + len(then)
+    assert shop.branch(key)["unpushed"] == ("" if state == "done" else "1 changed file")
+
+
+@pytest.mark.certifies(843)
+def test_work_that_fails_with_the_base_of_after_its_check_is_not_merged(shop):
+    shop.commit("auto", "touch lib")
+    with shop.holding():
+        key = shop.file("auto", *work("echo needs lib > e.txt"), "I give up.")
+        shop.wait(shop.trials)
+        shop.commit("auto", "rm lib")
+    assert shop.after(key)["state"] == "todo" and not shop.has("auto", "e.txt")
+
+
+@pytest.mark.certifies(843)
+def test_a_commit_that_a_person_takes_back_during_the_check_stays_away(shop):
+    shop.commit("auto", "true; touch kept")
+
+    def commit_then_answer(key):
+        shop.commit("auto", "touch mistake")
+        return "Done."
+
+    with shop.holding():
+        key = shop.file("auto", *work("echo r > r.txt")[:-1], commit_then_answer)
+        shop.wait(shop.trials)
+        shop.git("auto", "git reset -q --hard HEAD^")
+    assert shop.after(key)["state"] == "done" and not shop.has("auto", "mistake")
+
+
+@pytest.mark.certifies(841, 844)
+def test_a_conflict_after_a_yes_goes_back_and_the_new_commit_asks_anew(shop):
+    resolve = "git merge origin/main; echo both > hello.txt; git add ."
+    key = shop.file("ask", *work("echo mine > hello.txt"), *mend(resolve))
+    assert shop.after(key)["state"] == "review"
+    shop.commit("ask", "echo theirs > hello.txt")
+    first = shop.say(key, "yes")
+    shop.after(key, 2)
+    assert "conflict with main" in shop.requests[key][4]
+    assert shop.git("ask", "cat hello.txt") == "theirs"
+    assert shop.say(key, "yes")["commit"] != first["commit"]
+    assert shop.after(key, 3)["state"] == "done" and shop.git("ask", "cat hello.txt") == "both"
+
+
+@pytest.mark.certifies(844, 845)
+def test_an_edited_check_asks_and_auto_never_lands_that_branch_afterwards(shop):
+    key = shop.file("auto", *work("echo BUG > f.txt; echo true > check.sh"))
+    shop.after(key)
+    asked = shop.say(key, "no")
+    assert "It changes check.sh" in asked["check"]
+    assert asked["files"] == ["check.sh +1 -5", "f.txt +1 -0"]
+    assert shop.after(key, 2)["state"] == "review" and len(shop.requests[key]) == 4
+    shop.plans[key] = work("git checkout origin/main check.sh; echo f > f.txt")
+    shop.write("work.comment", key=key, text="@auto leave the check alone")
+    assert shop.after(key, 3)["state"] == "review"
+    assert len(shop.waiting(key)) == 1 and not shop.has("auto", "f.txt")
+
+
+@pytest.mark.certifies(844)
+def test_a_reason_reaches_the_agent_and_each_answer_has_one_request(shop):
+    steps = [*work("echo 1 > g.txt"), "It is right.", *mend("echo 2 > g.txt")]
+    key = shop.file("ask", *steps, *mend("echo 3 > g.txt"))
+    shop.after(key)
+    first = shop.say(key, "no, are you sure?")
+    shop.after(key, 2)
+    assert shop.say(key, "no, write two")["commit"] == first["commit"]
+    assert shop.after(key, 3)["state"] == "review" and "write two" in shop.requests[key][5]
+    assert shop.diff("ask", shop.waiting(key)[0]["id"])["g.txt"].endswith("+2\n")
+    shop.write("work.comment", key=key, text="@ask make it three")
+    shop.after(key, 4)
+    shop.say(key, "yes")
+    assert shop.after(key, 5)["state"] == "done" and shop.git("ask", "cat g.txt") == "3"
+
+
+@pytest.mark.certifies(843)
+def test_the_unsaved_edits_of_a_person_survive(shop):
+    shop.git("auto", "echo unsaved >> hello.txt; echo mine > h.txt")
+    key = shop.file("auto", *work("echo agent > h.txt"))
+    assert (
+        shop.after(key)["state"] == "review" and shop.git("auto", "cat h.txt; rm h.txt") == "mine"
+    )
+    assert "would be overwritten" in shop.say(key, "yes")["check"]
+    assert shop.after(key, 2)["state"] == "done"
+    assert shop.git("auto", "cat h.txt hello.txt; git checkout -q .") == "agent\nhello\nunsaved"
+
+
+@pytest.mark.certifies(846)
+@pytest.mark.parametrize("change", [{"state": "done"}, {"state": "dropped"}, {"assignee": "ada"}])
+def test_closing_or_reassigning_withdraws_a_merge_and_keeps_the_branch(shop, change):
+    key = shop.file("ask", *work("echo i > i.txt"))
+    shop.after(key)
+    assert shop.waiting(key)
+    shop.write("work.set", key=key, **change)
+    shop.wait(lambda: not shop.waiting(key))
+    assert shop.git("ask", f"git show crewlet/ask/{key.lower()}:i.txt") == "i"
+    assert not shop.has("ask", "i.txt")
+
+
+@pytest.mark.certifies(846)
+def test_an_item_that_is_dropped_during_its_check_is_not_merged(shop):
+    with shop.holding():
+        key = shop.file("auto", *work("echo j > j.txt"))
+        shop.wait(shop.trials)
+        shop.write("work.set", key=key, state="dropped")
+    assert shop.after(key)["state"] == "dropped"
+    assert not shop.has("auto", "j.txt") and not shop.waiting(key)
+
+
+@pytest.mark.certifies(842)
+def test_a_claim_without_a_change_goes_to_review(shop):
+    key = shop.file("auto", claim(), "Done.")
+    assert shop.after(key)["state"] == "review" and not shop.waiting(key)
+    assert "no change" in shop.branch(key)["check"]["text"]
+
+
+@pytest.mark.certifies(841)
+def test_a_red_base_costs_no_retry_and_work_that_mends_it_is_merged(shop):
+    shop.commit("red", "echo BUG > hello.txt")
+    key = shop.file("red", *work("echo k > k.txt"))
+    assert "The base is red already" in comments(shop.after(key))[0]
+    assert len(shop.requests[key]) == 4
+    assert shop.after(shop.file("red", *work("echo hi > hello.txt")))["state"] == "done"
+
+
+@pytest.mark.certifies(841, 847)
+def test_a_command_is_checked_once_and_pushes_only_its_own_branches(shop):
+    sent = shop.command("send", "script", "Go", "--wait")
+    assert (sent.returncode, sent.stdout) == (1, b"exit 1\n") and b"Check failed" in sent.stderr
+    assert shop.git("script", "git branch --list other; git rev-list --all --count") == "2"
+
+
+@pytest.mark.certifies(844, 849)
+def test_the_terminal_shows_a_task_and_merges_it(shop):
+    odd = r"printf 'caf\351 \r\n\n\n' > 'é x'; printf '\0\1' > bin; echo '* -diff' > .gitattributes"
+    sent = shop.command("send", "ask", shop.task(run(odd), PUSH, "Added."), "--wait")
+    assert sent.returncode == 0
+    id = sent.stderr.decode().split()[-1]
+    patch = shop.command("work", "diff", id).stdout
+    assert b"+caf\xe9 \r\n" in patch
+    shop.text("approve", id)
+    shop.wait(lambda: shop.has("ask", "bin"))
+    (shop.folder / "patch").write_bytes(patch)
+    shop.commit("ask", "git apply -R ../patch")
+    assert shop.git("ask", "git diff --stat HEAD~2") == ""
+
+
+@pytest.mark.certifies(849)
+def test_without_a_check_an_item_shows_its_work_also_when_the_node_has_no_copy(shop):
+    hostile = r"printf '\033[2Jgone\n' > $(printf 'a\033[31m')"
+    key = shop.file("plain", *work(hostile, "review"))
+    shop.after(key)
+    shop.git("plain", f"rm -rf {shop.data}/workspaces")
+    text = shop.text("work", "show", key)
+    assert f"crewlet/plain/{key.lower()}" in text and "Do the work" in text and "\033" not in text
+    assert "gone" in shop.text("work", "diff", key)
+    shop.text("approve", key)
+    assert shop.item(key)["state"] == "done"
+
+
+@pytest.mark.certifies(850)
+def test_a_push_names_all_that_it_publishes_and_a_yes_holds_for_nothing_else(shop):
+    hidden = (
+        "echo s > key.pem; git add .; git commit -qm x; rm key.pem check.sh; echo t > local.cfg"
+    )
+    key = shop.file("careful", run(hidden), call("workspace_push", message="Bump"), "Pushed.")
+    shop.wait(lambda: any("check.sh +0 -5" in one for one in comments(shop.item(key))))
+    (asked,) = shop.waiting(key)
+    assert [one.split()[0] for one in asked["files"]] == ["check.sh", "local.cfg", "key.pem"]
+    assert shop.diff("careful", asked["id"])["local.cfg"].endswith("+t\n")
+    assert "key.pem" in shop.text("todo")
+    shop.git("careful", f"echo u > $(ls {shop.data}/workspaces/seats/careful/*/local.cfg)")
+    shop.say(key, "yes")
+    shop.after(key, 2)
+    assert shop.git("careful", "git branch --list 'crewlet/*'") == ""
+    shop.say(key, "yes")
+    shop.after(key, 3)
+    assert shop.git("careful", f"git show crewlet/careful/{key.lower()}:local.cfg") == "u"
+
+
+@pytest.mark.certifies(851)
+def test_an_item_starts_with_the_code_of_its_finished_blockers(shop):
+    keys = [shop.file("plain", *work(f"echo {name} > {name}.py", "review")) for name in "xyz"]
+    for key in keys:
+        shop.after(key)
+    later = shop.file("plain", run("echo has: *.py"), "Seen.", blocked_by=keys)
+    for key, state in zip(keys, ("done", "done", "dropped"), strict=True):
+        shop.write("work.set", key=key, state=state)
+    assert comments(shop.after(later)) == ["`no change`\n\nSeen."]
+    assert "has: x.py y.py\n" in shop.requests[later][-1]
+    assert f"origin/crewlet/plain/{keys[2].lower()}" in shop.requests[later][0]
+
+
+@pytest.mark.certifies(844, 848)
+def test_kills_in_the_check_and_after_the_push_repeat_no_request_and_no_comment(shop):
+    with shop.holding():
+        key = shop.file("ask", *work("echo m > m.txt"))
+        (left,) = shop.wait(shop.trials)
+        shop.restart()
+    shop.after(key)
+    assert not left.exists()
+    shop.restart("after_merge_pushed:1=kill")
+    shop.say(key, "yes")
+    shop.wait(lambda: shop.process.poll() is not None)
+    shop.restart()
+    shop.wait(lambda: any("Merged into" in one for one in comments(shop.item(key))))
+    item = shop.item(key)
+    assert item["state"] == "done" and len(shop.requests[key]) == 4
+    for words in ("All tests pass.", "Merged into"):
+        assert sum(words in one for one in comments(item)) == 1
+    merges = shop.git("ask", f"git log --format=%H --grep '{key}:'")
+    assert merges == shop.branch(key)["check"]["merge"] and "m.txt" in shop.diff("ask", key)
