@@ -119,8 +119,9 @@ def init(yes: bool, out: Output, **given: Any) -> int:
 def _team(options: _Options, ask: _Questions, out: Output) -> None:
     from crewlet import logs
     from crewlet.cli import init_team as here
+    from crewlet.cli.notices import local_zone, url_for_notices
     from crewlet.company import env_file, proposals
-    from crewlet.company.templates import TEMPLATES, Team
+    from crewlet.company.templates import NOTIFY_URL, TEMPLATES, Team
 
     logs.configure()
     folder, template = options.folder, TEMPLATES[options.template or "software"]
@@ -145,6 +146,8 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     if setup := proposals.propose_setup(files):
         setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
     person = options.person or here.person_here(folder)
+    if url := url_for_notices(variables.get(NOTIFY_URL), silent=ask.silent):
+        keys[NOTIFY_URL] = url
     team = Team(
         name=_folders_name(folder) if options.name is None else options.name.strip(),
         template=template,
@@ -160,6 +163,8 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         repo=in_file,
         setup="" if setup == here.NONE else setup,
         token=token,
+        timezone=local_zone(),
+        notifies=bool(url),
     )
     company = _parsed(team.text(), keys)
     written = _write(folder, {str(COMPANY_FILE): team.text()})
@@ -198,6 +203,7 @@ def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) ->
 
 
 def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
+    from crewlet.cli.notices import local_zone
     from crewlet.company.sections.endpoint import BASE_URL
     from crewlet.company.starter import KEY_VARIABLE, Starter
 
@@ -218,6 +224,7 @@ def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
         handler=handler,
         model=model or "",
         base_url=base_url or BASE_URL,
+        timezone=local_zone(),
     )
     files = starter.files()
     company = _parsed(files[str(COMPANY_FILE)], [KEY_VARIABLE])
@@ -257,7 +264,7 @@ def _parsed(text: str, keys: Iterable[str]) -> Company:
     from crewlet.company import FileRefused, parse_company
 
     try:
-        return parse_company(text, env=dict.fromkeys(keys, "set-later"))
+        return parse_company(text, env=dict.fromkeys(keys, "https://set.later"))
     except FileRefused as refused:
         reasons = (": ".join(filter(None, (each.path, each.message))) for each in refused.problems)
         raise Failed(visible(f"nothing was written: {'; '.join(reasons)}"), USAGE) from None

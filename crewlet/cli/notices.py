@@ -26,7 +26,12 @@ def url_for_notices(given: str | None, *, silent: bool) -> str:
     """Return the value for NOTIFY_URL, or ''."""
     if given or silent:
         return _checked(given or "none")
-    return str(click.prompt(_QUESTION, default="none", value_proc=_checked, err=True))
+    try:
+        return str(click.prompt(_QUESTION, default="none", value_proc=_checked, err=True))
+    except click.Abort as ended:
+        if isinstance(ended.__context__, EOFError):  # a script that knows only the other questions
+            return ""
+        raise
 
 
 def _checked(answer: str) -> str:

@@ -17,6 +17,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import handles_for, scalar
 
 BUDGET: Final = "5 USD"
+NOTIFY_URL: Final = "NOTIFY_URL"
 LOCAL: Final = {
     "price": "{input: 0, output: 0}  # set it if this server passes requests to a paid model",
     "request_timeout_s": "900        # a CPU takes minutes to read a prompt",
@@ -75,6 +76,8 @@ class Team(Struct, frozen=True, kw_only=True):
     setup: str = ""
     login: str = ""
     """The person's handle, if it does not come from their name."""
+    timezone: str = ""
+    notifies: bool = False
 
     def text(self) -> str:
         lines = [
@@ -88,12 +91,19 @@ class Team(Struct, frozen=True, kw_only=True):
             "iam: true                     # people act under their own names",
             f"{'first_admin: ' + scalar(self._handles()[-1]):<29} # may add other people",
             "learning: {review: true}      # you review lessons from outside text",
+            *self._notices(),
             *self._handler(),
             *(self._workspace() if self.repo else []),
             "roles:",
             *self._roles(),
         ]
         return "".join(f"{line}\n" for line in lines)
+
+    def _notices(self) -> Iterator[str]:
+        if self.timezone:
+            yield f"scheduling: {_table({'timezone': _inline(self.timezone)})}"
+        if self.notifies:
+            yield f'notify: {{url: "${{{NOTIFY_URL}}}", report: "0 7 * * *"}}  # each day at 7:00'
 
     def _handler(self) -> Iterator[str]:
         url = {"base_url": _inline(self.base_url)} if self.base_url else {}

@@ -75,11 +75,11 @@ def test_a_hire_gets_the_repository_in_the_same_sandbox(crewlet, monkeypatch, ha
     assert lead is None or (lead.repo, lead.token) == ("", None)
 
 
-def test_init_asks_three_questions_and_for_a_key_that_it_does_not_find(crewlet, monkeypatch):
+def test_init_asks_four_questions_and_for_a_key_that_it_does_not_find(crewlet, monkeypatch):
     monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
     monkeypatch.setattr(init_team, "ask_for_key", {"OPENAI_API_KEY": KEY}.get)
     code, out, err = crewlet("init", stdin="Sell: {tea}, $5 #1\nopenai\nnone\n")
-    assert code == 0 and err.count("?") == 3 and "secret set" not in out
+    assert code == 0 and err.count("?") == 4 and "secret set" not in out
     assert (company().mission, company().workspaces) == ("Sell: {tea}, $5 #1", {})
     assert company().models["main"].endpoint.key.reveal() == KEY
 
