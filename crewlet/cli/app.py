@@ -48,7 +48,7 @@ Exit codes: 0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer, 130 interrupte
 
 TOPICS: Final = {
     "Start": "init up demo doctor eval secret check dashboard invite service",
-    "Work": "report todo approve refuse work page artifact data chat send",
+    "Work": "report todo answer approve refuse work page artifact data chat send",
     "Agents": "seats seat why tell ask channel run budget schedule tools workspace learning lesson "
     "skill memory mcp",
     "Inspect": "status top ps tree inflight turn events event trace spend usage alarms inbox "

@@ -36,7 +36,7 @@ from crewlet.cli.seat import seat, seats
 from crewlet.cli.send import chat, send
 from crewlet.cli.skill import skill
 from crewlet.cli.spend import spend
-from crewlet.cli.todo import approve, refuse, todo
+from crewlet.cli.todo import answer, approve, refuse, todo
 from crewlet.cli.token import token
 from crewlet.cli.tools import tools
 from crewlet.cli.top import top
@@ -51,6 +51,7 @@ OPERATING: Final = (
     chat,
     report,
     todo,
+    answer,
     approve,
     refuse,
     seats,

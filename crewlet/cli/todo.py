@@ -1,9 +1,10 @@
-"""`crewlet todo`, `approve` and `refuse`: what waits for a person, and the answers to it."""
+"""`crewlet todo`, `answer`, `approve` and `refuse`: what waits for a person, and the answers."""
 
 from __future__ import annotations
 
 import json
 import re
+import sys
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,15 +22,21 @@ from crewlet.cli.terminal import visible
 from crewlet.cli.todo_items import item_rows
 from crewlet.cli.work_code import branches_of
 from crewlet.features.approvals.code import publication_of
+from crewlet.wording import argument
 
 EXAMPLE: Final = "approval-3f9c2a71d0"
+
+_DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
+"""The kinds of row that `approve` and `refuse` take."""
 
 
 def _with_subject(row: Row) -> Row:
     if asked := publication_of(row["tool"], row.get("arguments", "")):
         return {**row, "about": asked.action}
     call = row["tool"] and f"{row['tool']} {row['arguments']}"
-    return {**row, "about": call or row.get("question") or row["text"]}
+    about = call or row.get("question") or row["text"]
+    options = " | ".join(row.get("options") or ())
+    return {**row, "about": f"{about} ({options})" if options else about}
 
 
 _COLUMNS: Final = (
@@ -44,8 +51,8 @@ _COLUMNS: Final = (
 def todo(person: str | None, data: Path, out: Output) -> None:
     """List all that waits for a person, as the inbox does.
 
-    `approve` and `refuse` settle an approval, a lesson or a loop, `run answer` a question, and
-    `dlq replay` tries failed work again. `why` explains a held seat, `alarms` has the way out of
+    `answer ID TEXT` answers a row, and `approve` and `refuse` are short for yes and no.
+    `why` explains a held seat, `alarms` has the way out of
     an alarm, and `work show` prints an item. `report` names the command for each row.
     """
     rows = needs(data, person)
@@ -92,21 +99,121 @@ def refuse(id: str, reason: str | None, data: Path, out: Output) -> None:
     _answer(id, f"no: {reason}" if reason else "no", data, out)
 
 
+@click.command(epilog=examples('answer ENG-9 "Apache-2.0"', f"answer {EXAMPLE} yes"))
+@click.argument("id")
+@click.argument("text")
+@remote_options
+def answer(id: str, text: str, data: Path, out: Output) -> None:
+    """Answer any row of `crewlet todo`.
+
+    \b
+    question, asked          your answer, or one of the options
+    approval, loop, lesson   yes, or no with a reason
+    review                   yes, or what must change
+    failed                   yes tries it again, no drops it
+    unassigned               the handle of its assignee
+    assigned, stalled        a comment
+    held, alarm              yes resumes a paused seat; others print their remedy
+    """
+    if not text.strip():
+        raise click.UsageError("the answer is empty")
+    _settle(_row_of(id, data), text.strip(), data, out)
+
+
 def _answer(id: str, text: str, data: Path, out: Output) -> None:
-    rows: list[dict[str, Any]] = [json.loads(row) for row in ask(data, "todo")]
-    seats = [row["handle"] for row in rows if row["id"] == id and row["kind"] != "failed"]
-    if not seats and re.fullmatch(r"[A-Z][A-Z0-9_]*-[0-9]+", id):
-        _review(id, text, data, out)
-        return
-    if not seats:
-        raise Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet todo`", REFUSED)
-    if lesson := next((row for row in rows if (row["id"], row["kind"]) == (id, "lesson")), None):
-        verb = "lesson.accept" if text == "yes" else "lesson.reject"
-        out.rows(ask(data, verb, {"id": id, "version": lesson["version"]}), DONE)
-        return
-    if len(seats) > 1:
+    """Say yes or no."""
+    row = _row_of(id, data)
+    if row["kind"] not in _DECIDED:
+        way = f"use `crewlet answer {argument(id)} TEXT`"
+        raise Failed(f"no request {id[:64]!r} waits for a yes or no; {way}", REFUSED)
+    if row["kind"] in ("question", "asked") and not row.get("options") and sys.stdin.isatty():
+        asked = visible(f"This is a question: {row.get('question') or row['text']}")
+        click.confirm(f"{asked}\nAnswer it with {text!r}?", abort=True, err=True)
+    _settle(row, text, data, out)
+
+
+def _row_of(id: str, data: Path) -> Row:
+    """An item's key also names the question that a turn has asked on it."""
+    key = id.upper()
+    requests: list[Row] = [json.loads(row) for row in ask(data, "todo")]
+    found = [row for row in requests if row["id"] == id]
+    if not found:
+        on_item = (row for row in requests if row["conversation"] == f"tracker:{key}")
+        found = [row for row in needs(data) if row["id"] in (id, key)][:1]
+        found = found or [row for row in on_item if row["kind"] == "question"]
+    if len(found) > 1:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
-    out.rows(ask(data, "run.answer", {"handle": seats[0], "run_id": id, "text": text}), DONE)
+    if found:
+        return found[0]
+    if re.fullmatch(r"[A-Z][A-Z0-9_]*-[0-9]+", id):  # its merge may stand for it in the list
+        return {"kind": "review", "id": id}
+    raise Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet todo`", REFUSED)
+
+
+def _settle(row: Row, text: str, data: Path, out: Output) -> None:
+    id = row["id"]
+    write = StateCall(data, True, {})
+    match row["kind"]:
+        case "question" | "approval" | "loop":
+            if row["kind"] == "approval":
+                _is_yes(text)  # the node would take "ok" for a refusal
+            said = {"handle": row["handle"], "run_id": id, "text": text}
+            out.rows(ask(data, "run.answer", said), DONE)
+        case "lesson":
+            verb = "lesson.accept" if _is_yes(text) else "lesson.reject"
+            out.rows(ask(data, verb, {"id": id, "version": row["version"]}), DONE)
+        case "failed":
+            again = _is_yes(text)
+            list(ask(data, "dlq.replay" if again else "dlq.drop", {"ids": [id]}))
+            _done(out, id, "it is tried again" if again else "dropped")
+        case "asked":
+            choice = {"answers": row.get("comment"), "choice": _choice(row, text)}
+            write("work.comment", {"key": id, "text": text, **choice})
+            _done(out, id, "answered")
+        case "review":
+            _review(id, _as_verdict(text), data, out)
+        case "unassigned":
+            write("work.set", {"key": id, "assignee": text})
+            _done(out, id, f"assigned to {text}")
+        case "assigned" | "stalled":
+            write("work.comment", {"key": id, "text": text})
+            _done(out, id, "commented")
+        case "held" if row["code"] == "paused" and _is_yes(text):
+            out.rows(ask(data, "seat.resume", {"handle": id}), DONE)
+        case _:
+            way = row.get("fix") or f"run `{row['command']}`"
+            raise Failed(visible(f"{row['text']}; an answer cannot end that: {way}"), REFUSED)
+
+
+def _as_verdict(text: str) -> str:
+    """Return `yes`, `no` or `no: REASON`. Any other text is a reason."""
+    from crewlet.features.approvals.wording import read_answer  # `todo` starts without it
+
+    said = read_answer(text)
+    return f"no: {said.text}" if said.text else said.answer
+
+
+def _is_yes(text: str) -> bool:
+    from crewlet.features.approvals.wording import read_answer
+
+    if (said := read_answer(text).answer) == "text":
+        raise Failed('answer `yes`, `no` or "no, REASON"', USAGE)
+    return said == "yes"
+
+
+def _choice(row: Row, text: str) -> str:
+    """A reason may follow the option, after a colon."""
+    from crewlet.features.tracker.comments import option_in
+
+    options = row.get("options") or ()
+    choice = option_in(text, options) or option_in(text.partition(":")[0], options)
+    if options and not choice:
+        raise Failed(visible(f"{row['question']} Choose one of: {' | '.join(options)}"), USAGE)
+    return choice
+
+
+def _done(out: Output, target: str, said: str) -> None:
+    out.rows([encode({"target": target, "node": "", "changed": True, "note": said})], DONE)
 
 
 def _review(key: str, text: str, data: Path, out: Output) -> None:
@@ -131,5 +238,4 @@ def _review(key: str, text: str, data: Path, out: Output) -> None:
     back = {"state": "doing", "comment": text.removeprefix("no: ")}
     change = {"state": "done"} if text == "yes" else back
     call("work.set", {"key": key, "if_match": item["version"], **change})
-    said = "accepted" if text == "yes" else "sent back"
-    out.rows([encode({"target": key, "node": "", "changed": True, "note": said})], DONE)
+    _done(out, key, "accepted" if text == "yes" else "sent back")

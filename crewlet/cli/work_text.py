@@ -87,6 +87,7 @@ def change_text(change: Json) -> str:
         "created": f"created: {new}",
         "comment": f"comment #{new}",
         "purged": "purged",
+        "stopped": f"stopped the work of {str(new).partition(' ')[0]}",
         "body": "body: edited" if new else "body: cleared",
     }
     return plain.get(name, f"{name}: {old or '(none)'} -> {new or '(none)'}")

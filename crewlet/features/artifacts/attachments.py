@@ -72,7 +72,7 @@ def _piece(data: bytes, offset: int) -> dict[str, Any]:
         text = decoded(data)
     except UnicodeDecodeError:
         text = data.decode("cp1252", "replace")  # as from a spreadsheet on Windows
-    if "\0" in text:
+    if "\0" in text or text.startswith("%PDF-"):
         return {}
     end = offset + PIECE_CHARS
     more = {"more": f"give its id as `attachment`, and `offset`: {end}"} if end < len(text) else {}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from crewlet.agents.prompt import fenced
 from crewlet.features.board.rules import Rules, sentence_of
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.results import Detail
@@ -30,7 +31,7 @@ def attachment_hint(text: str, key: str) -> str:
 def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:
     if act.field == "body":
         yield f"I have changed the description of {item.key}. It now reads:"
-        yield _quoted(item.body)
+        yield fenced(_cut(item.body))  # others may have written most of it
     elif act.field != "comment":
         yield f"I have changed {item.key}. {act.field}: {act.old or '-'} -> {act.new or '-'}"
     else:
