@@ -116,7 +116,7 @@ class RetentionSettings(Struct, frozen=True, kw_only=True):
     """What the trim of the state logs keeps, and whether this node appends to them."""
 
     min_age_days: float = 7.0
-    wait_for_backup: bool = False
+    wait_for_backup: bool | None = None
     mode: str = "normal"
     backup_dir: str = ""
 
@@ -287,7 +287,7 @@ _RETENTION: Final = {
     ),
     "wait_for_backup": Key(
         shape="flag",
-        default="false",
+        default="with one data node, until the log is 80 % full",
         example="true",
         about="Keep each record until `crewlet backup` has copied its effect.",
     ),

@@ -84,6 +84,7 @@ RAISED = [
     ("log_evicted", NOW, copy(refusal="evicted")),
     ("log_stalled", NOW, copy(refusal="stalled", detail="disk I/O error")),
     ("log_retained", NOW, copy(refusal="deferred_scope_unknown", retained=1)),
+    ("log_not_backed_up", NOW, copy(unsaved=True)),
     ("log_nearly_full", NOW, copy(bytes=80, ceiling=100)),
 ]
 

@@ -52,7 +52,9 @@ def test_a_copy_that_refuses_makes_the_node_unready_until_it_is_sound(start):
 
 def test_a_sound_copy_never_makes_the_node_unready(start):
     async def test(fleet):
-        node, ready = await start(fleet, retention=RetentionSettings(min_age_days=0))
+        node, ready = await start(
+            fleet, retention=RetentionSettings(min_age_days=0, wait_for_backup=False)
+        )
 
         async def stays_ready(seconds):
             for _ in range(seconds):

@@ -8,7 +8,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.storage.statelog.retention.rows import RETENTION, Hold, LastBackup, now_us
 from crewlet.storage.statelog.retention.trimmer import Trimmer
 from crewlet.storage.statelog.trim import NodePosition
-from crewlet.testing.statelog.registers import MULTIPLY, NAME, OLD_REGISTERS, SET
+from crewlet.testing.statelog.domain_tester import TESTER
+from crewlet.testing.statelog.registers import MULTIPLY, NAME, OLD_REGISTERS, PURGE, SET, Key
 from tests.statelog.kept import DAY_S, beats, with_keepers
 from tests.statelog.replicas import BARRIER, STREAM, refused
 
@@ -241,3 +242,37 @@ async def test_a_failed_append_to_an_unused_log_is_no_loss(fleet, case):
     new = await fleet.node("new")
     assert new.replica.checkpoint.seq == fleet.log.state.last
     assert not new.keeper.verdict.finding
+
+
+@pytest.mark.parametrize(
+    ("case", "first", "unsaved"),
+    [
+        ("no backup", 1, False),
+        ("a backup", 2, False),
+        ("a second node", 6, False),
+        ("an evicted second node", 1, False),
+        ("nearly full", 6, True),
+        ("a purge", 4, True),
+    ],
+)
+@with_keepers
+async def test_a_single_data_node_keeps_its_log_as_the_second_copy(fleet, case, first, unsaved):
+    async def back_up(seq):
+        made = LastBackup(identity=a.replica.checkpoint.identity, generation=1, seq=seq, at_us=0)
+        await fleet.rows.note_backup(NAME, made)
+
+    a, *_ = await fleet.nodes("ab" if "second" in case else "a")
+    await a.add(3)
+    if case == "a purge":
+        await a.replica.write(PURGE, Key("a"), by=TESTER)
+    await a.add(3, "b")
+    if case == "a backup":
+        await back_up(2)
+    if "evicted" in case:
+        await a.replica.evict("b")
+    ceiling = fleet.log.state.bytes * (1.2 if case == "nearly full" else 2)
+    await fleet.trim(wait_for_backup=None, ceiling=lambda *_: ceiling)
+    await beats()
+    assert (fleet.first, a.replica.unsaved) == (first, unsaved)
+    await back_up(6)
+    assert not (await fleet.trim(wait_for_backup=None)).unsaved

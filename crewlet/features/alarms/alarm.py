@@ -26,6 +26,7 @@ CODES: Final = (
     "log_stalled",
     "log_retained",
     "log_nearly_full",
+    "log_not_backed_up",
     "dead_letters",
     "answers_not_posted",
     "webhooks_refused",

@@ -9,10 +9,8 @@ from crewlet.features.alarms.alarm import Alarm
 from crewlet.features.alarms.facts import NodeFacts
 from crewlet.storage.statelog.refusals import LogRefusal, ReadRefused, WriteRefused
 from crewlet.storage.statelog.status import CopyStatus
+from crewlet.storage.statelog.trim import NEARLY_FULL
 from crewlet.wording import counted
-
-NEARLY_FULL: Final = 0.8
-"""The share of a log's ceiling from which the alarm is raised."""
 
 _CODES: Final = {
     "evicted": "log_evicted",
@@ -41,6 +39,14 @@ def log_alarms(facts: NodeFacts) -> Iterator[Alarm]:
                 count=copy.retained,
                 text=f"{counted(copy.retained, 'record')} of {copy.domain} cannot be applied",
                 fix="upgrade this node; if it is up to date, its log has the error",
+            )
+        if copy.unsaved:
+            yield Alarm(
+                code="log_not_backed_up",
+                since=facts.now,
+                text=f"the log of {copy.domain} was trimmed without a backup, so this node could "
+                "not rebuild a damaged file",
+                fix="run `crewlet backup FOLDER`",
             )
         if copy.ceiling and copy.bytes >= NEARLY_FULL * copy.ceiling:
             yield Alarm(

@@ -16,6 +16,7 @@ from crewlet.storage.statelog.reads import Mode
 from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.retention.trimmer import Trimmer
 from crewlet.storage.statelog.service import StateLogService
+from crewlet.storage.statelog.writes import ceiling
 
 if TYPE_CHECKING:
     from crewlet.storage.statelog.replica import Replica
@@ -63,8 +64,12 @@ class NodeRetention:
             min_age_days=self._settings.min_age_days,
             wait_for_backup=self._settings.wait_for_backup,
             cursor=self._cursor,
+            ceiling=self._ceiling,
         )
         await trimmer.run(lambda: {one.name: one.stream for one in self.service.domains()})
+
+    def _ceiling(self, domain: str, max_bytes: int) -> int:
+        return ceiling(max_bytes, self.service.register[domain].max_record_bytes)
 
     async def _cursor(self, domain: str) -> Mark | None:
         return await read_cursor(self._broker.store, domain) if domain in native.NAMES else None

@@ -46,7 +46,9 @@ _BELOW_FLOOR: Final = Refusal(
     "below_floor",
     "heartbeat",
     "Records that this node never applied have been trimmed from the log.",
-    "Wait while the node adopts another node's copy, or use another node.",
+    "Wait while the node adopts another node's copy, or use another node. Without one, stop the "
+    "node and run `crewlet restore BACKUP --replace`, or give the data up with "
+    "`crewlet retention re-anchor LOG`.",
 )
 _FLOOR_UNKNOWN: Final = Refusal(
     "floor_unknown",

@@ -57,6 +57,8 @@ class Replica:
     ) -> None:
         self.domain, self.logs, self.node_id = domain, logs, node_id
         self.check: Callable[[], Awaitable[bool]] = self._is_own_log
+        self.unsaved = False
+        """See `Floor.unsaved`."""
         self._clock = clock
         self._random = random or SystemRandom()
         self.spec = spec = LogSpec(
@@ -166,6 +168,12 @@ class Replica:
         return await self._reader.run(
             lambda tables: schema.wakes(tables, after, limit), light=limit <= 100
         )
+
+    async def last_purge(self) -> int:
+        """The sequence of the last record that deleted a subject, or 0. Raises ReadRefused."""
+        sql = "SELECT coalesce(max(seq), 0) FROM log_deleted WHERE generation = ?"
+        values = (self.checkpoint.generation,)
+        return int(await self._reader.run(lambda tables: tables.all(sql, values)[0][0], light=True))
 
     async def unreadable(self) -> list[LogEntry]:
         """The retained records whose envelope cannot be read."""

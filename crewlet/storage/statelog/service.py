@@ -240,7 +240,9 @@ def _status(slot: ReplicaSlot) -> CopyStatus:
     if slot.replica is None:
         refusal = read_refusal_of(slot)
         return CopyStatus(domain=slot.domain.name, refusal=refusal.code, detail=refusal.detail)
-    return status_of(slot.domain.name, slot.replica.health(), slot.replica.usage())
+    return status_of(
+        slot.domain.name, slot.replica.health(), slot.replica.usage(), slot.replica.unsaved
+    )
 
 
 def _knows_lag(slot: ReplicaSlot | None) -> bool:

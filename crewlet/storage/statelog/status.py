@@ -25,9 +25,12 @@ class CopyStatus(Struct, frozen=True, kw_only=True):
     retained: int = 0
     bytes: int = 0
     ceiling: int = 0
+    unsaved: bool = False
 
 
-def status_of(domain: str, health: Health, usage: tuple[int, int]) -> CopyStatus:
+def status_of(
+    domain: str, health: Health, usage: tuple[int, int], unsaved: bool = False
+) -> CopyStatus:
     refusal = reads.unfit(Freshness(level=SURFACES["rest"].default), health)
     return CopyStatus(
         domain=domain,
@@ -39,4 +42,5 @@ def status_of(domain: str, health: Health, usage: tuple[int, int]) -> CopyStatus
         retained=health.retained,
         bytes=usage[0],
         ceiling=usage[1],
+        unsaved=unsaved,
     )

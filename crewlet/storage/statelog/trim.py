@@ -17,6 +17,8 @@ from crewlet.storage.statelog.position import Mark
 HEARTBEAT_S: Final = 15.0
 TRIM_S: Final = 60.0
 BARRIER_AGE_S: Final = 60.0
+NEARLY_FULL: Final = 0.8
+"""The share of a log's ceiling that raises an alarm, and ends the default wait for a backup."""
 
 
 class NodePosition(Struct, frozen=True, kw_only=True):
@@ -24,7 +26,8 @@ class NodePosition(Struct, frozen=True, kw_only=True):
 
     `seq` is its checkpoint, and `applied_through` ends before its first retained record. `version`
     is the highest record version that it reads. `finding` is the result of its identity check, and
-    `evicted` lists the nodes that are evicted as of `seq`. `bytes` is its size on disk."""
+    `evicted` lists the nodes that are evicted as of `seq`. `bytes` is its size on disk, and
+    `purged` the sequence of its last record that deleted something for good."""
 
     node: str
     identity: str
@@ -40,12 +43,14 @@ class NodePosition(Struct, frozen=True, kw_only=True):
     mode: str = "normal"
     evicted: tuple[str, ...] = ()
     bytes: int | None = None
+    purged: int = 0
 
 
 class Floor(Struct, frozen=True, kw_only=True):
     """The published floor: records below `seq`, and barriers below `barriers_below`, may be gone.
 
-    `term` names what holds it, and `blocked` says that this term could not be read."""
+    `term` names what holds it, and `blocked` says that this term could not be read. `unsaved`:
+    only one copy has the effect of some trimmed records, and no backup."""
 
     identity: str = ""
     generation: int = 0
@@ -53,6 +58,7 @@ class Floor(Struct, frozen=True, kw_only=True):
     barriers_below: int = 0
     term: str = ""
     blocked: bool = False
+    unsaved: bool = False
 
     @property
     def explains(self) -> int:
@@ -78,6 +84,14 @@ def furthest(positions: Sequence[NodePosition], identity: str) -> NodePosition |
     """The sound copy that has applied most of this log. It knows best which nodes are evicted."""
     sound = (row for row in positions if row.identity == identity and not row.finding)
     return max(sound, key=lambda row: (row.generation, row.seq), default=None)
+
+
+def only_copy(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:
+    """The copy of a log that has no second sound one."""
+    if (newest := furthest(positions, identity)) is None:
+        return None
+    others = [row for row in positions if row is not newest and row.node not in newest.evicted]
+    return None if furthest(others, identity) else newest
 
 
 def node_terms(

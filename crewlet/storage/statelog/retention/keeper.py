@@ -16,7 +16,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.store import Conflict
 from crewlet.broker.logs import LogError, LogMissing
 from crewlet.broker.port import CompanyBroker, Subscription
-from crewlet.errors import StoreUnavailable
+from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.storage.statelog.identity import Verdict, after_finding, is_unused
 from crewlet.storage.statelog.reads import Mode
 from crewlet.storage.statelog.replica import Replica
@@ -68,6 +68,7 @@ class LogKeeper:
         self._unread_since: float | None = None
         self._problem = ""
         self._had_records = False
+        self._purged = 0
         replica.check = self._may_follow
         replica.set_floor(None)
         replica.set_mode(mode)
@@ -126,6 +127,7 @@ class LogKeeper:
             lag=None if health.lag is None else health.lag.records,
             retained=at.retained,
             bytes=self.replica.size(),
+            purged=self._purged,
             finding=finding,
             error=error or health.halted or health.problem or health.truncated or self._problem,
             mode=health.mode,
@@ -133,6 +135,8 @@ class LogKeeper:
         )
 
     async def _report(self) -> None:
+        with contextlib.suppress(CrewletError):  # a closed copy must still report
+            self._purged = await self.replica.last_purge()
         at, position = self.replica.checkpoint, self.position()
         if at != self._flushed:
             # The trim relies on this position, so a power cut must not take the file back.
@@ -213,6 +217,7 @@ class LogKeeper:
         replica.set_floor(found.floor.seq if verdict.action == "follow" else 0)
         replica.set_below_floor(verdict.action == "adopt" and not overtaken)
         replica.set_log_state(found.state)
+        replica.unsaved = found.floor.unsaved
         replica.set_truncated(found.truncated)
         if verdict.finding != self.verdict.finding:
             self._due.set()

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, TypeAlias
 
 import structlog
+from msgspec.structs import replace
 
 from actors.ports import BrokerError, Clock
 from crewlet import topics
@@ -29,7 +30,10 @@ log = structlog.get_logger(__name__)
 
 
 class Trimmer:
-    """Needs no copy of its own. Two at once are safe, because the floor is a conditional write."""
+    """Needs no copy of its own. Two at once are safe, because the floor is a conditional write.
+
+    With `wait_for_backup=None` it waits only while a log is the second copy of a single data node,
+    and is not nearly full. `ceiling` gives a domain's usable part of a capacity."""
 
     def __init__(
         self,
@@ -38,8 +42,9 @@ class Trimmer:
         clock: Clock,
         *,
         min_age_days: float = 7.0,
-        wait_for_backup: bool = False,
+        wait_for_backup: bool | None = False,
         cursor: Cursor | None = None,
+        ceiling: Callable[[str, int], int] = lambda domain, max_bytes: max_bytes,
     ) -> None:
         self._logs = logs
         self._rows = rows
@@ -47,6 +52,7 @@ class Trimmer:
         self._min_age_s = min_age_days * DAY_S
         self._wait_for_backup = wait_for_backup
         self._cursor = cursor
+        self._ceiling = ceiling
 
     async def run(self, streams: Callable[[], Mapping[str, str]]) -> None:
         """Trim the streams, given by domain, every minute until cancelled."""
@@ -74,6 +80,14 @@ class Trimmer:
         else:
             terms = await self._terms(domain, stream, positions, published, generation)
             barriers_below = await self._older_than(stream, trim.BARRIER_AGE_S)
+        saved = None
+        if self._wait_for_backup is None and (
+            own := trim.only_copy(positions or (), state.identity)
+        ):
+            saved = await self._backup(domain, published, generation)
+            if state.bytes < trim.NEARLY_FULL * self._ceiling(domain, state.max_bytes):
+                # Purged text must leave the log, and a log can only be trimmed from its start.
+                terms.append(Term("backup", max(saved, own.purged)))
         floor = trim.next_floor(
             published,
             terms,
@@ -81,6 +95,7 @@ class Trimmer:
             first=state.first,
             barriers_below=barriers_below,
         )
+        floor = replace(floor, unsaved=saved is not None and floor.seq > saved + 1)
         if floor != stored:
             await self._rows.publish(domain, floor, revision)
         if sealed:
