@@ -91,12 +91,12 @@ class Sweeper:
         # In the order of their use: a listing goes by it, and the broker reads each file once.
         for done, (_, value) in enumerate(sorted(heads)):
             if done % REPORT_EVERY == 0:
-                log.info("log_migration_progress", seat=handle, done=done, of=len(heads))
+                log.warning("log_migration_progress", seat=handle, done=done, of=len(heads))
             while transcripts.backlog > MOST_WAITING:  # noqa: ASYNC110
                 await asyncio.sleep(1)
             conversation = msgspec.json.decode(value, type=Head).conversation
             await _tolerantly(self._move(Transcript(keeping, handle, conversation, migrating=True)))
-        log.info("log_migration_finished", seat=handle, logs=len(heads))
+        log.warning("log_migration_finished", seat=handle, logs=len(heads))
 
     async def _move(self, transcript: Transcript) -> None:
         self._transcripts.erase_later(await transcript.migrate())

@@ -18,7 +18,7 @@ from actors.ports import BrokerError
 from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.coordination.protocol import refuse_older_nodes
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.store import LEASES, OWNERSHIP, Bucket, Store
 from crewlet.errors import BrokerRefused, StoreUnavailable
 
 FLEET: Final = Bucket("fleet", log=OWNERSHIP)
@@ -116,8 +116,11 @@ class FleetUpgrade:
             await self._broker.upgrade_format()
             if await self._has_older():  # it had passed the check of the format
                 return False
+        has_run_before = bool(await self._broker.store.list(LEASES))
         await self._broker.store.put(FLEET, KEY, b"%d" % self._protocol)
-        log.info("fleet_upgraded", protocol=self._protocol)
+        if has_run_before:  # a new fleet has no way back to lose
+            note = "older versions now refuse to start on this data"
+            log.warning("fleet_upgraded", protocol=self._protocol, note=note)
         return True
 
     async def _has_older(self) -> bool:

@@ -107,7 +107,9 @@ class Migration:
             except StoreUnavailable as error:
                 raise Unavailable(str(error)) from error
         if migrated:
-            log.info("migration_finished", format=FORMAT, took_s=round(time.monotonic() - began, 1))
+            log.warning(
+                "migration_finished", format=FORMAT, took_s=round(time.monotonic() - began, 1)
+            )
 
     async def upgrade(self) -> None:
         """Go on to format 3, which code of format 2 refuses. Raises BrokerError."""
