@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import shlex
 import shutil
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import click
 import msgspec
 
-from crewlet.cli.exits import REFUSED, USAGE, Failed
+from crewlet.cli.exits import PARTIAL, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import data_option, examples, output_option
 from crewlet.cli.output import Output, encode
@@ -57,7 +58,8 @@ def backup(folder: Path, verify: bool, no_events: bool, data: Path, out: Output)
     """Copy all that a running node or fleet stores into a new folder.
 
     It has the state logs, waiting messages, budgets, pauses, approvals, memory, conversation logs,
-    revisions and tokens. Each file is checked after it is written.
+    revisions and tokens. Each file is checked after it is written. A damaged part is left out and
+    named, and the exit code is then 4.
     """
     from crewlet.storage.statelog.retention import backup as backups
 
@@ -69,6 +71,13 @@ def backup(folder: Path, verify: bool, no_events: bool, data: Path, out: Output)
     if manifest.began is not None:
         span_s = (manifest.created - manifest.began).total_seconds()
         _warn(f"the parts are not of one instant: they were copied within {span_s:.1f} s")
+    if manifest.missing:
+        raise Failed(_lacks(manifest), PARTIAL)
+
+
+def _lacks(manifest: Manifest) -> str:
+    parts = "; ".join(f"{part} ({problem})" for part, problem in manifest.missing.items())
+    return f"the backup has all but {parts}. Keep an earlier backup for that"
 
 
 def _collect(data: Path, folder: Path, *, events: bool) -> Iterator[bytes]:
@@ -174,8 +183,12 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
         held.release()
     streams = manifest.streams if whole else ()
     _print(msgspec.structs.replace(manifest, logs=entries, streams=streams), out)
+    if manifest.missing:
+        _warn(_lacks(manifest))
     if streams:
         click.echo(_LOST.format(began=f"{manifest.began:%F %T %Z}"), err=True)
+        for login in manifest.logins:
+            click.echo(f"- a tool's login: run `crewlet tools login {shlex.join(login)}`", err=True)
     else:
         why = "For those, restore into an empty data folder." if manifest.streams else ""
         click.echo(f"{_LOGS_ONLY.format(why=why).strip()}\n{NEXT_STEPS}", err=True)

@@ -17,13 +17,13 @@ from actors.system import VirtualTime
 from actors.tasks import cancel_and_wait
 from crewlet.broker.retained import Retaining
 from crewlet.node.core import NodeCore
+from crewlet.storage.record.copies import FOLDER as FOLDER
+from crewlet.storage.record.copies import take_restored
 from crewlet.storage.record.custody import Custody, CustodyReader
 from crewlet.storage.record.custody_handover import Handover
 from crewlet.storage.record.custody_staging import StagingFolder, StagingInMemory
 from crewlet.storage.record.refill import Refill
 from crewlet.storage.record.store import EventStore
-
-FOLDER: Final = "record"
 
 HANDS_OVER: Final = "hands_over_events"
 """The fact in a leaf's session row."""
@@ -32,6 +32,8 @@ HANDS_OVER: Final = "hands_over_events"
 def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
     """Return a store that receives what the node publishes. Without a folder it is in memory."""
     data = core.data
+    if data is not None:
+        take_restored(data, core.node_id)
     virtual = isinstance(asyncio.get_running_loop(), VirtualTime)
     stream, folder = core.settings.stream, None if data is None else data / FOLDER
     days = math.ceil(stream.event_retention_hours / 24)

@@ -13,7 +13,7 @@ import pytest
 from actors.delivery import Mailbox
 from crewlet import topics
 from crewlet.broker import open_broker
-from crewlet.broker.coordination.store import PAUSES, RUNS, TOKENS
+from crewlet.broker.coordination.store import PAUSES, RUNS, TOKENS, TOOL_LOGINS
 from crewlet.broker.jetstream import names, restore, snapshots
 from crewlet.broker.jetstream.api import Api
 from crewlet.broker.jetstream.snapshot_file import Chunk
@@ -172,3 +172,24 @@ async def test_a_mailbox_that_the_servers_snapshot_lacks_keeps_its_mail(tmp_path
     async with running(tmp_path / "new") as broker:
         assert not await broker.ensure(SHARED)
         assert [one.body for one in await broker.peek(SHARED, 10)] == [b"waits"]
+
+
+@in_loop
+async def test_logins_are_left_out_and_the_rows_beside_them_keep_their_order(tmp_path):
+    secrets = [os.urandom(32).hex().encode() for _ in range(2)]
+    async with running(tmp_path / "old") as broker:
+        for secret in secrets:
+            await broker.store.put(TOOL_LOGINS, "tokens.a", secret)
+        for key in ("b", "revoked", "a"):
+            last = await broker.store.put(TOKENS, key, key.encode())
+        await broker.store.delete(TOKENS, "revoked")
+        await stage(broker, tmp_path / "new")
+    saved = b"".join(path.read_bytes() for path in (tmp_path / "new" / STAGED).iterdir())
+    assert not any(secret in saved for secret in secrets)
+    async with running(tmp_path / "new") as broker:
+        await stage(broker, tmp_path / "newer")
+    for folder in ("new", "newer"):
+        async with running(tmp_path / folder) as broker:
+            a, b = await broker.store.list(TOKENS)
+            assert (a.value, b.value) == (b"a", b"b") and a.revision > b.revision > last
+            assert not await broker.store.list(TOOL_LOGINS)

@@ -12,8 +12,9 @@ import contextlib
 import secrets
 import shutil
 import time
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import IO, Any, Final
 
 import msgspec
 import structlog
@@ -31,6 +32,7 @@ from crewlet.broker.jetstream.api import (
 )
 from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.connection import NoResponders
+from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.rewind import PROBE
 from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
 from crewlet.broker.jetstream.snapshot_file import Chunk, Head, Late, Reached
@@ -207,6 +209,9 @@ class Restore:
             assert isinstance(head, Head)
             ours = self._topology.unlimited(stream, "")
             config = head.config | {key: ours[key] for key in ("num_replicas", "storage")}
+            if head.by_message:
+                await self._publish_all(config, file, size)
+                return await self._forget(stream, head)
             # Without its consumers, a stream of interest would drop its messages.
             of_interest = config["retention"] == "interest"
             first = config | {"retention": "limits"} if of_interest else config
@@ -230,6 +235,24 @@ class Restore:
                 if isinstance(frame, Late):
                     await self._api.ask(frame.subject, frame.body, headers=frame.headers)
                 last, frame = frame.sequence, snapshot_file.read(file)
+        return await self._forget(stream, head)
+
+    async def _publish_all(self, config: dict[str, Any], file: IO[bytes], size: int) -> None:
+        """The messages keep their order, above each sequence that another stream may name."""
+        stream = config["name"]
+        start = file.tell()
+        last = max((one.sequence for one in _messages(file)), default=0)
+        await self._api.call(f"STREAM.CREATE.{stream}", config | {"first_seq": last + 1})
+        await self._until_replicated(stream, ())
+        file.seek(start)
+        for one in _messages(file):
+            if isinstance(one, Late):
+                # Writes that were days apart would now look like repeats.
+                headers = {name: value for name, value in one.headers.items() if name != ID_HEADER}
+                await self._api.ask(one.subject, one.body, headers=headers)
+            self._say("broker_restoring", stream=stream, percent=100 * file.tell() // size)
+
+    async def _forget(self, stream: str, head: Head) -> None:
         for subject in head.forget:
             await self._api.call(f"STREAM.PURGE.{stream}", {"filter": subject})
 
@@ -281,3 +304,8 @@ class Restore:
         if time.monotonic() - self._said >= SAY_S:
             self._said = time.monotonic()
             log.warning(event, **fields)
+
+
+def _messages(file: IO[bytes]) -> Iterator[Late | Reached]:
+    while isinstance(frame := snapshot_file.read(file), Late | Reached):
+        yield frame

@@ -16,12 +16,14 @@ from actors.syscalls import flush_to_disk
 class Head(Struct, frozen=True, tag="head"):
     """The first frame. A restore purges the subjects of `forget`.
 
-    `consumers` has each durable's configuration, to start after what it had acknowledged."""
+    `consumers` has each durable's configuration, to start after what it had acknowledged.
+    `by_message`: the file has no chunks, and each message is a `Late`."""
 
     config: dict[str, Any]
     state: dict[str, Any]
     forget: tuple[str, ...] = ()
     consumers: dict[str, dict[str, Any]] = {}
+    by_message: bool = False
 
 
 class Chunk(Struct, frozen=True, tag="chunk"):

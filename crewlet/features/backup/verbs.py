@@ -16,6 +16,7 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from actors.tasks import cancel_and_wait
 from crewlet.broker.snapshots import HasSnapshots, StreamCopy
+from crewlet.company import Company
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import BackupRequested
 from crewlet.features.feature import Host
@@ -25,7 +26,7 @@ from crewlet.storage.statelog.retention.rows import OF_NODES, LastBackup, now_us
 from crewlet.version import __version__
 
 if TYPE_CHECKING:
-    from crewlet.storage.statelog.retention.backup import BackedUpLog
+    from crewlet.storage.statelog.retention.backup import BackedUpDay, BackedUpLog
 
 SCRATCH: Final = "backup.partial"
 """The folder beside the copies in which `crewlet backup` collects its files."""
@@ -56,11 +57,14 @@ class Step(Struct, frozen=True, kw_only=True):
 
 
 class Begun(Struct, frozen=True, kw_only=True):
-    """A backup on the disk of `node`. If it is not `finished`, the node goes on copying."""
+    """A backup on the disk of `node`. If it is not `finished`, the node goes on copying.
+
+    `missing` says why each damaged part was left out."""
 
     dir: str
     node: str
     finished: bool
+    missing: dict[str, str] = {}
 
 
 VERBS: Final = Verbs["Backups"]()
@@ -70,7 +74,7 @@ class Backups:
     def __init__(self, host: Host, retention: NodeRetention) -> None:
         self._host, self._retention = host, retention
         self._busy = False
-        self._storing: asyncio.Task[None] | None = None
+        self._storing: asyncio.Task[dict[str, str]] | None = None
 
     async def stop(self) -> None:
         await cancel_and_wait(self._storing)
@@ -105,23 +109,25 @@ class Backups:
         task.add_done_callback(_log_failure)
         if self._storing is None or self._storing.done():
             self._storing = task
-        if (await asyncio.wait({task}, timeout=ANSWER_S))[0]:
-            task.result()
-        yield Begun(dir=str(folder), node=self._host.node_id, finished=task.done())
+        await asyncio.wait({task}, timeout=ANSWER_S)
+        missing = task.result() if task.done() else {}
+        yield Begun(dir=str(folder), node=self._host.node_id, finished=task.done(), missing=missing)
 
-    async def _store(self, folder: Path, args: Wanted) -> None:
+    async def _store(self, folder: Path, args: Wanted) -> dict[str, str]:
         from crewlet.storage.statelog.retention import backup
 
         with self._alone():
             faults = {step.part: step.fault async for step in self._make(folder, args)}
         now = now_us(self._host.clock)
-        for one in backup.read_manifest(folder).logs:
+        manifest = backup.read_manifest(folder)
+        for one in manifest.logs:
             if faults[one.log]:
                 log.warning("backup_copy_unfit", log=one.log, problem=faults[one.log])
                 continue
             generation, seq = one.position.mark
             noted = LastBackup(identity=one.identity, generation=generation, seq=seq, at_us=now)
             await self._retention.rows.note_backup(one.log, noted)
+        return manifest.missing
 
     @contextlib.contextmanager
     def _alone(self) -> Iterator[None]:
@@ -136,17 +142,36 @@ class Backups:
     async def _make(self, folder: Path, args: Wanted) -> AsyncGenerator[Step]:
         """A copy comes before its log, so that the restored log continues it."""
         from crewlet.storage.statelog.retention import backup  # it imports SQLite's driver
+        from crewlet.storage.statelog.schema import UnusableFile
 
         host, began, finished = self._host, self._host.clock.now(), False
         logs: list[BackedUpLog] = []
         streams: list[StreamCopy] = []
+        days: list[BackedUpDay] = []
+        missing: dict[str, str] = {}
         try:
             await asyncio.to_thread(backup.make_folder, folder)
             for domain in host.state_logs.domains():
-                keeper = self._retention.copy_to_back_up(domain.name)
-                entry, fault = await backup.copy_of(keeper, folder)
+                try:
+                    keeper = self._retention.copy_to_back_up(domain.name)
+                    entry, fault = await backup.copy_of(keeper, folder)
+                except (Refused, UnusableFile) as error:
+                    if not any(
+                        self._retention.keeper(one.name) for one in host.state_logs.domains()
+                    ):
+                        raise  # this is no data node
+                    missing[domain.name] = str(error)
+                    continue
                 logs.append(entry)
                 yield Step(dir=str(folder), part=entry.log, bytes=entry.bytes, fault=fault)
+            await host.vitals.record.flush()
+            for path in backup.days_in(host.data) if host.data and args.events else ():
+                try:
+                    days.append(await asyncio.to_thread(backup.copy_of_day, path, folder))
+                except UnusableFile as error:
+                    missing[f"the events of {path.stem}"] = str(error)
+            for part, problem in missing.items():
+                log.error("backup_incomplete", part=part, problem=problem)
             if isinstance(host.broker, HasSnapshots):
                 copies = host.broker.snapshot(folder, events=args.events, forget=OF_NODES)
                 async with contextlib.aclosing(copies):
@@ -160,6 +185,9 @@ class Backups:
                 logs=tuple(logs),
                 began=began,
                 streams=tuple(streams),
+                days=tuple(days),
+                missing=missing,
+                logins=_logins(host.company()),
             )
             await asyncio.to_thread(backup.write_manifest, folder, manifest)
             finished = True
@@ -175,6 +203,17 @@ class Backups:
                 await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
 
 
-def _log_failure(task: asyncio.Task[None]) -> None:
+def _logins(company: Company) -> tuple[tuple[str, str], ...]:
+    """Seats with the same address and account share a login."""
+    found = {
+        (server.address.url, oauth.account): (seat.handle, server.name)
+        for seat in company.agents()
+        for server in seat.tools
+        if (oauth := server.address.oauth) and oauth.grant == "login"
+    }
+    return tuple(found.values())
+
+
+def _log_failure(task: asyncio.Task[dict[str, str]]) -> None:
     if not task.cancelled() and (error := task.exception()) is not None:
         log.error("backup_failed", problem=str(error))

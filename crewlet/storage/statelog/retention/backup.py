@@ -9,12 +9,15 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
+import apsw
 import msgspec
 from msgspec import Meta, Struct
 
 from crewlet.broker import snapshots
 from crewlet.broker.snapshots import StreamCopy
 from crewlet.errors import CrewletError, NodeRefused
+from crewlet.storage.record import copies
+from crewlet.storage.sqlite import CORRUPT
 from crewlet.storage.statelog import store
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Domain
@@ -46,8 +49,19 @@ class BackedUpLog(Struct, frozen=True, kw_only=True):
     sha256: str
 
 
+class BackedUpDay(Struct, frozen=True, kw_only=True):
+    """The file `DAY.db` of the node's event store. Only it has the messages that started turns."""
+
+    day: Annotated[str, Meta(pattern=r"^\d{4}-\d\d-\d\d\Z")]
+    bytes: int
+    sha256: str
+
+
 class Manifest(Struct, frozen=True, kw_only=True):
-    """The parts are of moments between `began` and `created`. Version 0.2 copied no streams."""
+    """The parts are of moments between `began` and `created`. Version 0.2 copied no streams.
+
+    `missing` says why each damaged part was left out. `logins` has a seat and a tool server for
+    each login that a restore needs."""
 
     format: int = FORMAT
     version: str
@@ -56,6 +70,9 @@ class Manifest(Struct, frozen=True, kw_only=True):
     logs: tuple[BackedUpLog, ...]
     began: datetime | None = None
     streams: tuple[StreamCopy, ...] = ()
+    days: tuple[BackedUpDay, ...] = ()
+    missing: dict[str, str] = {}
+    logins: tuple[tuple[str, str], ...] = ()
 
 
 class _Format(Struct):
@@ -73,10 +90,17 @@ def make_folder(folder: Path) -> None:
 
 
 async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
-    """Copy a running log's rows. Also return why they do not fit the log, if so."""
+    """Copy a running log's rows. Also return why they do not fit the log, if so.
+
+    Raises UnusableFile if the copy is damaged."""
     name, own = keeper.replica.domain.name, keeper.position()
     path = file_of(folder, name)
-    at = await keeper.replica.snapshot(path)
+    try:
+        at = await keeper.replica.snapshot(path)
+        await keeper.scratch.run(store.inspect, path, keeper.replica.domain)
+    except (UnusableFile, *CORRUPT) as error:
+        path.unlink(missing_ok=True)
+        raise UnusableFile(str(error).replace(str(path), f"state/{path.name}")) from None
     await keeper.scratch.run(files.sync, path)
     entry = BackedUpLog(
         log=name,
@@ -87,6 +111,22 @@ async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
         sha256=await keeper.scratch.run(files.sha256, path),
     )
     return entry, own.error if own.finding else ""
+
+
+def days_in(data: Path) -> list[Path]:
+    return sorted((data / copies.FOLDER).glob("[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9].db"))
+
+
+def copy_of_day(source: Path, folder: Path) -> BackedUpDay:
+    """Blocks. Raises UnusableFile."""
+    path = file_of(folder, source.stem)
+    try:
+        copies.copy_day(source, path)
+    except apsw.Error as error:
+        path.unlink(missing_ok=True)
+        raise UnusableFile(f"{source} cannot be copied: {error}") from None
+    files.sync(path)
+    return BackedUpDay(day=source.stem, bytes=path.stat().st_size, sha256=files.sha256(path))
 
 
 def write_manifest(folder: Path, manifest: Manifest) -> None:
@@ -111,13 +151,14 @@ def verify(folder: Path, domains: Mapping[str, Domain]) -> Manifest:
             raise BadBackup(f"the backup of {entry.log} is unusable: {error}") from None
         if inside.position != entry.position:
             raise BadBackup(f"{path} ends at {inside.position}, not at {entry.position}")
-    for copy in manifest.streams:
-        path = snapshots.file_of(folder, copy.stream)
+    digests = {snapshots.file_of(folder, one.stream): one.sha256 for one in manifest.streams}
+    digests |= {file_of(folder, one.day): one.sha256 for one in manifest.days}
+    for path, digest in digests.items():
         try:
-            if files.sha256(path) != copy.sha256:
+            if files.sha256(path) != digest:
                 raise BadBackup(f"{path} is damaged: its digest is not that in the manifest")
         except OSError as error:
-            raise BadBackup(f"the backup of {copy.stream} is unusable: {error}") from None
+            raise BadBackup(f"the backup of {path.stem} is unusable: {error}") from None
     return manifest
 
 
@@ -133,6 +174,12 @@ def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int]
         source, target = (snapshots.file_of(one, copy.stream) for one in (folder, staged))
         if files.copy(source, target, progress) != copy.sha256:
             raise BadBackup(f"the backup of {copy.stream} changed while it was read")
+    record = copies.restored_folder(data, manifest.node)
+    shutil.rmtree(record, ignore_errors=True)
+    for one in manifest.days:
+        record.mkdir(mode=0o700, exist_ok=True)
+        if files.copy(file_of(folder, one.day), file_of(record, one.day), progress) != one.sha256:
+            raise BadBackup(f"the backup of {one.day} changed while it was read")
     identities = tuple(one.identity for one in manifest.logs)
     plan = snapshots.Plan(created=manifest.created, streams=manifest.streams, logs=identities)
     with files.create_private(partial := staged / "partial") as file:

@@ -1,0 +1,32 @@
+"""Copies the day files of a running event store, and takes such copies over after a restore."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+import apsw
+
+from crewlet.storage import sqlite
+
+FOLDER: Final = "record"
+
+
+def copy_day(source: Path, target: Path) -> None:
+    """Copy a day as of one moment. Raises apsw.Error, also if the file is damaged."""
+    sqlite.create_private(target)
+    with contextlib.closing(apsw.Connection(str(source), flags=apsw.SQLITE_OPEN_READONLY)) as db:
+        db.set_busy_timeout(sqlite.BUSY_MS)
+        db.execute("VACUUM INTO ?", (str(target),))
+
+
+def restored_folder(data: Path, node: str) -> Path:
+    """Only the node that stored the events may take them: usage is counted for each node."""
+    return data / f"{FOLDER}.of-{quote(node, safe='')}"
+
+
+def take_restored(data: Path, node: str) -> None:
+    with contextlib.suppress(OSError):  # there is none, or the node still has its own
+        restored_folder(data, node).rename(data / FOLDER)
