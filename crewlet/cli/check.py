@@ -74,6 +74,7 @@ def check(
     beside the file, and handlers are looked up as in `crewlet up`. Nothing is started or changed,
     and without --import none of the company's code runs.
     """
+    from crewlet.agents import changed_defaults
     from crewlet.company import env_file
     from crewlet.company.node_file import read_node_settings
     from crewlet.company.openings import openings
@@ -84,6 +85,7 @@ def check(
         raise Failed("--import and --file-only exclude each other; give one of them", USAGE)
     read = _read(file, imports=imports, file_only=file_only)
     reports = [read.report]
+    settings = None
     if node is not None:
         reports.append(Report(str(node), skip_unset=file_only))
         env = env_file.variables(Path(file).parent)
@@ -102,8 +104,10 @@ def check(
     else:
         click.echo(_lines(warnings), err=True, nl=False)
         sink.write_text(_lines(errors) or _summary(read.report.file, read.accepted()))
-        for line in [] if errors else openings(read.accepted()):
-            click.echo(f"note: {line}", err=True)
+        if not errors:
+            changed = changed_defaults.notes(read.accepted(), Path(file).parent, settings)
+            for line in (*openings(read.accepted()), *changed):
+                click.echo(f"note: {line}", err=True)
     return FAILED if errors else OK
 
 
