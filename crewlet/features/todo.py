@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, Self, TypeAlias
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
+from actors.admin import Caller
 from crewlet import topics
 from crewlet.broker.port import CompanyBroker, DeadLetter
 from crewlet.broker.queue.decode import conversation_identity
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
+from crewlet.features.people import includes, is_local
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run, RunState
 
@@ -42,6 +44,12 @@ class Todo(Struct, frozen=True, kw_only=True):
     people: tuple[str, ...] = ()
     version: int = 0
     event_type: str = ""
+
+    def shown_to(self, caller: Caller) -> Self:
+        """A viewer may not read lessons, which can quote a transcript."""
+        if self.kind != "lesson" or is_local(caller) or includes(caller.role, "operator"):
+            return self
+        return structs.replace(self, text="Only operators can read a lesson.")
 
 
 async def open_requests(

@@ -382,7 +382,7 @@ def test_a_machine_and_an_assistant_are_no_persons(caller):
         await run("state.write", verb="work.comment", args={"key": "ENG-1", "text": item["body"]})
         await asyncio.sleep(20)
         assert len(school.main.seen) >= 3 and await school.lessons() == [("proposed", MARK)]
-        with pytest.raises(Refused, match="only a person may"):
+        with pytest.raises(Refused, match="only a person with"):
             await run("lesson.accept", id="dev/keys")
 
     attend(test, REVIEWED + "iam: true\n")

@@ -188,11 +188,11 @@ async def _find(subject: Subject, id: str) -> Lesson:
 
 
 def teacher(host: Host, handle: str, caller: Caller) -> str:
-    """Return the caller's name. Each person who may act may teach, as with `remember:`."""
+    """Return the caller's name. The same people may teach as with `remember:`."""
     company = host.company()
     agent_of(company, handle)
     if not speaks_as_person(caller, iam=company.iam):
-        raise Refused("forbidden", f"only a person may change the lessons of {handle}")
+        raise Refused("forbidden", f"only a person with a seat, or an admin, may teach {handle}")
     return caller.person or caller.user
 
 

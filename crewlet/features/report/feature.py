@@ -65,4 +65,6 @@ async def report(host: Host, args: ReportArgs, caller: Caller) -> Rows:
         raise Refused("bad_args", "`since` must be a time between 1970 and now", exit=2)
     person = args.person or author_of(company, caller).seat
     reader = Reader(host, args.since or now - timedelta(hours=24))
-    yield await reader.read(person=person, history=args.history)
+    found = await reader.read(person=person, history=args.history)
+    found.needs_you = [row.shown_to(caller) for row in found.needs_you]
+    yield found

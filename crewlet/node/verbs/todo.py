@@ -16,4 +16,4 @@ VERBS: Final = Verbs[NodeParts]()
 @VERBS.add("todo", Nothing, route="GET /todo", about="What waits for a person", row=Todo)
 async def todo(node: NodeParts, args: Nothing, caller: Caller) -> Rows:
     for row in await open_requests(node.runs, node.broker, node.features.todo):
-        yield row
+        yield row.shown_to(caller)

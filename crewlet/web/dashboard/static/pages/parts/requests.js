@@ -1,6 +1,6 @@
 // A row of /todo, with the buttons that settle it in place.
 
-import { act, get, useGet, useOperator } from "../../api.js";
+import { act, get, session, useGet, useOperator } from "../../api.js";
 import { ActButton, Failure, Json, Name, Picker, Prose, Time, notify } from "../../components.js";
 import { useWrite } from "../../domains.js";
 import { counted, money } from "../../format.js";
@@ -161,7 +161,7 @@ function Content({ row }) {
 }
 
 export function Request({ row, withSubject = false }) {
-  const mayAct = useOperator() && isMine(row);
+  const mayAct = useOperator() && (isMine(row) || (row.kind === "lesson" && session.get().person));
   const failed = row.kind === "failed";
   return html`<div class="request ${failed ? "bad" : "warn"}">
     <div>
