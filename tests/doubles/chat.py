@@ -22,9 +22,9 @@ KEYS = {
     "developer": {"name"},
     "user": {"name"},
     "tool": {"tool_call_id"},
-    # The last three are those of compatible servers, which want their reasoning back.
+    # The last four are those of compatible servers, which want their reasoning back.
     "assistant": {"name", "refusal", "tool_calls"}
-    | {"reasoning_content", "reasoning_details", "extra_content"},
+    | {"reasoning", "reasoning_content", "reasoning_details", "extra_content"},
 }
 
 

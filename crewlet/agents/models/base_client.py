@@ -99,6 +99,11 @@ class BaseClient(ABC):
         endpoint = structs.replace(self._endpoint, max_completion_tokens=limit)
         return thinking_budget(self._wire.request(endpoint, [{"role": "user", "content": "."}], ()))
 
+    @property
+    def has_new_context(self) -> bool:
+        """Whether the server has only now loaded the model, and so can state its context size."""
+        return False
+
     def hold(self) -> None:
         self._users += 1
 

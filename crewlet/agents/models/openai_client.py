@@ -25,6 +25,8 @@ MAX_ERROR_BYTES: Final = 64 * 1024
 LISTING_S: Final = 5.0
 """A turn waits this long for the server's list of models."""
 
+OLLAMA_PORT: Final = 11434
+
 _CONTEXT_PATHS: Final = (
     ("meta", "n_ctx"),  # llama.cpp
     ("max_model_len",),  # vLLM, SGLang
@@ -56,6 +58,8 @@ class Client(BaseClient):
         self._headers = {"Authorization": f"Bearer {self._key}"} if self._key else {}
         self._http = self._connections.client(self._headers)
         self._reports_progress = False
+        self._is_ollama = f":{OLLAMA_PORT}/" in endpoint.base_url
+        self._was_loaded = False
 
     def http(self) -> httpx.AsyncClient:
         """Return an HTTP client with the endpoint's key, and connections of its own."""
@@ -86,11 +90,34 @@ class Client(BaseClient):
         except Exception as error:  # the request that follows reports the failure
             return None if classified(error).kind == "outage" else 0
         models = [one for one in listed if type(one) is dict] if isinstance(listed, list) else []
+        self._is_ollama |= any(one.get("owned_by") == "library" for one in models)
+        if self._is_ollama and (tokens := await self._loaded_context()) != 0:
+            return tokens
         self._reports_progress = any(one.get("owned_by") == "llamacpp" for one in models)
         if not (self._reports_progress and len(models) == 1):  # llama.cpp takes any name
             models = [one for one in models if one.get("id") == self._endpoint.model]
         sizes = (count_at(one, *path) for one in models for path in _CONTEXT_PATHS)
         return next(filter(None, sizes), 0)
+
+    @property
+    def has_new_context(self) -> bool:
+        return self._is_ollama and not self._was_loaded
+
+    async def _loaded_context(self) -> int | None:
+        """Ollama chooses a size when it loads a model, and silently drops what does not fit.
+
+        None means that the model is not loaded, and 0 that the server does not say."""
+        url = self._url("").removesuffix("/v1") + "/api/ps"
+        model = self._endpoint.model.lower()
+        try:
+            async with asyncio.timeout(LISTING_S), self._http.stream("GET", url) as response:
+                loaded = (await self._receive(response, {}, lambda _: None) or {})["models"]
+            own = (one for one in loaded if one["name"].lower() in (model, f"{model}:latest"))
+            tokens = next((count_at(one, "context_length") for one in own), None)
+        except Exception:  # a proxy may pass on only /v1
+            tokens = 0
+        self._was_loaded = tokens is not None
+        return tokens
 
     def _settings(self, fields: Json) -> Mapping[str, str]:
         own = {name: _KEYS.get(name, name) for name in fields}
@@ -106,11 +133,20 @@ class Client(BaseClient):
     async def _send(self, fields: Json, stream: bool, heard: Callable[[Json], None]) -> Json | None:
         # llama.cpp is otherwise silent while it reads a long prompt.
         own = {"return_progress": True} if stream and self._reports_progress else {}
+        if self._is_ollama:  # it ignores the newer name, and OpenAI refuses both together
+            fields = fields | {"max_tokens": (fields | self._extra).get("max_completion_tokens")}
         body = {key: one for key, one in (fields | own | self._extra).items() if one is not None}
         url, headers = self._url(self._path), {"Content-Type": "application/json"}
         content = msgspec.json.encode(body)
         async with self._http.stream("POST", url, content=content, headers=headers) as response:
-            return await self._receive(response, self._settings(fields), heard)
+            whole = await self._receive(
+                response, self._settings(fields), lambda event: heard(self._noted(event))
+            )
+        return whole and self._noted(whole)
+
+    def _noted(self, answer: Json) -> Json:
+        self._is_ollama |= answer.get("system_fingerprint") == "fp_ollama"
+        return answer
 
     def _url(self, path: str) -> str:
         return self._endpoint.base_url.rstrip("/") + path

@@ -35,9 +35,23 @@ UNSIGNED: Final = "skip_thought_signature_validator"
 _LONE_HALF: Final = re.compile(
     r"(\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w)|\\ud[89a-f][0-9a-f]{2}", re.IGNORECASE
 )
-_STREAMED_TEXTS: Final = ("content", "refusal", "reasoning_content", "arguments", "text", "summary")
+_STREAMED_TEXTS: Final = (
+    "content",
+    "refusal",
+    "reasoning",
+    "reasoning_content",
+    "arguments",
+    "text",
+    "summary",
+)
 
-PASSED_BACK: Final = ("reasoning_content", "reasoning_details", "extra_content", REASONING_ITEMS)
+PASSED_BACK: Final = (
+    "reasoning",
+    "reasoning_content",
+    "reasoning_details",
+    "extra_content",
+    REASONING_ITEMS,
+)
 
 
 class Function(Struct, frozen=True):
@@ -65,6 +79,7 @@ class ModelMessage(Struct, frozen=True):
     reasoning_details: Any = None
     extra_content: Any = None
     reasoning_items: Any = None
+    reasoning: Any = None
 
 
 class Choice(Struct, frozen=True):
@@ -289,6 +304,8 @@ def normalised(completion: Completion, names: Collection[str], nth: int) -> Mode
         calls[call_id] = Call(call_id, one.function.name, text_of(one.function))
     message: Json = {"role": "assistant", "content": text}
     message |= {k: v for k in PASSED_BACK if (v := getattr(choice.message, k)) is not None}
+    if message.keys() & {"reasoning_content", "reasoning_details"}:
+        message.pop("reasoning", None)  # vLLM and OpenRouter send the same text under both names
     if calls:
         message["tool_calls"] = list(map(_passed_back, calls.values(), made))
     is_cut = choice.finish_reason in ("length", "model_length", "max_tokens")
