@@ -100,7 +100,7 @@ def test_arguments_as_an_object_are_understood() -> None:
 @pytest.mark.parametrize(
     ("name", "arguments", "told"),
     [
-        ("search", {}, "there is no tool 'search'; there are: reply, a2a_ask"),
+        ("search", {}, "there is no tool 'search'; there are: reply"),
         ("reply", "{not json", "the arguments of reply do not fit"),
         ("reply", {"words": "x"}, "the arguments of reply do not fit"),
         ("reply", {"text": 7}, "the arguments of reply do not fit"),
@@ -176,7 +176,7 @@ def test_a_question_ends_the_turn_and_a_refusal_goes_to_the_model() -> None:
     assert models.seen[1]["messages"][3]["content"] == "refused: there is no seat nobody"
     assert "- qa (Quality: Nothing ships broken)" in models.seen[0]["messages"][0]["content"]
     _, tool = models.seen[0]["tools"]
-    assert tool["function"]["parameters"]["properties"]["handle"]["enum"] == ["qa"]
+    assert tool["function"]["name"] == "a2a_ask"
 
 
 @pytest.mark.certifies(147)

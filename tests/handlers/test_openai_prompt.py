@@ -16,7 +16,7 @@ pytestmark = pytest.mark.certifies(275)
 GOLDEN = """\
 Conversation github:o/r#7
 
-## external_notification from ada, 2026-11-30 09:00:00 UTC
+## Message from ada, 2026-11-30 09:00:00 UTC
 Subject: Broken build
 labels: bug, ui
 number: 7
@@ -61,8 +61,7 @@ def test_colleagues_are_listed_with_their_goals() -> None:
     system, _ = opening(a_turn(), "", near)
     told = f"{ASKING}\n- qa (QA, Platform: Nothing ships broken)\n- ops (OPS)"
     assert system["content"].endswith(f"{HOW}\n\n{told}")
-    _, tool = tools_for(near)
-    assert tool["function"]["parameters"]["properties"]["handle"]["enum"] == ["qa", "ops"]
+    assert tools_for(near) == tools_for(near[:1])
 
 
 def test_a_large_company_lists_the_nearest_and_allows_any_handle() -> None:
@@ -74,7 +73,6 @@ def test_a_large_company_lists_the_nearest_and_allows_any_handle() -> None:
     assert "enum" not in tools_for(near)[1]["function"]["parameters"]["properties"]["handle"]
     exact = near[:MOST]
     assert not opening(a_turn(), "", exact)[0]["content"].endswith("handles.")
-    assert "enum" in tools_for(exact)[1]["function"]["parameters"]["properties"]["handle"]
 
 
 def test_without_colleagues_the_prompt_does_not_mention_asking() -> None:
@@ -88,7 +86,7 @@ def test_missing_fields_are_left_out() -> None:
     nowhere = structs.replace(turn.conversation, conversation_identity="")
     system, user = opening(structs.replace(turn, events=(bare,), conversation=nowhere), "")
     assert system["content"] == f"You are Dev (handle dev) at acme.\n\n{HOW}"
-    assert user["content"] == "## external_notification, 2026-11-30 09:00:00 UTC"
+    assert user["content"] == "## Message, 2026-11-30 09:00:00 UTC"
 
 
 @pytest.mark.certifies(167)

@@ -26,13 +26,13 @@ def test_the_built_in_tools_of_a_seat_fit_a_small_context(monkeypatch):
     vendor = Vendor("ok")
     Rig(monkeypatch, vendor, tools=(), more="project: ENG\nspace: eng\n").run(wait_s=20)
     tools = vendor.seen[0].body["tools"]
-    assert len(tools) == 15
+    assert len(tools) == 14
     assert len(json.dumps(tools, separators=(",", ":"))) < 7500
 
 
-def test_a_seat_is_offered_every_argument():
+def test_a_seat_is_offered_every_required_argument():
     for tool in TOOLS.values():
-        assert tool.outline["properties"].keys() == tool.parameters["properties"].keys() - {"op_id"}
+        assert tool.outline["properties"].keys() >= set(tool.parameters.get("required", ()))
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -27,7 +28,7 @@ from crewlet.features.learning.lessons import Lessons
 from crewlet.features.learning.opening import Part
 from crewlet.features.learning.teaching import teachings
 from crewlet.turns.contract.tool import Tool, ToolResult
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 _TEXT: Final = {"type": "string"}
 _KEY: Final = _TEXT | {"description": "A short name"}
@@ -65,7 +66,7 @@ HEADING: Final = (
     "Your lessons, oldest first, each with its key and its source. "
     "If two disagree, the later one wins. Follow them:"
 )
-OWN_HEADING: Final = "Your lessons that no person has reviewed, each with its key and its source:"
+OWN_HEADING: Final = "Your lessons that no person has reviewed, each with its key for `forget`:"
 NOT_KEPT: Final = (
     f"A line `remember:` of {{by}} is not among them: it has over {MAX_TEXT} characters, it "
     "leads into a code block or a quotation, its comment is very long, it was "
@@ -151,7 +152,9 @@ class TurnLessons:
         if turn.seat.handle not in company.remembering:
             return ()
         rows = await self._lessons.of_turn(turn) if company.has_model(turn.seat.handle) else ()
-        return replace(FORGET, needed=any(row.active for row in rows)), REMEMBER
+        since = _cached_since(turn) or self._host.clock.now()
+        had_one = any(one.at < since for row in rows for one in row.versions)
+        return replace(FORGET, needed=had_one), REMEMBER
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         try:
@@ -198,6 +201,17 @@ class TurnLessons:
             conversation=turn.conversation.conversation_identity,
             quote=one_line(turn.events[-1].body[:4000])[:MAX_QUOTE] if turn.events else "",
         )
+
+
+def _cached_since(turn: Turn) -> datetime | None:
+    """The start of the first turn that the request has whole. A tool that appeared after it would
+    end the provider's cache, and make the model's earlier reasoning invalid."""
+    from crewlet.agents.session import AgentSession
+
+    session = state_of(turn).session
+    if not isinstance(session, AgentSession) or (start := session.log.state.start) is None:
+        return None
+    return start.earlier[-start.whole].at if start.previous else start.at
 
 
 def _is_a_persons(row: Lesson) -> bool:
