@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
 from crewlet.events.bodies import WorkChecked
+from crewlet.features.approvals.code import publication_of
 from crewlet.features.report.results import CompanyReport, Need
 from crewlet.wording import counted
 
@@ -74,6 +75,8 @@ def need_line(row: Need) -> Line:
         "stalled": row.fix,
         "failed": f"failed: {row.text}",
     }.get(row.kind, row.text)
+    if code := publication_of(row.tool, row.arguments):
+        what = ". ".join(filter(None, (code.action, code.check, f"Files: {', '.join(code.files)}")))
     if row.item is None:
         return Line(row.handle, short(what), row.command)
     return _item(row.item["key"], row.item["title"], what)._replace(command=row.command)

@@ -12,7 +12,7 @@ const BUSY_TRIES = 3;
 export const session = store({ state: "unknown" });
 
 /** Counts acts and reconnects. Every `useGet` reads again when it changes. */
-const epoch = store(0);
+export const epoch = store(0);
 
 export function refresh() {
   epoch.set(epoch.get() + 1);

@@ -1,20 +1,21 @@
 // What waits for a person. The frame reads it once, for the menu, the inbox, cards and threads.
 
-import { get, session, useLoad } from "./api.js";
-import { domains } from "./domains.js";
+import { epoch, get, session, useLoad } from "./api.js";
 import { store, useEffect } from "./lib.js";
-import { frames, seatsNow, useNews } from "./live.js";
+import { frames, useNews } from "./live.js";
 import { announce } from "./notifications.js";
 import { nameOf } from "./roster.js";
 import { INBOX_KINDS } from "./routes.js";
+import { capital, word } from "./words.js";
 
 const EVERY_S = 5;
 const NEWS_MS = 2000;
 const REQUESTS = ["sandbox_clarification_requested", "dead_letter_stored"];
 const NEED_A_PERSON = ["setup", "budget", "no_handler"];
+const OF_ITEMS = ["asked", "review", "assigned", "unassigned", "stalled"];
 
-/** The result of `useLoad`. `data.rows` are the requests and failures of /todo. `data.asked`,
- *  `data.review` and `data.assigned` are items, and `data.added` the sections of `INBOX_KINDS`. */
+/** The result of `useLoad`: the report's `needs_you` by kind, and its `stuck` items. `data.rows`
+ *  are the requests and failures, and `data.added` the sections of `INBOX_KINDS`. */
 export const inbox = store({ loading: true });
 
 /** The number of things that wait for the person at this browser. */
@@ -42,57 +43,62 @@ async function addedSection([kind, file], todo) {
   return { title, icon, Row, rows: [...todo.filter((row) => row.kind === kind), ...loaded] };
 }
 
-async function read(person, hasTracker) {
-  let unread = null;
-  async function items(filter) {
-    if (!filter || !hasTracker) return [];
-    const failed = (error) => void (unread = error);
-    return (await get("/work", { ...filter, read_level: "stale" }).catch(failed))?.items ?? [];
-  }
-  const [{ rows }, asked, review, own] = await Promise.all([
-    get("/todo"),
-    items(person && { asked_of: person }),
-    items({ state: "review" }),
-    items(person && { assignee: person }),
-  ]);
+async function read() {
+  const [report] = (await get("/report", { history: "false" })).rows;
+  const all = report.needs_you;
+  const of = (kind) => all.filter((row) => row.kind === kind);
+  const items = (kind) => of(kind).map((need) => ({ ...need.item, need }));
+  const others = ["held", "alarm", ...OF_ITEMS, ...Object.keys(INBOX_KINDS)];
   return {
-    rows: rows.filter((row) => !Object.hasOwn(INBOX_KINDS, row.kind)),
-    added: await Promise.all(Object.entries(INBOX_KINDS).map((kind) => addedSection(kind, rows))),
-    assigned: own.filter((item) => ["todo", "doing"].includes(item.state)),
-    asked,
-    review,
-    unread,
-    hasItems: hasTracker && !unread,
+    ...Object.fromEntries(OF_ITEMS.map((kind) => [kind, items(kind)])),
+    rows: all.filter((row) => !others.includes(row.kind)),
+    added: await Promise.all(Object.entries(INBOX_KINDS).map((kind) => addedSection(kind, all))),
+    held: of("held"),
+    alarms: of("alarm"),
+    stuck: report.stuck.filter((row) => row.key),
+    missing: report.coverage.missing,
   };
 }
 
-/** All that counts, as [id, one line]. Work that is assigned to me is no news, so it does not. */
-function linesOf({ rows, asked, review, added }) {
-  const held = [...seatsNow().values()].filter((seat) => NEED_A_PERSON.includes(seat.state));
+const reading = new Map();
+
+/** A silent node makes a read slower than news arrives, so news joins the read that is under way.
+ *  An act does not, because that read may be older than the act. */
+function readOnce() {
+  const acts = epoch.get();
+  if (!reading.has(acts)) reading.set(acts, read().finally(() => reading.delete(acts)));
+  return reading.get(acts);
+}
+
+/** All that counts, as [id, one line]. My own items and a backlog are no news, so they do not. */
+function linesOf({ rows, held, alarms, asked, review, stalled, added }) {
   const request = ({ handle, id, kind }) =>
     [`${handle} ${id}`, `${nameOf(handle)} ${HEADLINES.get(kind) ?? "waits for you"}`];
   return [
     ...rows.filter(isMine).map(request),
-    ...held.map(({ handle }) => [`held ${handle}`, `${nameOf(handle)} cannot work`]),
-    ...asked.map(({ key, title }) => [`asked ${key}`, `A question on ${key}: ${title}`]),
+    ...held
+      .filter(({ code }) => NEED_A_PERSON.includes(code))
+      .map(({ handle }) => [`held ${handle}`, `${nameOf(handle)} cannot work`]),
+    ...alarms.map(({ code }) => [`alarm ${code}`, capital(word("alarm", code))]),
+    ...asked
+      .filter(({ need }) => isMine(need))
+      .map(({ key, title }) => [`asked ${key}`, `A question on ${key}: ${title}`]),
     ...review.map(({ key, title }) => [`review ${key}`, `${key} is in review: ${title}`]),
+    ...stalled.map(({ key, title }) => [`stalled ${key}`, `${key} has stalled: ${title}`]),
     ...added.flatMap((one) => one.rows.map(({ id }) => [`${one.title} ${id}`, one.title])),
   ];
 }
 
 export function useInboxOfNode() {
-  const { person } = session.use();
-  const hasTracker = Boolean(domains.use().tracker);
-  const variant = `${hasTracker} ${useNews("", NEWS_MS)}`;
-  const options = { every: EVERY_S, variant, unseen: true };
-  const result = useLoad("inbox", () => read(person, hasTracker), options);
+  const options = { every: EVERY_S, variant: useNews("", NEWS_MS), unseen: true };
+  const result = useLoad("inbox", readOnce, options);
   const { data, error, reload } = result;
   useEffect(() => {
     inbox.set(result);
     if (!data) return;
     const lines = linesOf(data);
     waiting.set(lines.length);
-    announce(lines, `${data.hasItems} ${seatsNow().size > 0}`);
+    announce(lines, Object.keys(data.missing).join());
   }, [data, error]);
   // A browser slows the timers of a hidden tab down to one a minute, but not its socket.
   useEffect(() => {

@@ -7,7 +7,7 @@ import { dropDrafts } from "./drafts.js";
 import { capped } from "./format.js";
 import { waiting } from "./inbox.js";
 import { html, useEffect, useState } from "./lib.js";
-import { alarms, connection } from "./live.js";
+import { connection } from "./live.js";
 import { companyName, nameOf, roster } from "./roster.js";
 import { ROUTES } from "./routes.js";
 import { theme, toggleTheme } from "./theme.js";
@@ -39,9 +39,8 @@ function entryOf(page) {
 }
 
 function Count({ path }) {
-  const counts = { "/": waiting.use(), "/alarms": alarms.use().length };
-  const tone = path === "/" ? "info" : "bad";
-  return counts[path] > 0 && html` <span class="badge ${tone}">${capped(counts[path])}</span>`;
+  const count = waiting.use();
+  return path === "/" && count > 0 && html` <span class="badge info">${capped(count)}</span>`;
 }
 
 function Entry({ page: { path, icon, title }, current, nested = false }) {
@@ -69,7 +68,7 @@ export function Menu({ page, unfolded = false }) {
   return html`<nav class="menu" aria-label="Pages">
     ${ROUTES.filter(({ title, under }) => title && !under).map(section)}
     <details open=${open} ontoggle=${(event) => setOpen(event.target.open)}>
-      <summary>System<${Icon} name="chevron-right" /><${Count} path="/alarms" /></summary>
+      <summary>System<${Icon} name="chevron-right" /></summary>
       <div>${below("system").map((one) => link(one))}</div>
     </details>
   </nav>`;

@@ -1,12 +1,13 @@
-// The two dialogs that open from any page, and their keys.
+// The dialogs that open from any page, and their keys.
 
 import { useOperator } from "./api.js";
 import { domains } from "./domains.js";
 import { html, store, useEffect } from "./lib.js";
 import { NewItem } from "./pages/parts/new-item.js";
+import { Keys } from "./pages/parts/row-keys.js";
 import { Search } from "./pages/parts/search.js";
 
-/** `{search: true}`, `{item: FIRST_VALUES}` or null. */
+/** `{search: true}`, `{keys: true}`, `{item: FIRST_VALUES}` or null. */
 export const overlay = store(null);
 
 export const openSearch = () => overlay.set({ search: true });
@@ -25,6 +26,7 @@ export function Overlays() {
       const isBare = !ctrlKey && !metaKey && !target.closest?.("input, textarea, select");
       if (isBare ? key === "/" : (ctrlKey || metaKey) && key === "k") openSearch();
       else if (isBare && mayFile && key.toLowerCase() === "c") fileItem();
+      else if (isBare && key === "?") overlay.set({ keys: true });
       else return;
       event.preventDefault();
     }
@@ -32,6 +34,7 @@ export function Overlays() {
     return () => removeEventListener("keydown", pressed);
   }, [mayFile]);
   const onClose = () => overlay.get() === shown && overlay.set(null);
+  if (shown?.keys) return html`<${Keys} onClose=${onClose} />`;
   if (shown?.item) return html`<${NewItem} first=${shown.item} onClose=${onClose} />`;
   return shown && html`<${Search} onClose=${onClose} file=${mayFile && fileItem} />`;
 }

@@ -10,6 +10,9 @@
  *    needs?: string[], role?: string, css?: boolean }[]} */
 export const ROUTES = [
   { path: "/", file: "inbox", title: "Inbox", icon: "inbox" },
+  { path: "/alarms", file: "alarms", under: "/" },
+  { path: "/approvals", file: "approvals", under: "/" },
+  { path: "/dead-letters", file: "dead-letters", under: "/" },
   { path: "/chat", file: "chat", title: "Chat", icon: "message-circle" },
   { path: "/work", file: "board", title: "Board", icon: "square-kanban", needs: ["tracker"] },
   { path: "/work/:key", file: "item", under: "/work" },
@@ -38,15 +41,12 @@ export const ROUTES = [
 
   ...[
     { path: "/overview", file: "overview", title: "Overview", icon: "layout-dashboard" },
-    { path: "/alarms", file: "alarms", title: "Alarms", icon: "triangle-alert" },
-    { path: "/approvals", file: "approvals", title: "Approvals", icon: "shield-check" },
     { path: "/asks", file: "asks", title: "Asks", icon: "circle-question-mark" },
     { path: "/integrations", file: "integrations", title: "Integrations", icon: "link" },
     { path: "/schedules", file: "schedules", title: "Schedules", icon: "clock" },
     { path: "/turns", file: "turns", title: "Turns", icon: "repeat" },
     { path: "/conversations", file: "conversations", title: "Conversations", icon: "list" },
     { path: "/events", file: "events", title: "Events", icon: "zap" },
-    { path: "/dead-letters", file: "dead-letters", title: "Dead letters", icon: "mail-warning" },
     { path: "/fleet", file: "fleet", title: "Fleet", icon: "server" },
     { path: "/replication", file: "replication", title: "Replication", icon: "network",
       needs: ["iam", "tracker", "pages", "artifacts"] },

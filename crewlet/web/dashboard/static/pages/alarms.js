@@ -6,7 +6,7 @@ import { html } from "../lib.js";
 import { coverage } from "../live.js";
 import { capital, word } from "../words.js";
 
-function Alarm({ alarm: { code, since, seat, node, text, fix, remedies } }) {
+export function Alarm({ alarm: { code, since, seat, node, text, fix, remedies } }) {
   const where = seat
     ? html`<${Person} handle=${seat} />`
     : html`<a class="subject" href="#/fleet">${node || "The fleet"}</a>`;

@@ -1,17 +1,20 @@
 // The first page: what waits for the person at this browser. Each row is settled in its place.
 
 import { get, session, useOperator } from "../api.js";
-import { Avatar, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../components.js";
+import { Avatar, Empty, Icon, Loaded, Name, Page, Prose } from "../components.js";
 import { Rows, Section, Time, notify } from "../components.js";
 import { inbox, isMine } from "../inbox.js";
-import { html, useState } from "../lib.js";
+import { html, useEffect, useState } from "../lib.js";
 import { canNotify, notifying, toggleNotifications } from "../notifications.js";
 import { href } from "../router.js";
 import { Hold, causeOf } from "../states.js";
+import { Alarm } from "./alarms.js";
 import { Answer } from "./parts/answer.js";
 import { useBranches } from "./parts/item-work.js";
+import { Missing, Report } from "./parts/report.js";
 import { Request } from "./parts/requests.js";
 import { ReviewButtons } from "./parts/review.js";
+import { focusRow, useRowKeys } from "./parts/row-keys.js";
 import { useSeats } from "./parts/status.js";
 import { StateMark, itemPath } from "./parts/work.js";
 
@@ -30,14 +33,19 @@ function Group({ title, icon, rows, Row, keyOf = (row) => row.id }) {
   <//>`;
 }
 
+function AlarmRow({ row }) {
+  return html`<${Alarm} alarm=${{ ...row, seat: row.handle }} />`;
+}
+
 function RequestRow({ row }) {
-  return html`<li class="row tall">
+  if (row.need) return html`<${AskedRow} row=${row} />`;
+  return html`<li class="row tall" data-id=${row.id}>
     <${Avatar} name=${row.handle} /><${Request} row=${row} withSubject />
   </li>`;
 }
 
-function HeldRow({ row: seat }) {
-  const { handle, state } = seat;
+function HeldRow({ row: { handle, code: state } }) {
+  const seat = useSeats().get(handle) ?? {};
   return html`<li class="row tall">
     <${Avatar} name=${handle} />
     <div class="request">
@@ -53,7 +61,7 @@ function HeldRow({ row: seat }) {
 }
 
 function ItemRow({ row: item, children = null }) {
-  return html`<li class="row">
+  return html`<li class="row" data-id=${item.key}>
     <${StateMark} state=${item.state} />
     <a class="grow subject" href=${href("work", item.key)}>
       <span class="key">${item.key}</span> <bdi>${item.title}</bdi>
@@ -77,15 +85,33 @@ function ReviewRow({ row: item }) {
 function AskedRow({ row: item }) {
   const [question, setQuestion] = useState(null);
   function read() {
-    const { comment } = item.questions.find(({ ask }) => ask === session.get().person);
+    const { comment } = item.need;
     const query = { comments_before: comment + 1, comments: 1 };
     get(itemPath(item.key), query).then(({ comments }) => setQuestion(comments[0]), failed);
   }
-  return html`<${ItemRow} row=${item}>
-    <button type="button" aria-label="Answer ${item.key}" onClick=${read}>Answer</button>
-    ${question &&
-    html`<${Answer} item=${item} question=${question} onClose=${() => setQuestion(null)} />`}
-  <//>`;
+  const { by } = item.questions.find(({ comment }) => comment === item.need.comment);
+  return html`<li class="row tall" data-id=${item.key}>
+    <${Avatar} name=${by} />
+    <div class="request warn">
+      <div>
+        <p class="entry-head">
+          <span><b><${Name} handle=${by} /></b> has a question</span>
+          <${Time} at=${item.changed_at} ago />
+        </p>
+        <a class="subject" href=${href("work", item.key)}>
+          <span class="key">${item.key}</span> <bdi>${item.title}</bdi>
+        </a>
+      </div>
+      <p class="said" dir="auto"><${Prose} text=${item.need.question} /></p>
+      ${useOperator() && isMine(item.need) &&
+      html`<div class="actions">
+        <button type="button" class="primary" aria-label="Answer ${item.key}"
+          onClick=${read}>Answer</button>
+      </div>`}
+      ${question &&
+      html`<${Answer} item=${item} question=${question} onClose=${() => setQuestion(null)} />`}
+    </div>
+  </li>`;
 }
 
 function NotifyButton() {
@@ -98,42 +124,55 @@ function NotifyButton() {
   </button>`;
 }
 
-/** `first` is the id of the request that a notification's link names. */
-function groupsOf({ rows: all, asked, review, assigned, added }, held, first) {
-  const rows = all.toSorted((a, b) => Number(b.id === first) - Number(a.id === first));
-  const requests = rows.filter((row) => row.kind !== "failed");
+/** `first` is the id of the row that a notification's link or the search names. */
+function groupsOf(data, first) {
+  const requests = [...data.rows.filter((row) => row.kind !== "failed"), ...data.asked];
+  const mine = (row) => isMine(row.need ?? row);
+  const rank = (row) => Number((row.key ?? row.id) !== first);
   const keyOf = (row) => row.key ?? `${row.handle} ${row.id}`;
-  const group = (title, some, Row) => ({ title, rows: some, Row, keyOf });
+  const group = (title, rows, Row) =>
+    ({ title, rows: rows.toSorted((a, b) => rank(a) - rank(b)), Row, keyOf });
   return [
-    group("Waiting for you", requests.filter(isMine), RequestRow),
-    group("Questions to you", asked, AskedRow),
-    group("Failed", rows.filter((row) => row.kind === "failed"), RequestRow),
-    group("Agents that cannot work", held, HeldRow),
-    ...added.map((one) => ({ ...one, icon: null })),
-    group("In review", review, ReviewRow),
-    group("Assigned to you", assigned, ItemRow),
-    group("Waiting for others", requests.filter((row) => !isMine(row)), RequestRow),
+    group("Alarms", data.alarms, AlarmRow),
+    group("Waiting for you", requests.filter(mine), RequestRow),
+    group("Failed", data.rows.filter((row) => row.kind === "failed"), RequestRow),
+    group("Agents that cannot work", data.held, HeldRow),
+    ...data.added.map((one) => ({ ...one, icon: null })),
+    group("In review", data.review, ReviewRow),
+    group("Nothing will move these", data.stalled, ItemRow),
+    group(session.get().person ? "Assigned to you" : "Assigned to people", data.assigned, ItemRow),
+    group("Without an assignee", data.unassigned, ItemRow),
+    group("Waiting for others", requests.filter((row) => !mine(row)), RequestRow),
   ].filter((one) => one.rows.length);
 }
 
 export default function Inbox({ query }) {
   const { person, login } = session.use();
   const result = inbox.use();
-  const held = [...useSeats().values()].filter((seat) => seat.held && seat.state !== "run");
+  useRowKeys();
+  useEffect(() => {
+    if (query.id) focusRow(document.querySelector(`[data-id="${CSS.escape(query.id)}"]`));
+  }, [query.id, Boolean(result.data)]);
   function groups(data) {
-    const found = groupsOf(data, held, query.id);
+    const found = groupsOf(data, query.id);
     if (found.length) return found.map((one) => html`<${Group} key=${one.title} ...${one} />`);
+    if (Object.keys(data.missing).length) return null;
     const chat = html`<a class="button" href=${href("chat")}>Chat with an agent</a>`;
     return html`<${Empty} icon="inbox" title="Nothing waits for you" actions=${chat}>
-      Approvals, questions, failures and work to review appear here.
+      Approvals, questions, failures, alarms and work to review appear here.
     <//>`;
   }
   const unbound = "For your own items, log in with `crewlet dashboard --person HANDLE`.";
   return html`<div class="column-page inbox">
     <${Page} title="Inbox" about=${!person && !login && html`<${Prose} text=${unbound} />`}
       actions=${html`<${NotifyButton} />`}>
-      <${Failure} error=${result.data?.unread} retry=${result.reload} />
+      <${Missing} missing=${result.data?.missing} />
       <${Loaded} of=${result}>${groups}<//>
+      ${result.data && html`<${Report} now=${result.data} Group=${Group} />`}
+      <p class="muted small">
+        In full: <a href=${href("approvals")}>approvals and runs</a>,${" "}
+        <a href=${href("dead-letters")}>failed work</a> and <a href=${href("alarms")}>alarms</a>.
+      </p>
     <//>
   </div>`;
 }

@@ -9,6 +9,8 @@ import { html, useMemo } from "../lib.js";
 import { nameOf, roster } from "../roster.js";
 import { href } from "../router.js";
 import { Share, costOf, pick, subjectHref } from "./parts/bits.js";
+import { BudgetForm } from "./parts/company-forms.js";
+import { FormButton, useCompany } from "./parts/company.js";
 
 const DAY_MS = 86_400_000;
 const EVERY_S = 30;
@@ -155,13 +157,24 @@ const BUDGET_COLUMNS = [
   },
 ];
 
+function editButton(chart, budget) {
+  const seat = chart.seats.find(({ handle }) => budget.scope === `seat ${handle}`);
+  const unit = chart.units.find(({ path }) => budget.scope === `unit ${path.join("/")}`)?.path;
+  if (!seat && !unit && budget.scope !== "company") return null;
+  return html`<${FormButton} form=${BudgetForm} chart=${chart} seat=${seat} unit=${unit}
+    label="Edit" name="Edit the budget: ${budget.scope}, ${budget.period}" />`;
+}
+
 function Budgets({ seat }) {
+  const chart = useCompany().data?.rows[0];
+  const edit = { title: "Change", cell: (budget) => editButton(chart, budget) };
+  const columns = chart?.editable ? [...BUDGET_COLUMNS, edit] : BUDGET_COLUMNS;
   const budgets = useGet("/budgets", seat ? { handle: seat } : {}, { every: EVERY_S });
   const none = html`<${Empty} title="No budget limits the spend">
     <code>budget: {day: 50 USD}</code> in the company file sets one.
   <//>`;
   const table = ({ rows }) =>
-    html`<${Table} label="Budgets" columns=${BUDGET_COLUMNS} rows=${rows} empty=${none} />`;
+    html`<${Table} label="Budgets" columns=${columns} rows=${rows} empty=${none} />`;
   return html`<${Card} title=${seat ? `Budgets of ${nameOf(seat)}` : "Budgets"}>
     <${Loaded} of=${budgets}>${table}<//>
   <//>`;

@@ -291,20 +291,21 @@ export function CompanyForm(props) {
   <//>`;
 }
 
-/** The seat's own budget, and those of its units and the company, which may be what holds it. */
+/** The seat's own budget, and those of its units and the company, which may be what holds it.
+ *  Without a `seat`, those of `unit`, which is a path, and of all around it. */
 export function BudgetForm(props) {
-  const { chart, seat, onClose } = useFirst(props);
-  const around = chart.units.filter(({ path }) => samePath(path, seat.unit.slice(0, path.length)));
+  const { chart, seat, unit = seat?.unit ?? [], onClose } = useFirst(props);
+  const around = chart.units.filter(({ path }) => samePath(path, unit.slice(0, path.length)));
   const outer = [
     ...around.toReversed().map(({ path, form }) => [path.at(-1), form, { unit: path }]),
     [chart.name, chart.form, {}],
   ].filter(([, form]) => BUDGET_KEYS.some((key) => form.values[key] || form.locked.includes(key)));
-  const levels = [[seat.name, seat.form, { seat: seat.handle }], ...outer];
+  const levels = seat ? [[seat.name, seat.form, { seat: seat.handle }], ...outer] : outer;
   const changeOf = (values) => ([, form, where], at) =>
     ({ ...where, set: changedTexts(values, form, BUDGET_KEYS, `${at}.`) });
-  return html`<${ChangeDialog} title="Budget of ${seat.name}" done="The budget is changed"
+  return html`<${ChangeDialog} title="Budget of ${levels[0]?.[0]}" done="The budget is changed"
     edit=${(values) => ({ changes: nonEmpty(levels.map(changeOf(values))) })} onClose=${onClose}>
-    ${outer.length > 0 && html`<p class="muted">A request must fit all of these limits.</p>`}
+    ${levels.length > 1 && html`<p class="muted">A request must fit all of these limits.</p>`}
     ${levels.map(([title, form], at) =>
       html`<${Budget} form=${form} title=${title} prefix="${at}." />`)}
   <//>`;

@@ -3,9 +3,10 @@
 import { get, useLoad } from "../../api.js";
 import { Avatar, Chooser, Dialog, Icon } from "../../components.js";
 import { ITEM_KEY, domains } from "../../domains.js";
+import { inbox, isMine } from "../../inbox.js";
 import { html, useEffect, useState } from "../../lib.js";
 import { useEntries } from "../../menu.js";
-import { roster } from "../../roster.js";
+import { nameOf, roster } from "../../roster.js";
 import { href, navigate } from "../../router.js";
 import { known, readRecent } from "../../titles.js";
 import { titleOf } from "./page-links.js";
@@ -14,6 +15,7 @@ import { StateMark, itemPath } from "./work.js";
 const TYPING_MS = 150;
 const EACH = 6;
 const QUERY_CHARS = 200;
+const VERBS = { approval: "Approve", review: "Accept", failed: "Retry", loop: "Continue" };
 const ID = /^(?=\S*(\d|:|[a-f]{6}))\S{6,}$/;
 const SURELY_ID = /^\S*[0-9a-f]{8}\S*$/;
 
@@ -58,6 +60,14 @@ async function ask(text) {
   };
 }
 
+/** What the inbox offers, as [id, words]. Each leads to its row, so that none is done unseen. */
+function actionsOf({ rows = [], asked = [], review = [] } = {}) {
+  const verb = (row) => (row.tool === "workspace.merge" ? "Merge" : VERBS[row.kind]);
+  const about = ({ item, handle }) => (item ? `${item.key} ${item.title}` : nameOf(handle));
+  const all = [...rows.filter(isMine), ...[...asked, ...review].map((item) => item.need)];
+  return all.map((row) => [row.id, `${verb(row) ?? "Answer"}: ${about(row)}`]);
+}
+
 /** What the browser has at hand. It also matches a word that is not typed to its end. */
 function useNearby(text, file) {
   const [entries, seats, items] = [useEntries(), roster.use(), known.use()];
@@ -75,6 +85,8 @@ function useNearby(text, file) {
       ...some(seats.values(), (one) => has(one.handle, one.name)).map(seat),
       ...pages.map((page) => option(`#${page.path}`, page.icon, page.title, "Go to")),
     ],
+    actions: some(actionsOf(inbox.get().data), ([, action]) => has(action)).map(([id, action]) =>
+      option(`#/?id=${encodeURIComponent(id)}`, "inbox", action, "Inbox")),
     items: some(items.values(), (one) => has(one.key, one.title)).map(itemOption),
   };
 }
@@ -92,7 +104,8 @@ export function Search({ file, onClose }) {
   const found = settled === text ? data : null;
   const pending = Boolean(text) && !found;
   const nearby = useNearby(text, file);
-  const all = [found?.exact, nearby.first, nearby.items, found?.items, found?.pages].flat();
+  const near = [nearby.first, nearby.items, nearby.actions];
+  const all = [found?.exact, ...near, found?.items, found?.pages].flat();
   const options = [...new Map(all.filter(Boolean).map((one) => [one.key, one])).values()];
   function choose(chosen) {
     // The start of a key also matches longer keys, so Enter waits for the node's exact answer.

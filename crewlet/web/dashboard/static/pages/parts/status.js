@@ -1,7 +1,7 @@
 // The one status of an item's work, which its card and its page derive in the same way.
 
 import { html, useEffect, useState } from "../../lib.js";
-import { isMine } from "../../inbox.js";
+import { inbox, isMine } from "../../inbox.js";
 import { live } from "../../live.js";
 import { nameOf } from "../../roster.js";
 import { causeOf } from "../../states.js";
@@ -44,7 +44,11 @@ export function statusOf(item, { rows = [], turns = [], seats }) {
     return { tone: "", text: "Queued" };
   }
   if (last?.outcome === "stopped") return { tone: "", text: "Stopped" };
-  return last?.failed ? { tone: "bad", text: "Failed" } : null;
+  if (last?.failed) return { tone: "bad", text: "Failed" };
+  const { stuck = [], stalled = [] } = inbox.get().data ?? {};
+  const idle = [...stalled, ...stuck.filter(({ code }) => code === "stalled")];
+  if (!idle.some(({ key }) => key === item.key)) return null;
+  return { tone: "bad", text: "Nothing will move it" };
 }
 
 export function Status({ status }) {

@@ -1,0 +1,61 @@
+// The part of the report below the inbox: what is stuck, what was done, and what it cost.
+
+import { useGet } from "../../api.js";
+import { Failure, Prose, Time } from "../../components.js";
+import { counted, money } from "../../format.js";
+import { html } from "../../lib.js";
+import { href } from "../../router.js";
+import { capital } from "../../words.js";
+
+const EVERY_S = 30;
+const TONES = { stalled: "bad", failed: "bad", held: "warn", merged: "good", passed: "good" };
+
+function Line({ row }) {
+  const tone = TONES[row.code ?? row.verdict] ?? (row.state === "done" ? "warn" : "");
+  return html`<li class="row">
+    <a class="grow subject" href=${href("work", row.key)}>
+      <span class="key">${row.key}</span> <bdi>${row.title}</bdi>
+    </a>
+    <span class="status ${tone}">${capital(row.text)}</span>
+    ${row.cost_usd > 0 && html`<span class="muted number">${money(row.cost_usd)}</span>`}
+  </li>`;
+}
+
+function Notes({ report }) {
+  const { cost_usd: cost, budget_usd: budget, crashes, coverage } = report;
+  const least = coverage.missing.cost || report.unpriced_requests ? "at least " : "";
+  const backup = "No backup was made in the last 7 days. `crewlet backup DIR` makes one.";
+  const notes = [
+    cost !== null &&
+      html`The last 24 hours cost ${least}<a href=${href("spend")}>${money(cost)}</a>.
+        ${budget !== null && ` The budget is ${money(budget)} a day.`}`,
+    crashes.length > 0 &&
+      html`${counted(crashes.length, "restart")} after a crash, the last${" "}
+        <${Time} at=${crashes.at(-1)} ago />.`,
+    report.backup_overdue && html`<${Prose} text=${backup} />`,
+    coverage.omitted > 0 && `The board has ${counted(coverage.omitted, "more item")}.`,
+  ];
+  const line = (note) => html`<p class="muted small">${note}</p>`;
+  return html`<div>${notes.filter(Boolean).map(line)}</div>`;
+}
+
+/** `missing` has the reason for each part of the report that could not be read. */
+export function Missing({ missing = {}, except = {} }) {
+  const banner = ([part, why]) =>
+    html`<p class="banner warn" role="status">Incomplete (${part}): <${Prose} text=${why} /></p>`;
+  return Object.entries(missing).filter(([part]) => !except[part]).map(banner);
+}
+
+/** `now` is the inbox's own reading, which is more recent. `Group` renders a section of rows. */
+export function Report({ now, Group }) {
+  const { data, error, reload } = useGet("/report", null, { every: EVERY_S });
+  const report = data?.rows[0];
+  const group = (title, rows) =>
+    rows?.length > 0 &&
+    html`<${Group} title=${title} rows=${rows} Row=${Line} keyOf=${(row) => row.key} />`;
+  return html`${group("Stuck", now.stuck)}
+    ${group("Done in the last 24 hours", report?.done.toReversed())}
+    <${Failure} error=${error} retry=${reload} />
+    <${Missing} missing=${report?.coverage.missing} except=${now.missing} />
+    ${report && html`<${Notes} report=${report} />`}`;
+}
