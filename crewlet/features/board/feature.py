@@ -14,7 +14,7 @@ from actors.ports import BrokerError
 from actors.tasks import cancel_and_wait
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import CrewletError
-from crewlet.features.domains.seats import has_model
+from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.feature import Host, Parts
 from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
@@ -42,7 +42,7 @@ async def setup(host: Host) -> Parts:
 
 def _governs(host: Host, handle: str, runs_model: bool = True) -> bool:
     """Other handlers get every event, and decide for themselves."""
-    return bool(host.company().projects) and has_model(host.company(), handle, runs_model)
+    return bool(host.company().projects) and is_agent_or_program(host.company(), handle, runs_model)
 
 
 async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:

@@ -40,7 +40,7 @@ def own_seat(by: Author) -> str:
     return by.seat
 
 
-def has_model(company: Company, handle: str, runs_model: bool = True) -> bool:
+def is_agent_or_program(company: Company, handle: str, runs_model: bool = True) -> bool:
     """Whether the seat is an `agent` or a `program`, whose every turn costs money.
 
     `runs_model` is false if code that embeds the node has put a function in the agent's place."""

@@ -19,7 +19,7 @@ from crewlet.company import Company, Seat
 from crewlet.company.environment import has_reference
 from crewlet.company.sections.handler import KINDS, HandlerSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.domains.seats import has_model
+from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.team.levels import NESTED, Level, Variables, levels_of, roles_of
 from crewlet.features.team.spans import Data, data_of
 
@@ -113,8 +113,8 @@ def _shared_workspace(company: Company, hired: Level, roles: Iterable[Level]) ->
 
     That gives a browser no new access, because it can already instruct that colleague."""
     stated = hired.data.get("workspace")
-    is_shared = has_model(company, hired.handle) and any(
-        has_model(company, role.handle)
+    is_shared = is_agent_or_program(company, hired.handle) and any(
+        is_agent_or_program(company, role.handle)
         and role.data.get("workspace") == stated
         and company.workspaces.get(role.handle) == company.workspaces.get(hired.handle)
         for role in filter(names_repo, roles)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from crewlet.company import Company
 from crewlet.errors import CrewletError
-from crewlet.features.domains.seats import has_model
+from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.redaction import redacted_for_storage
 from crewlet.storage.statelog.envelope import SEAT, SYSTEM, Author
@@ -67,7 +67,7 @@ class ItemComments:
                     answers=answers if index == len(parts) - 1 else None,
                     mentions=colleagues.mentioned(self._company(), (part,)),
                 )
-        if lacks_choice and has_model(self._company(), handle):
+        if lacks_choice and is_agent_or_program(self._company(), handle):
             again = _asking_again(asked[-1])
             if all(one.text != again for one in comments):
                 op_id = derived_op_id(since, marker, step="again")

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from crewlet.company import Company
-from crewlet.features.domains.seats import has_model
+from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.sources.native import (
     BY_MACHINE,
     FOLLOWED,
@@ -104,13 +104,13 @@ def taker_of(company: Company, project: str) -> str:
     if (area := company.projects.get(project)) is None:
         return ""
     if area.lead:
-        return area.lead if has_model(company, area.lead) else ""
+        return area.lead if is_agent_or_program(company, area.lead) else ""
     agents = {seat.handle: seat for seat in company.agents()}
     members = [one for one in agents if not area.unit_path or company.project_of(one) == project]
     inside = set(members)
     tops = [one for one in members if inside.isdisjoint(company.managers_of(one))]
     tops = [one for one in tops if inside.intersection(agents[one].manages)] or tops
-    if len(tops) == 1 and has_model(company, tops[0]):
+    if len(tops) == 1 and is_agent_or_program(company, tops[0]):
         return tops[0]
-    models = (one for one in (*tops, *agents) if has_model(company, one))
+    models = (one for one in (*tops, *agents) if is_agent_or_program(company, one))
     return next((person for one in models for person in company.approvers_of(one)), "")
