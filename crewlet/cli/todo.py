@@ -163,9 +163,11 @@ def _settle(row: Row, text: str, data: Path, out: Output) -> None:
             verb = "lesson.accept" if _is_yes(text) else "lesson.reject"
             out.rows(ask(data, verb, {"id": id, "version": row["version"]}), DONE)
         case "failed":
-            again = _is_yes(text)
-            list(ask(data, "dlq.replay" if again else "dlq.drop", {"ids": [id]}))
-            _done(out, id, "it is tried again" if again else "dropped")
+            verb, effect = ("dlq.replay", "replayed") if _is_yes(text) else ("dlq.drop", "dropped")
+            (letter,) = map(json.loads, ask(data, verb, {"ids": [id]}))
+            if not letter[effect]:
+                raise Failed(visible(letter["note"]), REFUSED)
+            _done(out, id, effect)
         case "asked":
             choice = {"answers": row.get("comment"), "choice": _choice(row, text)}
             write("work.comment", {"key": id, "text": text, **choice})

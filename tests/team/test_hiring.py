@@ -25,6 +25,7 @@ def test_a_hire_works_where_a_colleague_works():
     assert violations(parse_company(COMPANY, env=ENV), new, ENV) == []
 
 
+@pytest.mark.certifies(442)
 @pytest.mark.parametrize(("old", "new"), [("git.example", "other.example"), ("push", "run")])
 def test_a_hire_gets_no_other_repository_and_no_other_rules(old, new):
     text = new.join(changed(COMPANY, HIRE, ENV).rsplit(old, 1))
