@@ -20,6 +20,7 @@ def logging_stays_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner.logs, "configure", lambda: None)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     "name",
     [pytest.param(n, marks=pytest.mark.long if n in LONG else ()) for n in runner.NAMES],
@@ -40,6 +41,7 @@ def test_a_benchmark_runs_and_prints_one_object(
     assert any(row["value"] for row in printed["rows"])
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("as_json", [True, False])
 def test_a_row_is_printed_as_it_was_measured(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], as_json: bool

@@ -129,6 +129,7 @@ def test_no_state_machine_has_a_failpoint() -> None:
     assert machines and not [p for p in machines if "failpoints" in p.read_text()]
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("text", "switch", "said"),
     [

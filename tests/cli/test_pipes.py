@@ -12,7 +12,7 @@ import pytest
 
 from tests.cli.conftest import COMMAND, HANDLE, REASON, FakeNode, Shell, event
 
-pytestmark = pytest.mark.field("C40")
+pytestmark = [pytest.mark.real, pytest.mark.field("C40")]
 
 SETTINGS: list[dict[str, str | None]] = [
     {},
@@ -26,7 +26,6 @@ SETTINGS: list[dict[str, str | None]] = [
 ]
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("setting", SETTINGS, ids=str)
 def test_a_pipe_gets_untruncated_handles(node: FakeNode, shell: Shell, setting: dict[str, str]):
     run = shell.run("seats", env=shell.environment(**setting))
@@ -40,7 +39,6 @@ def test_a_pipe_gets_untruncated_handles(node: FakeNode, shell: Shell, setting: 
     assert "开发者" in lines[2] or "\\u5f00" in lines[2]
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("setting", SETTINGS, ids=str)
 @pytest.mark.sampled(every=7)
 def test_json_parses_for_any_setting(node: FakeNode, shell: Shell, setting: dict[str, str]):
@@ -53,7 +51,6 @@ def test_json_parses_for_any_setting(node: FakeNode, shell: Shell, setting: dict
     assert [json.loads(line) for line in lines] == node.events
 
 
-@pytest.mark.real
 def test_a_multiline_reason_is_escaped_on_one_line(node: FakeNode, shell: Shell):
     lines = shell.run("dlq", "list").stdout.decode().splitlines()
     assert len(lines) == 4
@@ -61,13 +58,11 @@ def test_a_multiline_reason_is_escaped_on_one_line(node: FakeNode, shell: Shell)
     assert "\\u202eesrever" in lines[1]
 
 
-@pytest.mark.real
 def test_large_numbers_are_printed_exactly(node: FakeNode, shell: Shell):
     (line, *_) = shell.run("events", "-o", "jsonl").stdout.splitlines()
     assert b'"big":1208925819614629174706176' in line
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("format", ["table", "json", "jsonl"])
 def test_a_closed_pipe_ends_a_listing_silently(node: FakeNode, shell: Shell, format: str):
     node.events = [event(n, 2000) for n in range(500)]
@@ -79,7 +74,6 @@ def test_a_closed_pipe_ends_a_listing_silently(node: FakeNode, shell: Shell, for
     assert (shell.folder / "first").read_bytes()
 
 
-@pytest.mark.real
 def test_follow_exits_when_its_reader_exits_while_idle(node: FakeNode, shell: Shell):
     """The three events fit into the pipe, so no failed write reveals that it is closed."""
     run = shell.script("crewlet events --follow -o jsonl | head -1; echo ${PIPESTATUS[0]}")
@@ -87,7 +81,6 @@ def test_follow_exits_when_its_reader_exits_while_idle(node: FakeNode, shell: Sh
     assert run.stderr == b""
 
 
-@pytest.mark.real
 @pytest.mark.field("C35")
 def test_a_follower_ends_with_0_when_the_node_stops(node: FakeNode, shell: Shell):
     with subprocess.Popen(
@@ -108,14 +101,12 @@ def test_a_follower_ends_with_0_when_the_node_stops(node: FakeNode, shell: Shell
     assert json.loads(head + rest) == node.events
 
 
-@pytest.mark.real
 def test_a_slow_reader_gets_every_byte(node: FakeNode, shell: Shell):
     node.events = [event(n, 3000) for n in range(200)]
     run = shell.script("crewlet events -o jsonl | (read -r first; echo $first; sleep 0.3; cat)")
     assert [json.loads(line) for line in run.stdout.splitlines()] == node.events
 
 
-@pytest.mark.real
 def test_a_pipe_that_does_not_block_gets_every_byte(node: FakeNode, shell: Shell):
     """A parent process with an event loop may pass such a pipe."""
     node.events = [event(n, 3000) for n in range(200)]
@@ -132,7 +123,6 @@ def test_a_pipe_that_does_not_block_gets_every_byte(node: FakeNode, shell: Shell
     assert [json.loads(line) for line in lines] == node.events
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
 @pytest.mark.parametrize("command", ["seats", "events -o jsonl", "dlq list -o json", "version"])
 @pytest.mark.sampled(every=5)
@@ -145,7 +135,6 @@ def test_commands_work_with_closed_standard_descriptors(
     assert (run.stdout == b"") == (">&-" in closed.replace("2>&-", ""))
 
 
-@pytest.mark.real
 def test_a_file_gets_what_a_pipe_gets(node: FakeNode, shell: Shell):
     run = shell.script("crewlet seats >file; crewlet seats | cat")
     assert (shell.folder / "file").read_bytes() == run.stdout

@@ -103,6 +103,7 @@ def terminal(operated: Running, shell: Shell) -> Iterator[Callable[..., Terminal
         one.close()
 
 
+@pytest.mark.real
 def test_a_failed_line_does_not_end_the_shell(terminal: Callable[..., Terminal]):
     shell = terminal()
     shell.until("node n1 of Octo, 2 seats, serving")
@@ -118,6 +119,7 @@ def test_a_failed_line_does_not_end_the_shell(terminal: Callable[..., Terminal])
     assert shell.process.wait(20) == 0
 
 
+@pytest.mark.real
 def test_tab_completes_verbs_and_the_seats_of_the_node(terminal: Callable[..., Terminal]):
     shell = terminal()
     shell.line("seat qui" + TAB)
@@ -130,6 +132,7 @@ def test_tab_completes_verbs_and_the_seats_of_the_node(terminal: Callable[..., T
     assert shell.process.wait(20) == 0
 
 
+@pytest.mark.real
 def test_history_is_private_and_survives_the_session(
     terminal: Callable[..., Terminal], shell: Shell
 ):
@@ -148,6 +151,7 @@ def test_history_is_private_and_survives_the_session(
     assert second.leave() == 0
 
 
+@pytest.mark.real
 def test_ctrl_c_ends_a_trace_and_leads_back_to_the_prompt(
     terminal: Callable[..., Terminal], operated: Running
 ):

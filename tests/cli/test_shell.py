@@ -119,6 +119,7 @@ def test_on_forwards_a_request_to_another_node(operated: Running, shell: Shell):
     assert run.returncode == 3 and b"no node n7 answers" in run.stderr
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("way", [("events", "--follow", "--last", "1"), ("trace", "on", "dev")])
 def test_following_with_on_exits_with_0_when_the_node_stops(
     way: tuple[str, ...], operated: Running, shell: Shell

@@ -41,6 +41,7 @@ def git(*words):
     return subprocess.check_output(["git", *identity, *words], text=True)
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("handler", ["agent", "claude", "codex", "gemini"])
 def test_init_writes_a_person_a_tracker_pages_a_budget_and_a_closed_sandbox(
     crewlet, monkeypatch, handler
@@ -61,6 +62,7 @@ def test_init_writes_a_person_a_tracker_pages_a_budget_and_a_closed_sandbox(
     assert git("-C", "acme/app", "log", "--format=%s") == "Start\n"
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("handler", ["agent", "claude"])
 @pytest.mark.parametrize("repo", ["new", "https://example.org/app"])
 def test_a_hire_gets_the_repository_in_the_same_sandbox(crewlet, monkeypatch, handler, repo):
@@ -92,6 +94,7 @@ def test_init_keeps_a_persons_name_and_the_agents_handles(crewlet, name):
     assert [made.seats[0].name, *(seat.handle for seat in made.agents())] == [name, "lead", "dev"]
 
 
+@pytest.mark.real
 def test_init_in_a_checkout_uses_it_and_keeps_its_files(crewlet, monkeypatch):
     git("init", "-q")
     Path(".gitignore").write_bytes(b".env\r\ndist")
@@ -103,6 +106,7 @@ def test_init_in_a_checkout_uses_it_and_keeps_its_files(crewlet, monkeypatch):
     assert env_file.read(Path()) == {"DATABASE_URL": "x", "ANTHROPIC_API_KEY": KEY}
 
 
+@pytest.mark.real
 def test_init_puts_no_key_into_a_file_that_git_tracks(crewlet, monkeypatch):
     git("init", "-q")
     Path(".env").write_text("PORT=1\n")
@@ -113,6 +117,7 @@ def test_init_puts_no_key_into_a_file_that_git_tracks(crewlet, monkeypatch):
     assert "crewlet secret set ANTHROPIC_API_KEY" in out
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     "options",
     [
@@ -165,6 +170,7 @@ def test_the_founder_gets_a_handle_of_their_own(crewlet, monkeypatch, name, logi
     assert json.loads(out)["seats"][0] == handle
 
 
+@pytest.mark.real
 def test_doctor_names_each_fault_with_its_remedy(crewlet):
     with Vendor(Failure(401, "invalid x-api-key"), "OK").serving() as vendor:
         crewlet("init", "--handler", "agent", "--base-url", vendor.url)
@@ -196,6 +202,7 @@ def manager(tmp_path_factory, monkeypatch):
     return lambda: (folder / "calls").read_text().splitlines()
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("macos", [False, True])
 def test_a_service_is_installed_and_removed(crewlet, manager, monkeypatch, macos):
     crewlet("init", "my 100% $x", "--handler", "python")
@@ -215,6 +222,7 @@ def test_a_service_is_installed_and_removed(crewlet, manager, monkeypatch, macos
     assert crewlet("service", "install")[0] == 1 and not file.exists()
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("handler", ["agent", "claude"])
 def test_a_service_is_refused_a_key_that_only_the_shell_has(crewlet, manager, monkeypatch, handler):
     crewlet("init", "--handler", handler, "--repo", "none")
@@ -223,6 +231,7 @@ def test_a_service_is_refused_a_key_that_only_the_shell_has(crewlet, manager, mo
     assert code == 2 and "ANTHROPIC_API_KEY" in err and "crewlet secret set" in err
 
 
+@pytest.mark.real
 def test_the_crash_demo_ends_with_one_comment(crewlet):
     code, out, _ = crewlet("demo", "--crash")
     assert code == 0 and "kill -9" in out and out.count("work_comment") == 1

@@ -10,6 +10,8 @@ from actors.watchdog import STALLED
 from tests.end_to_end.commands import node_file
 from tests.end_to_end.harness import Company, until
 
+pytestmark = pytest.mark.real
+
 COMPANY = """
 name: Company T
 handler: {python: "stalling:work", timeout_s: 60}

@@ -19,6 +19,8 @@ import pytest
 from tests.end_to_end.commands import has_ended, servers_below
 from tests.end_to_end.harness import SECRET, UP_WITHIN_S, Company, Running, until
 
+pytestmark = pytest.mark.real
+
 
 @pytest.mark.field("C17")
 @pytest.mark.certifies(72)
@@ -136,7 +138,6 @@ def _followed(node: Running, follower: subprocess.Popen[bytes]) -> bytes:
     return follower.stdout.read() or b""
 
 
-@pytest.mark.real
 @pytest.mark.field("C44")
 @pytest.mark.parametrize("after_s", [0.15, 0.3, 0.6, 1.0, 1.6, 2.5])
 @pytest.mark.sampled(every=2)

@@ -16,6 +16,8 @@ import pytest
 
 from tests.end_to_end.harness import COMPANY, Company, comment, issue, until
 
+pytestmark = pytest.mark.real
+
 SHARED = Path(
     os.environ.get(
         "CREWLET_WEBHOOK_DATA", Path(__file__).parents[2].parent / "shared" / "data" / "webhooks"

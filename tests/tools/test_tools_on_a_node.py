@@ -14,6 +14,8 @@ from crewlet.turns.contract.tool import ToolsUnavailable
 from tests.handlers.model_server import Models, calls, text
 from tests.tools.servers import Seats, company_text, running, starts, tiny, until
 
+pytestmark = pytest.mark.real
+
 
 async def use_tool(turn):
     session = await agent_session(turn)
@@ -171,7 +173,6 @@ def test_ls_says_what_was_fitted_left_unused_or_printed_by_a_failed_server(tmp_p
     assert "accept 128" in total["problem"] and "Tool.icons" in never["problem"]
 
 
-@pytest.mark.real
 def test_doctor_names_a_servers_folder_a_rule_without_a_tool_and_odd_settings(
     tmp_path, monkeypatch
 ):
