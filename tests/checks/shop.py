@@ -91,6 +91,8 @@ class Shop(Site):
         text = "\n".join(one["text"] for one in asked.messages)
         key = re.search(r"job-\d+|(?<=tracker:)ENG-\d+|ENG-\d+(?=: )", text)[0]
         self.requests[key].append(text)
+        if callable(plan := self.plans.get(key)):
+            return plan(asked)
         step = self.plans[key].pop(0) if self.plans.get(key) else "Nothing is left."
         return step(key) if callable(step) else step
 
@@ -112,8 +114,8 @@ class Shop(Site):
     def item(self, key):
         return self.call("state.read", verb="work.show", args={"key": key})[0]
 
-    def wait(self, found):
-        return until(lambda: found() or time.sleep(POLL_S), WITHIN_S)
+    def wait(self, found, within_s=WITHIN_S):
+        return until(lambda: found() or time.sleep(POLL_S), within_s)
 
     def after(self, key, turns=1):
         """Return the item once that many turns have ended."""

@@ -5,7 +5,9 @@ It is part of the request's arguments, so a yes holds for nothing else.
 
 from __future__ import annotations
 
+from bisect import bisect
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Final
 
 import msgspec
@@ -19,6 +21,8 @@ MERGE: Final = "workspace.merge"
 PUSH: Final = "workspace_push"
 
 MAX_FILES: Final = 1000
+FILES_CHARS: Final = 100_000
+"""Of all their lines, so that a request stays within its own limit."""
 
 
 class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -43,7 +47,8 @@ class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
     earlier: int = 0
 
     def with_files(self, files: Sequence[object]) -> Publication:
-        named = tuple(map(str, files[:MAX_FILES]))
+        lines = [str(one) for one in files[:MAX_FILES]]
+        named = tuple(lines[: bisect(list(accumulate(map(len, lines))), FILES_CHARS)])
         return msgspec.structs.replace(self, files=named, more_files=len(files) - len(named))
 
     @property

@@ -129,8 +129,7 @@ class Review:
 
     @property
     def _is_approved(self) -> bool:
-        """A forge may delete a branch that a person has merged there."""
-        return bool(self._approved) and self._tips.head in ("", self._approved)
+        return bool(self._approved) and self._tips.head == self._approved
 
     @property
     def _is_offered(self) -> bool:
@@ -146,8 +145,14 @@ class Review:
         progress = self._progress
         if not self._is_due():
             return ""
+        repository = await self._of.trials.repository()
+        # A forge may delete a branch once it is merged, by the node or by a person.
+        known = progress.found.head if progress.found else self._approved
+        if known and not self._tips.head and await repository.has(known):
+            refs = {**self._tips.refs, f"refs/heads/{self._tips.branch}": known}
+            self._tips = structs.replace(self._tips, refs=refs)
         branch = await self._branch()
-        work = await work_on(branch, self._turn.seat.handle, await self._of.trials.repository())
+        work = await work_on(branch, self._turn.seat.handle, repository)
         await self._save(work)  # now, because a merged branch no longer shows its diff
         await self._take_over_request()
         earlier = progress.found
@@ -279,7 +284,7 @@ class Review:
 
     async def _apply_claims(self, found: Finding) -> None:
         # After a squash merge by hand, the approved commit changes nothing any more.
-        was_squashed = found.verdict == "unchanged" and self._is_approved and found.head
+        was_squashed = found.verdict == "unchanged" and self._is_approved
         merging = "done" if found.verdict == "merged" or was_squashed else "review"
         for key, claimed in self._progress.claims.items():
             await self._items.close_question(key, f"No answer is needed now.\n{_code(found.text)}")
