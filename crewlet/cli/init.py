@@ -145,6 +145,8 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     files = here.files_of((folder / in_file).resolve()) if in_file else {}
     if setup := proposals.propose_setup(files):
         setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
+    if check := proposals.FIRST_CHECK if repo == here.NEW else proposals.propose_check(files):
+        check = ask(None, "What must pass before you are asked to merge? Or `none`", check)
     person = options.person or here.person_here(folder)
     if url := url_for_notices(variables.get(NOTIFY_URL), silent=ask.silent):
         keys[NOTIFY_URL] = url
@@ -162,6 +164,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         key=key,
         repo=in_file,
         setup="" if setup == here.NONE else setup,
+        check="" if check == here.NONE else check,
         token=token,
         timezone=local_zone(),
         notifies=bool(url),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
@@ -12,6 +13,9 @@ Files: TypeAlias = Mapping[str, str]
 """The tracked names of the top folder. Those in `READ` have their text."""
 
 READ: Final = ("pyproject.toml", "setup.cfg", "package.json", "Makefile")
+
+FIRST_CHECK: Final = "if [ -e Makefile ]; then make test; fi"
+"""The check of a repository that `init` makes. It tests nothing until there is a Makefile."""
 
 _NODE: Final = {
     "pnpm-lock.yaml": "pnpm install --frozen-lockfile",
@@ -34,6 +38,12 @@ _OTHERS: Final = {
     "go.mod": "go mod download",
     "pom.xml": "mvn -B -q test-compile",
 }
+_CHECKS: Final = {
+    "Cargo.toml": "cargo test",
+    "go.mod": "go test ./...",
+    "pom.xml": "mvn -B -q test",
+    "gradlew": "./gradlew --no-daemon test",
+}
 _FOR_TESTS: Final = ("test", "tests", "testing", "dev")
 _REQUIREMENTS: Final = re.compile(r"((dev|test)[-_])?requirements([-_](dev|tests?))?\.txt")
 _PIP: Final = ".venv/bin/pip install -q"
@@ -42,6 +52,36 @@ _PIP: Final = ".venv/bin/pip install -q"
 def propose_setup(files: Files) -> str:
     """Return the command that installs the repository's packages, or ''."""
     return " && ".join(_steps(files))
+
+
+def propose_check(files: Files) -> str:
+    """Return the command that runs the repository's tests, or ''."""
+    for target in ("test", "check"):
+        if re.search(rf"(?m)^([\w-]+ +)*{target}( +[\w-]+)* *:(?!:?=)", files.get("Makefile", "")):
+            return f"make {target}"
+    steps = [_python_check(files), _node_check(files)]
+    steps += [command for name, command in _CHECKS.items() if name in files]
+    return " && ".join(filter(None, steps))
+
+
+def _python_check(files: Files) -> str:
+    """With a lock file, pytest is installed only if the project names it."""
+    setup = _python(files)
+    if setup.endswith("pytest"):
+        return "python -m pytest"
+    is_locked = files.keys() & _PYTHON.keys() and "pytest" in files.get("pyproject.toml", "")
+    return f"{setup.split()[0]} run pytest" if is_locked else ""
+
+
+def _node_check(files: Files) -> str:
+    try:
+        script = json.loads(files["package.json"].removeprefix("\ufeff"))["scripts"]["test"]
+    except (KeyError, TypeError, ValueError):
+        return ""
+    if not script or "no test specified" in str(script):  # what `npm init` writes
+        return ""
+    manager = next(command for name, command in _NODE.items() if name in files).split()[0]
+    return "bun run test" if manager == "bun" else f"{manager} test"
 
 
 def tools_of(files: Files) -> list[str]:

@@ -78,6 +78,7 @@ class Team(Struct, frozen=True, kw_only=True):
     """The person's handle, if it does not come from their name."""
     timezone: str = ""
     notifies: bool = False
+    check: str = ""
 
     def text(self) -> str:
         lines = [
@@ -146,6 +147,7 @@ class Team(Struct, frozen=True, kw_only=True):
         if self.handler != "agent" and not (spec.is_http or spec.is_local):
             keys["push"] = f'["{ALL_REFS}"]'  # the gateway cannot limit a push over SSH
         keys |= {"setup": scalar(self.setup)} if self.setup else {}
+        keys |= {"check": scalar(self.check), "merge": "ask"} if self.check else {}
         yield "workspace:                    # a closed sandbox"
         yield from (f"  {key}: {value}" for key, value in keys.items())
 

@@ -1,0 +1,136 @@
+"""The decisions of checks and merges, without processes."""
+
+import json
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from crewlet.agents.workspaces.branch import FileChange
+from crewlet.agents.workspaces.pull_requests import is_branch_of
+from crewlet.agents.workspaces.service import branches_of
+from crewlet.company import check_text, parse_company
+from crewlet.company.proposals import propose_check
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.approvals.code import MAX_FILES, Publication
+from crewlet.features.checks import diff
+from crewlet.features.checks.evidence import Work, with_work
+from crewlet.features.checks.protect import protected
+from crewlet.features.checks.verdict import Finding
+
+MERGING = {"repo": "./app", "check": "make test", "merge": "ask"}
+
+
+def company(*workspaces):
+    roles = [{"name": f"S{at}", "workspace": one} for at, one in enumerate(workspaces)]
+    return json.dumps({"name": "A", "handler": {"command": ["true"]}, "roles": roles})
+
+
+@pytest.mark.certifies(847)
+@pytest.mark.parametrize(
+    ("keys", "problem"),
+    [
+        ({"check": " "}, "check"),
+        ({"per": "seat"}, "remove `per: seat`"),
+        ({"check_retries": 11}, "10"),
+        ({"push": ["*"]}, "push main without the check"),
+        ({"push": ["rel*"], "base": "release"}, "push release without the check"),
+        ({"sandbox": "off"}, "limit this seat's pushes"),
+        ({"repo": "git@host:app"}, "limit this seat's pushes"),
+    ],
+)
+def test_a_file_that_would_get_round_the_check_is_refused(keys, problem):
+    assert problem in check_text(company(MERGING | keys))[0].message
+
+
+@pytest.mark.certifies(847)
+def test_a_colleague_without_merge_cannot_push_that_base_either():
+    specs = parse_company(company(MERGING, {"repo": "app/"}, {"repo": "other"})).workspaces
+    limits = [(one.limits_pushes, one.mode) for one in specs.values()]
+    assert limits == [(True, "required"), (True, "required"), (False, "auto")]
+
+
+@pytest.mark.certifies(845)
+@pytest.mark.parametrize(
+    ("change", "asks"),
+    [
+        ("M src/app.py", False),
+        ("A tests/test_new.py", False),
+        ("D tests/data/case.json", True),
+        ("M src/CartTest.java", True),
+        ("M web/package.json", True),
+        ("T lib/.eslintrc", True),
+        ("M ci/run.sh", True),
+        ("M bin/install", True),
+        ("M input.txt", False),
+        ("A docs/AGENTS.md", True),
+        ("A claude.md", True),
+        ("A .github/workflows/release.yml", True),
+        ("A .claude", True),
+    ],
+)
+def test_which_changes_need_a_person(change, asks):
+    status, path = change.split()
+    spec = WorkspaceSpec(setup="./bin/install", check="lint && CI=1 bash -e ci/run.sh input.txt")
+    assert bool(protected({path: status}, spec)) == asks
+
+
+def test_protect_replaces_the_defaults_but_not_the_instructions():
+    changes = dict.fromkeys(["Makefile", "db/1.sql", "a.tf", "AGENTS.md"], "M")
+    assert protected(changes, WorkspaceSpec(protect=("./db/", "**/*.tf"))) == list(changes)[1:]
+
+
+@pytest.mark.certifies(849)
+def test_a_verdict_belongs_to_its_commit_and_a_merged_branch_keeps_its_diff():
+    pushed = Work(seat="dev", branch="b", head="1", files=(FileChange("a", 1, 0),))
+    merged = replace(pushed, check=Finding(verdict="merged", head="1", text=""))
+    for later in (
+        replace(pushed, files=()),
+        Work(seat="dev", branch="b"),
+        Work(seat="qa", branch="c"),
+    ):
+        assert with_work([merged], later) == [merged]
+    assert with_work([merged], replace(pushed, head="2"))[0].check is None
+
+
+@given(st.lists(st.integers(1, 3 * diff.FILE_BYTES), max_size=30))
+def test_large_files_hide_no_small_one_in_a_diff(sizes):
+    limit = diff.share_of(sizes)
+    assert sum(min(size, limit) for size in sizes) <= diff.ALL_BYTES
+    assert diff.ALL_BYTES // 30 <= limit <= diff.FILE_BYTES
+
+
+@pytest.mark.certifies(850)
+def test_a_request_counts_the_files_beyond_its_limits():
+    asked = Publication(branch="b", start="1", commit="2", files=(), message="a\nb +1 -0")
+    lines = asked.with_files(["f"] * (MAX_FILES + 2)).lines()
+    assert lines[-2:] == ["and 2 more files", "Message: 'a\\nb +1 -0'"]
+    long = asked.with_files(["\\x01" * 120] * MAX_FILES)
+    assert long.more_files > 0 and len(json.dumps(long.files)) < 256 * 1024
+
+
+@pytest.mark.certifies(851)
+def test_an_item_has_a_short_branch_and_its_earlier_one():
+    names = branches_of("dev", "tracker:ENG-1")
+    assert names == ("crewlet/dev/eng-1", "crewlet/dev/tracker-eng-1-9335275bfa")
+    assert all(is_branch_of("dev", name) for name in (*names, *branches_of("dev", "event:1")))
+    assert (
+        len(branches_of("dev", "tracker:eng-1")) == len(branches_of("dev", "tracker:../X-1")) == 1
+    )
+
+
+@pytest.mark.parametrize(
+    ("files", "check"),
+    [
+        ({"README.md": "", "Makefile": "test := 1\n.PHONY: test\n"}, ""),
+        ({"Makefile": "lint test: build\n", "go.mod": ""}, "make test"),
+        ({"package.json": '{"scripts": {"test": "jest"}}', "yarn.lock": ""}, "yarn test"),
+        ({"package.json": '{"scripts": {"test": "echo \\"Error: no test specified\\""}}'}, ""),
+        ({"package.json": "[1"}, ""),
+        ({"calc.py": "", "test_calc.py": ""}, "python -m pytest"),
+        ({"Cargo.toml": "", "tests": "", "go.mod": ""}, "cargo test && go test ./..."),
+    ],
+)
+def test_init_proposes_the_tests_of_the_repository(files, check):
+    assert propose_check(files) == check
