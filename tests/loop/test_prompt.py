@@ -1,5 +1,6 @@
 """What a model reads as an instruction and what as data, and what it is offered."""
 
+import asyncio
 import json
 
 import pytest
@@ -235,3 +236,17 @@ def test_the_log_shows_the_system_text_once_for_any_page_of_turns(turns):
     requests = played(sends("One", conversation="c"), sends("Two", conversation="c"), reads)
     shown = [one["text"] for one in lines if one["kind"] == "system"]
     assert shown == [requests[0].messages[0]["content"]]
+
+
+def test_why_names_the_timeout_while_the_request_is_sent_again():
+    async def main():
+        model = ScriptedModel(lambda _: asyncio.sleep(1000))
+        async with company(parse_company(COMPANY), model=model) as running:
+            await running.send("dev", "Go")
+            await asyncio.sleep(200)
+            return await running.ask("why", handle="dev")
+
+    working = run_virtual(main)[0]
+    assert working["code"] == "working"
+    assert "1 attempt before it failed" in working["text"]
+    assert "did not answer within 120 s" in working["text"]

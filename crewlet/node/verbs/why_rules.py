@@ -67,6 +67,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     waker: Waker | None = None
     dead: tuple[DeadLetter, ...] = ()
     dead_shared: int = 0
+    last_outage: Outage | None = None
     later_turns: tuple[RunningTurn, ...] = ()
 
     @property
@@ -256,7 +257,15 @@ def _working(facts: Facts) -> Iterator[Reason]:
         later_s = (turn.started_at - facts.turns[0].started_at).total_seconds()
         for_s = f"{facts.turn_s - later_s:.0f} s"
         text = f"it works: turn {turn.turn_id} of {turn.conversation}, for {for_s}{asked}"
-        yield Reason("working", "; it ".join([text, *turn.doing.values()]))
+        yield Reason("working", "; it ".join([text, *turn.doing.values()]) + _last_failure(facts))
+
+
+def _last_failure(facts: Facts) -> str:
+    """A try that is about to time out like those before it looks like any other work."""
+    outage = facts.last_outage
+    if outage is not None and outage.hold != BUDGET:
+        return f"; {counted(outage.spent, 'attempt')} before it failed: {outage.reason}"
+    return f"; its last turn failed: {facts.failure}" if facts.failure else ""
 
 
 def _loop(facts: Facts) -> Iterator[Reason]:
