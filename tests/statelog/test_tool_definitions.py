@@ -33,6 +33,7 @@ def test_the_built_in_tools_of_a_seat_fit_a_small_context(monkeypatch):
 def test_a_seat_is_offered_every_required_argument():
     for tool in TOOLS.values():
         assert tool.outline["properties"].keys() >= set(tool.parameters.get("required", ()))
+        assert all(one["description"] for one in tool.outline["properties"].values())
 
 
 @pytest.mark.parametrize(

@@ -88,6 +88,13 @@ TOOLS: Final = (
         '"n>=3", "name~part", "empty="]. order: column or -column.',
         args=ToolQuery,
         run=_query_tool,
+        offers={
+            "store": "The table",
+            "where": "All must hold",
+            "order": "Sort by",
+            "count_by": "A column to count rows by",
+            "after": "The last result's next",
+        },
     ),
     DomainTool(
         name="data_write",
@@ -96,6 +103,7 @@ TOOLS: Final = (
         "reserves free rows for you. columns {name: text|integer|number|boolean|date} creates it.",
         args=DataWrite,
         run=_write,
+        offers={"store": "The table", "ops": "The changes", "columns": "Of a new table"},
         writes=True,
     ),
 )

@@ -96,12 +96,14 @@ TOOLS: Final = (
         description="List published artifacts.",
         args=ArtifactList,
         run=_list,
+        offers={"item": "Only those of this item", "after": "The last result's next"},
     ),
     DomainTool(
         name="artifact_get",
         description="Read a file of an artifact, by id or key. A long one goes on at next_offset.",
         args=ReadFile,
         run=_get,
+        offers={"artifact": "Id or key", "path": "One of its files", "offset": "A next_offset"},
     ),
     DomainTool(
         name="artifact_publish",
@@ -109,6 +111,14 @@ TOOLS: Final = (
         "The same key adds a version; another's key needs base_version.",
         args=ArtifactPublish,
         run=_publish,
+        offers={
+            "title": "One line",
+            "files": "Each with text or base64",
+            "folder": "In place of files",
+            "key": "A short, lasting name",
+            "base_version": "The version you read",
+            "item": "Key of its tracker item",
+        },
         writes=True,
     ),
 )

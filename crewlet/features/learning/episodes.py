@@ -27,10 +27,10 @@ RECALLED: Final = 3
 
 RECALL: Final = Tool(
     name="recall",
-    description=f"Search your last {MAX_EPISODES} turns, of all conversations, by words.",
+    description=f"Search your last {MAX_EPISODES} turns, of all conversations.",
     parameters={
         "type": "object",
-        "properties": {"query": {"type": "string"}},
+        "properties": {"query": {"type": "string", "description": "Keywords"}},
         "required": ["query"],
     },
     insiders=True,

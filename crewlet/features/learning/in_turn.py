@@ -63,10 +63,13 @@ REMEMBER: Final = Tool(
 )
 
 HEADING: Final = (
-    "Your lessons, oldest first, each with its key and its source. "
+    "Your lessons, oldest first, each with its key for `forget` and its source. "
     "If two disagree, the later one wins. Follow them:"
 )
-OWN_HEADING: Final = "Your lessons that no person has reviewed, each with its key for `forget`:"
+OWN_HEADING: Final = (
+    "Your lessons that no person has reviewed, oldest first, each with its key for `forget`. "
+    "If two disagree, the later one wins, but never against a person's:"
+)
 NOT_KEPT: Final = (
     f"A line `remember:` of {{by}} is not among them: it has over {MAX_TEXT} characters, it "
     "leads into a code block or a quotation, its comment is very long, it was "

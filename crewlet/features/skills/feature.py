@@ -29,7 +29,10 @@ SKILL_LOAD: Final = Tool(
     description="Read one of your skills, or with `file` another of its files.",
     parameters={
         "type": "object",
-        "properties": {"name": {"type": "string"}, "file": {"type": "string"}},
+        "properties": {
+            "name": {"type": "string", "description": "The skill"},
+            "file": {"type": "string", "description": "A path that it names"},
+        },
         "required": ["name"],
     },
 )

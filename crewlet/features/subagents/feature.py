@@ -38,6 +38,7 @@ class Delegation:
         if (spec := self._spec(turn)) is None:
             return ()
         tasks = {"type": "array", "items": {"type": "string"}}
+        tasks["description"] = "For each helper, all that it must know"
         tool = Tool(
             name=DELEGATE,
             description=f"Have helpers research up to {spec.subagents} tasks side by side. Each "
