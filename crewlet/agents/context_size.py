@@ -12,6 +12,9 @@ from crewlet.agents.models.reply import ModelError
 SMALLEST_CONTEXT: Final = 2000
 """Tokens. Servers that cut a prompt without an error do so at 2,048 tokens or more."""
 
+SMALL_CONTEXT: Final = 16_000
+"""Tokens. Below this, the prompt and a few files fill the context, and `doctor` warns."""
+
 CONTEXT_STEP: Final = 2048
 
 GROWTH_BYTES: Final = 2000
@@ -19,6 +22,9 @@ GROWTH_BYTES: Final = 2000
 
 FIX_TRUNCATED: Final = (
     "raise the server's context (Ollama: OLLAMA_CONTEXT_LENGTH), or state it in `context_tokens`"
+)
+FIX_SMALL: Final = (
+    "start the server with more: OLLAMA_CONTEXT_LENGTH=32768, or llama.cpp's -c 32768"
 )
 FIX_FIXED: Final = (
     "use a larger context, or shorten the prompt: `read` and `write` of each tool server, "

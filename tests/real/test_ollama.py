@@ -3,6 +3,7 @@
 import os
 import socket
 import subprocess
+import sys
 import time
 
 import pytest
@@ -41,3 +42,14 @@ def test_the_answer_is_limited_and_the_context_is_known_once_the_model_is_loaded
         assert chain.context_tokens == CONTEXT_TOKENS
 
     play(f"openai: smol, base_url: '{url}', temperature: 0, max_completion_tokens: 5", test)
+
+
+def test_doctor_warns_of_the_small_context(url, tmp_path):
+    (tmp_path / "company.yaml").write_text(
+        f"name: A\nmodels: {{m: {{openai: smol, base_url: '{url}'}}}}\n"
+        "handler: {agent: {models: [m]}}\nroles: [name: Dev]"
+    )
+    doctor = [sys.executable, "-m", "crewlet", "doctor", tmp_path / "company.yaml"]
+    output = subprocess.run(doctor, capture_output=True, text=True).stdout
+    assert "its context has only 3,072 tokens" in output
+    assert "OLLAMA_CONTEXT_LENGTH" in output
