@@ -16,7 +16,12 @@ def posts_answer(company: Company, turn: Turn) -> bool:
         return True
     if handle in company.posting.recording or not _for_an_item(turn):
         return False
-    seat = company.seat(handle)
+    return is_agent_or_program(company, turn)
+
+
+def is_agent_or_program(company: Company, turn: Turn) -> bool:
+    """Whether an `agent` or a `program` runs the turn."""
+    seat = company.seat(turn.seat.handle)
     spec = None if seat is None else company.handler_of(seat)
     return spec is not None and bool(spec.program or (spec.agent and runs_model(turn)))
 

@@ -17,6 +17,9 @@ from crewlet.sources.skip_reasons import PARSER_REFUSED
 UNKNOWN: Final = "unknown"
 """The sender if the payload names none (a deleted account, a push by a merge queue)."""
 
+MAX_DESCRIPTION: Final = 65_536
+"""Characters. GitHub allows an issue as many."""
+
 _KIND_OF: Final[Mapping[type, str]] = {
     list: "an array",
     str: "a text",
@@ -34,8 +37,8 @@ class VendorReading(Struct, frozen=True, kw_only=True):
     conversation. `sender` lists all names of the acting user, display name first. `addressed` may
     include the sender. `notify_followers`: followers are woken. `lookup`: the event belongs to a
     conversation that the payload does not name. `superseded`: a later event of the conversation
-    makes the body stale. `happening` describes the event in one sentence. `involved` and
-    `aliases` are as in Notification. `previous_identity` has no source prefix.
+    makes the body stale. `happening` describes the event in one sentence. `involved`, `aliases`
+    and `description` are as in Notification. `previous_identity` has no source prefix.
     """
 
     event_type: str
@@ -53,6 +56,7 @@ class VendorReading(Struct, frozen=True, kw_only=True):
     involved: tuple[str, ...] = ()
     aliases: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     previous_identity: str = ""
+    description: str = ""
 
 
 def compose(source: str, read: VendorReading) -> Notification:
@@ -79,7 +83,15 @@ def compose(source: str, read: VendorReading) -> Notification:
         sender_follows=verdict != "nothing",
         aliases={**aliases, **read.aliases},
         previous_identity=f"{source}:{read.previous_identity}" if read.previous_identity else "",
+        description=bounded(read.description),
     )
+
+
+def bounded(description: str) -> str:
+    """A description travels with each event of its conversation, which must fit a message."""
+    if (more := len(description) - MAX_DESCRIPTION) > 0:
+        return f"{description[:MAX_DESCRIPTION]} [{more} more characters]"
+    return description
 
 
 def each_once(names: Iterable[str]) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from typing import Final
 
 from crewlet.sources import fields, github_acts, github_rules, github_text
 from crewlet.sources.body import header
-from crewlet.sources.compose import UNKNOWN, each_once, kind_of, refused
+from crewlet.sources.compose import UNKNOWN, bounded, each_once, kind_of, refused
 from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import Names
 from crewlet.sources.notification import Notification, Parsed, Verdict
@@ -105,6 +105,7 @@ def _notification(
         involved=() if repeats else each_once(github_rules.involved(event, payload)),
         sender_follows=verdict != "nothing",
         previous_identity=metadata.get("moved_from", ""),
+        description=bounded(fields.text(payload, github_rules.THREADS.get(event, ""), "body")),
     )
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from crewlet.sources import fields, gitlab_text
 from crewlet.sources import gitlab_rules as rules
-from crewlet.sources import gitlab_text
 from crewlet.sources.body import RECEIVED, header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.fields import MAX_TEXT, first
@@ -75,6 +75,7 @@ class GitLab(Source):
             subject=gitlab_text.subject(payload, facts),
             body=gitlab_text.body(payload, facts),
             happening=gitlab_text.happening(facts),
+            description=fields.text(rules.about(payload)[1], "description"),
             metadata=facts,
             involved=tuple(rules.involved(payload)),
             aliases=rules.aliases(payload),

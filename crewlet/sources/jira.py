@@ -56,6 +56,7 @@ class Jira(Source):
             happening=jira_text.lead(payload, facts)
             if jira_text.superseded(payload)
             else jira_text.happening(facts),
+            description=jira_text.description(payload),
             metadata=facts,
             involved=tuple(names[0] for names in people),
             aliases={names[0]: names[1:] for names in people if names[1:]},

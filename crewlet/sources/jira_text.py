@@ -34,7 +34,7 @@ def body(payload: Payload, metadata: Mapping[str, Any]) -> str:
     if rules.comment_deed(payload) in ("created", "updated"):
         text = adf.text(fields.at(payload, "comment", "body"))
     elif rules.event(payload) == "issue_created":
-        return _described(payload)
+        return description(payload)
     if rules.event(payload) != "issue_updated":
         return text
     lines = [_change(entry) for entry in rules.changes(payload)]
@@ -42,8 +42,8 @@ def body(payload: Payload, metadata: Mapping[str, Any]) -> str:
     return "\n\n".join(part for part in (text, changed) if part)
 
 
-def _described(payload: Payload) -> str:
-    """Return a new issue's description. Some deliveries have it only in the changelog."""
+def description(payload: Payload) -> str:
+    """Return the issue's description. Some deliveries have it only in the changelog."""
     if stated := adf.text(fields.at(payload, "issue", "fields", "description")):
         return stated
     entries = rules.changes(payload)

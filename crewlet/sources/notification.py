@@ -32,6 +32,8 @@ class Notification(Struct, frozen=True, kw_only=True):
     follower too, unless `sender_follows` is false, as for a page view. `aliases` maps a name in
     `sender`, `addressed` or `involved` to other spellings of the same account, such as its id. If
     the conversation was renamed, the followers of `previous_identity` move to it.
+
+    `description` is the text of the conversation's issue or pull request, if the payload has it.
     """
 
     source: str
@@ -50,6 +52,7 @@ class Notification(Struct, frozen=True, kw_only=True):
     sender_follows: bool = True
     aliases: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     previous_identity: str = ""
+    description: str = ""
 
 
 class Skip(Struct, frozen=True, kw_only=True):

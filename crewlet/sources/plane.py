@@ -73,6 +73,7 @@ class Plane(Source):
             subject=fields.short(payload, "data", "name"),
             body=_body(event, payload, happening),
             happening=happening,
+            description=_plain(fields.obj(payload, "data"), "description"),
             metadata=facts,
             involved=tuple(rules.involved(event, payload)),
         )

@@ -175,6 +175,7 @@ def _turn_event(message: ReceivedMessage, one: Constituent) -> TurnEvent:
         metadata=one.metadata,
         headroom=message.headroom,
         trigger_position=_position(message, one),
+        description=one.description,
     )
 
 

@@ -49,6 +49,7 @@ class Constituent(Struct, frozen=True, kw_only=True):
     metadata: Mapping[str, Any] = field(default_factory=dict)
     recon: bool = False
     addressed: bool = True
+    description: str = ""
 
     @property
     def salient(self) -> str:
@@ -90,7 +91,8 @@ class _Common(Struct, kw_only=True):
 
 
 def _constituent(event: Event, fields: Mapping[str, Any], common: _Common) -> Constituent:
-    hidden = _SHOWN + _ROUTING if event.type == types.EXTERNAL_NOTIFICATION else _SHOWN
+    is_notification = event.type == types.EXTERNAL_NOTIFICATION
+    hidden = (*_SHOWN, *_ROUTING, "description") if is_notification else _SHOWN
     rest = {key: value for key, value in fields.items() if key not in hidden}
     metadata = {**rest, **common.metadata}
     stated = metadata.get("event_type")
@@ -109,6 +111,7 @@ def _constituent(event: Event, fields: Mapping[str, Any], common: _Common) -> Co
         metadata=metadata,
         recon=event.extra(RECON, bool, False),
         addressed=_addressed(event),
+        description=str(fields.get("description") or "") if is_notification else "",
     )
 
 

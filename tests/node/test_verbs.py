@@ -35,6 +35,7 @@ GOOD: dict[str, dict[str, object]] = {
     "channel.show": {"channel": "a2a-0123456789ab"},
     "ask": {"handle": "ops", "brief": "a secret thing", "turn": "turn-0"},
     "seat.show": {"handle": "dev"},
+    "seat.waiting": {"handle": "dev"},
     "seat.hold": {"handle": "dev", "reason": "a secret thing"},
     "seat.release": {"handle": "dev", "reason": "a secret thing"},
     "seat.quiesce": {"handle": "dev"},

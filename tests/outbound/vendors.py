@@ -137,7 +137,7 @@ class Vendors:
         if path == "/chat.postMessage":
             return {"ok": True, "message": self.add("slack", body["channel"], body).as_json()}
         listed = self._listed("slack", query["channel"])
-        messages = [one for one in listed if one.get("thread_ts") == query.get("ts")]
+        messages = [one for one in listed if query.get("ts") in (one.get("thread_ts"), one["ts"])]
         if query.get("include_all_metadata") != "true":
             messages = [one | {"metadata": {}} for one in messages]
         return {"ok": True, "messages": messages}
@@ -148,6 +148,11 @@ class Vendors:
                 return self.add("mattermost", body["channel_id"], body).as_json()
             case ["posts", id]:
                 return {"id": id, "root_id": "root" if id == "reply" else ""}
+            case ["posts", id, "thread"]:
+                posts = self._listed("mattermost")[::-1]
+                roots = {one["id"]: one.get("root_id") or one["id"] for one in posts}
+                thread = {one["id"]: one for one in posts if roots[one["id"]] == roots.get(id)}
+                return {"order": list(thread), "posts": thread} if thread else None
             case ["channels", "direct"]:
                 return {"id": "__".join(body)}
             case ["channels", channel, "posts"]:

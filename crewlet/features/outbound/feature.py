@@ -8,6 +8,7 @@ from crewlet.agents.posting import posts_answer
 from crewlet.agents.services import agents_of
 from crewlet.errors import StoreUnavailable
 from crewlet.features.feature import Host, Parts
+from crewlet.features.outbound.earlier_posts import earlier_posts
 from crewlet.features.outbound.line_comments import with_line_comments
 from crewlet.features.outbound.poster import Poster
 from crewlet.turns.attempt import Stopped
@@ -20,7 +21,12 @@ from crewlet.turns.hooks import Call, TurnHooks
 async def setup(host: Host) -> Parts:
     poster = Poster(host.company, host.clock)
     wrap = (partial(with_line_comments, poster), partial(post_answer, poster))
-    return Parts(hooks=TurnHooks(wrap=wrap), provides=(poster,), reveal=poster.reveal)
+    return Parts(
+        hooks=TurnHooks(wrap=wrap),
+        provides=(poster,),
+        reveal=poster.reveal,
+        threads=(partial(earlier_posts, host, poster),),
+    )
 
 
 async def post_answer(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped:

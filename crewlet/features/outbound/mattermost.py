@@ -31,6 +31,11 @@ class MattermostThread:
         posts = fields.obj(answer, "posts").values()
         return [_comment(post) for post in posts if fields.text(post, "root_id") == root]
 
+    async def whole(self) -> Sequence[Comment]:
+        """All posts of the thread, with its root, in no order."""
+        answer = await self._api.get(f"/api/v4/posts/{self._post}/thread")
+        return [_comment(post) for post in fields.obj(answer, "posts").values()]
+
     async def post(self, text: str, marker: str) -> Comment:
         body = {
             "channel_id": self._channel,

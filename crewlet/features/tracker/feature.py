@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from actors.delivery import ReceivedMessage
@@ -14,6 +15,7 @@ from crewlet.features.outbound import Poster
 from crewlet.features.tracker.answers import ItemComments
 from crewlet.features.tracker.briefing import item_told
 from crewlet.features.tracker.costs import ItemCosts
+from crewlet.features.tracker.earlier_comments import earlier_comments
 from crewlet.features.tracker.lost_costs import LostCosts
 from crewlet.features.wakes.singleton import WakeSingleton
 from crewlet.turns.contract.turn import Turn
@@ -57,6 +59,7 @@ async def setup(host: Host) -> Parts:
     hooks = TurnHooks(head_starts=(head_starts,), prepare=(costs.prepare,))
     return Parts(
         hooks=hooks,
+        threads=(partial(earlier_comments, host.state_logs),),
         briefing=(told,),
         listeners=(costs.on_event,),
         provides=(

@@ -154,6 +154,7 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     `addressed` means that the event was meant for this seat, `recon` that no answer is expected.
     `headroom` is the number of deliveries left: 0 on the last one, None if unknown.
     `trigger_position` is the log position of a change in the tracker or the pages, else None.
+    `description` is the text of the issue or pull request that it is about, if its source sent it.
     """
 
     id: str
@@ -171,6 +172,7 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     metadata: Mapping[str, Any] = field(default_factory=dict)
     headroom: int | None = None
     trigger_position: str | None = None
+    description: str = ""
 
 
 class ItemCost(Struct, frozen=True, kw_only=True):

@@ -1,4 +1,4 @@
-"""Faults in the choice of the next turn, which the simulation's profile `concurrent` catches."""
+"""Faults in the choice of the next turn and of its messages."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from actors.delivery import FreeRequeue, Requeue
 from actors.machines import consumer, next_turn
 from actors.machines.consumer import Consumer
 from actors.machines.mailbox_order import MailboxOrder
+from crewlet.turns.failed_messages import FailedMessages
 from tests.mutants.catalogue.cases import seeds
 from tests.mutants.mutant import Patches, Tier
 
@@ -96,3 +97,17 @@ def requeued_messages_keep_the_order_of_their_return(patch: Patches) -> None:
         return list(order._requeued)[:most] or by_position(order, most, now)
 
     patch.set(MailboxOrder, "next", by_return)
+
+
+@TIER.fault(
+    "tests/loop/test_background.py::"
+    "test_a_comment_during_the_failing_request_stays_last_and_the_item_gets_one_answer",
+    lines=(886,),
+)
+def a_failed_message_returns_after_its_correction(patch: Patches) -> None:
+    """A turn has only the messages that were fetched for it."""
+
+    async def as_fetched(failed: FailedMessages, partition: Any) -> Any:
+        return partition
+
+    patch.set(FailedMessages, "_with_earlier", as_fetched)

@@ -73,7 +73,7 @@ def a_pull_request_starts_without_history(patch: Patches) -> None:
 def a_restarted_node_starts_the_program_again(patch: Patches) -> None:
     """The redelivered turn does not adopt its run, and pays for the work a second time."""
 
-    async def unaware(runs: ProgramRuns, work: object) -> None:
+    async def unaware(runs: ProgramRuns, work: object, turns: object = None) -> None:
         return None
 
     patch.set(ProgramRuns, "before_turn", unaware)
