@@ -126,3 +126,16 @@ def test_a_re_anchor_runs_only_as_it_was_listed_and_repeats_no_wake():
         assert len((await node.read(read_level="linearizable")).json()["items"]) == 2
 
     on_fleet(test)
+
+
+@pytest.mark.certifies(267)
+def test_a_single_node_waits_for_a_backup_by_default():
+    async def test(fleet):
+        n1 = await fleet.start("n1", retention=RetentionSettings(min_age_days=0))
+        for _ in range(3):
+            await n1.file_item()
+        await asyncio.sleep(90)
+        status = await tracker(n1)
+        assert (status["held_by"], status["floor"]) == ("backup", 0)
+
+    on_fleet(test)

@@ -69,7 +69,8 @@ class NodeRetention:
         await trimmer.run(lambda: {one.name: one.stream for one in self.service.domains()})
 
     def _ceiling(self, domain: str, max_bytes: int) -> int:
-        return ceiling(max_bytes, self.service.register[domain].max_record_bytes)
+        sizes = {one.name: one.max_record_bytes for one in self.service.domains()}
+        return ceiling(max_bytes, sizes.get(domain, 0))
 
     async def _cursor(self, domain: str) -> Mark | None:
         return await read_cursor(self._broker.store, domain) if domain in native.NAMES else None
