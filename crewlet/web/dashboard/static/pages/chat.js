@@ -48,7 +48,8 @@ function Exchange({ turn, retry, onInputs }) {
   const asked = inputs.map(({ text }) => text).join("\n\n");
   const task = html`<${MakeTask} seat=${turn.seat} asked=${asked} answer=${texts.answer} />`;
   return html`${inputs.map(said)}
-    <${TurnEntry} turn=${turn} answer=${texts.answer} retry=${retry} action=${task} />`;
+    <${TurnEntry} turn=${turn} answer=${texts.answer} work=${texts.work} retry=${retry}
+      action=${task} />`;
 }
 
 /** Keep the end of the thread in view while it grows, unless the reader has scrolled up. */

@@ -35,7 +35,8 @@ function ended({ row, event }) {
   const figures = [duration(Number(event.duration_s)), tokens && `${number(tokens)} tokens`];
   const words = html`<${Outcome} outcome=${textOf(event.outcome)} failed=${row.failed} />${" "}
     ${figures.filter(Boolean).join(", ")}, turn`;
-  return seatSays(row, words, event.answer || event.reason);
+  const texts = [event.work, event.answer || event.reason].filter(Boolean);
+  return seatSays(row, words, texts.map(textOf).join("\n\n"));
 }
 
 function other({ row, event }) {

@@ -15,7 +15,7 @@ import { coverageOf } from "./parts/paging.js";
 import { Refresh } from "./parts/period.js";
 import { around, treeOf } from "./parts/steps.js";
 import { StopButton } from "./parts/thread.js";
-import { Transcript } from "./parts/transcript.js";
+import { Transcript, WorkLine } from "./parts/transcript.js";
 import { Tree } from "./parts/tree.js";
 import { Outcome, wokenBy } from "./parts/turns-table.js";
 
@@ -69,9 +69,10 @@ function Input({ turn }) {
 }
 
 function Answer({ turn }) {
-  if (turn.answer) return html`<div class="message"><${Said} text=${turn.answer} /></div>`;
+  const work = html`<${WorkLine} text=${turn.work} />`;
+  if (turn.answer) return html`${work}<div class="message"><${Said} text=${turn.answer} /></div>`;
   const waits = ["running", "suspend"].includes(turn.summary.outcome);
-  return html`<${Empty}>${waits ? "No answer yet." : "This turn gave no answer."}<//>`;
+  return html`${work}<${Empty}>${waits ? "No answer yet." : "This turn gave no answer."}<//>`;
 }
 
 const TABS = new Map([

@@ -89,11 +89,13 @@ function sentenceOf(write) {
 }
 
 function ItemTurn({ turn, comments, readsAnswer, retry }) {
-  const answer = useTurnTexts(readsAnswer && turn.outcome === "ack" ? turn : null)?.answer?.trim();
+  const texts = useTurnTexts(readsAnswer && turn.outcome === "ack" ? turn : null);
+  const answer = texts?.answer?.trim();
   // The record cuts a long answer, and a long comment comes in parts.
   const start = answer?.slice(0, 200);
-  const posted = comments.some((one) => one.turn === turn.id && one.text.trim().startsWith(start));
-  return html`<${TurnEntry} turn=${turn} answer=${!posted && answer} retry=${retry} />`;
+  const posted = comments.some((one) => one.turn === turn.id && one.text.includes(start));
+  return html`<${TurnEntry} turn=${turn} answer=${!posted && answer} work=${!posted && texts?.work}
+    retry=${retry} />`;
 }
 
 /** The item also has turns that the record has dropped, and those of other conversations. */

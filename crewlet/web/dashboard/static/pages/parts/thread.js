@@ -13,7 +13,7 @@ import { href } from "../../router.js";
 import { word } from "../../words.js";
 import { costOf } from "./bits.js";
 import { Fold, Request } from "./requests.js";
-import { Transcript } from "./transcript.js";
+import { Transcript, WorkLine } from "./transcript.js";
 import { toneOfTurn } from "./turns-table.js";
 
 const EVERY_S = 4;
@@ -89,7 +89,7 @@ function Traceback({ turn }) {
 
 /** A running turn shows its steps, and a finished one folds to `answer`. `retry(turn)` is offered
  *  if the turn has ended without a result and the node will not try it again. */
-export function TurnEntry({ turn, answer, retry, action = null }) {
+export function TurnEntry({ turn, answer, work, retry, action = null }) {
   const [chosen, choose] = useState(null);
   const operator = useOperator();
   const running = turn.outcome === "running";
@@ -121,6 +121,7 @@ export function TurnEntry({ turn, answer, retry, action = null }) {
         </div>
         ${turn.reason && turn.outcome !== "suspend" && !rows.some(repeats) &&
         html`<p class="reason-text ${tone}"><${Prose} text=${turn.reason} /></p>`}
+        <${WorkLine} text=${work} />
         ${turn.failed && !rows.some(repeats) && html`<${Traceback} turn=${turn} />`}
         ${open && html`<div onClick=${() => choose(true)}><${Transcript} turn=${turn} /></div>`}
       </div>

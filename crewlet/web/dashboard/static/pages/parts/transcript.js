@@ -99,15 +99,22 @@ function noteText(text) {
 
 function Call({ call, result, running, waits }) {
   const open = running ? ["running", "info busy"] : [waits ? "waiting" : "no result", ""];
+  const code = result?.exit_code && `, exit code ${result.exit_code}`;
   const [word, tone] = result ? (OUTCOMES.get(result.status) ?? ["done", ""]) : open;
   const head = html`<b title=${call.tool}>${toolName(call.tool)}</b>
     <span class="preview" dir="auto">${preview(call.text)}</span>
-    <span class="status ${tone}">${word}</span>`;
+    <span class="status ${tone}">${word}${code}</span>`;
   return html`<${Fold} head=${head}>
     <p class="muted">Arguments</p>
     <${Json} value=${indented(call.text)} />
     ${result && html`<p class="muted">Result</p><${Json} value=${result.text} />`}
   <//>`;
+}
+
+/** The node's own line about a turn's checkout. */
+export function WorkLine({ text }) {
+  const tone = /(^|\n)(not pushed|unknown|Check failed)/.test(text) ? "bad" : "";
+  return text && html`<p class="reason-text ${tone}">${text}</p>`;
 }
 
 /** Without `whole`, the first input and the answer are left to the thread around it. */
@@ -132,7 +139,9 @@ export function Transcript({ turn, whole = false }) {
         if (next?.kind === "answer" && next.text === step.text) return null;
         return html`<${Markdown} text=${step.text} />`;
       case "answer":
-        return whole && html`<div class="answer"><${Markdown} text=${step.text} /></div>`;
+        return whole && html`<div class="answer">
+          <${WorkLine} text=${step.work} /><${Markdown} text=${step.text} />
+        </div>`;
       default:
         return null;
     }
