@@ -30,6 +30,9 @@ EXEMPT: Final = frozenset({"skill_load", "reply", "a2a_ask", "ask_person"})
 MAX_NOTED: Final = 200
 DIGEST_CHARS: Final = 10
 
+_SPLIT_FROM: Final = {"workspace_create": "workspace_edit"}
+"""A rule for a tool also covers the tool that has taken over a part of its work."""
+
 
 class Rule(Struct, frozen=True, kw_only=True):
     """The text of a `lesson`, or that of a `skill` with the id and the address of its page."""
@@ -45,7 +48,8 @@ class Rule(Struct, frozen=True, kw_only=True):
 
 
 def matches(tool: str, patterns: Sequence[str]) -> bool:
-    return any(fnmatchcase(tool, pattern) for pattern in patterns)
+    names = (tool, _SPLIT_FROM.get(tool, tool))
+    return any(fnmatchcase(name, pattern) for name in names for pattern in patterns)
 
 
 class _Sent(Struct):
