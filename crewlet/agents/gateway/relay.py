@@ -109,6 +109,12 @@ def wait(child: subprocess.Popen[bytes], memory_mb: int, processes: int) -> int:
             return KILLED
 
 
+def java_proxy(port: int) -> str:
+    """Java ignores the usual variables, and Maven since 3.9 must be told to follow Java."""
+    options = [f" -D{s}.proxyHost=127.0.0.1 -D{s}.proxyPort={port}" for s in ("http", "https")]
+    return "".join(options) + " -Daether.connector.http.useSystemProperties=true"
+
+
 def main(text: str, *argv: str) -> int:
     settings, variables = json.loads(text), dict(os.environ)
     path, port, processes = settings["socket"], settings["port"], settings["processes"]
@@ -124,6 +130,8 @@ def main(text: str, *argv: str) -> int:
         for name, value in own.items():
             variables[f"{name}_proxy"] = variables[f"{name.upper()}_PROXY"] = value
         variables["NODE_USE_ENV_PROXY"] = "1"
+        variables["YARN_HTTP_PROXY"] = variables["YARN_HTTPS_PROXY"] = url
+        variables["JAVA_TOOL_OPTIONS"] = variables.get("JAVA_TOOL_OPTIONS", "") + java_proxy(port)
     if processes:
         # It stops a fork bomb between two polls. The margin is for the relay's own threads.
         with suppress(ValueError):

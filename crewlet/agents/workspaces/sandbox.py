@@ -15,8 +15,9 @@ from typing import Final
 import structlog
 
 from actors import syscalls
+from crewlet import network
 from crewlet.agents.processes.environment import absolute_path
-from crewlet.agents.workspaces import seatbelt
+from crewlet.agents.workspaces import seatbelt, toolchains
 from crewlet.errors import SeatBlocked
 
 _TMP: Final = "/tmp"  # noqa: S108 - the mount point of a private folder
@@ -80,7 +81,9 @@ def confined(
     runtime = (os.environ.get("XDG_RUNTIME_DIR") or "/", f"/run/user/{os.getuid()}")
     masked = existing([*hidden, *map(Path, runtime), *([Path("/run")] * offline)]) - private
     readable, writable = list(readable), list(writable)
-    named, installed = existing(readable), _installation()
+    tools = [*_on_path(), *toolchains.installed(), *network.trust_paths()]
+    named = existing(readable)
+    installed = existing([*tools, Path(sys.prefix), Path(sys.base_prefix), *_packages()])
     if closed is None:
         installed = {path for path in installed if any(map(path.is_relative_to, private))}
     else:
@@ -110,7 +113,7 @@ def confined(
     for path in sorted(mounts):  # a folder sorts before its contents
         words += [*mounts[path], str(path)]
     if closed is not None:
-        words += _links_to([*readable, *writable, *_on_path()], mounts)
+        words += _links_to([*readable, *writable, *tools], mounts)
     for path in sorted(empty) + [Path("/")] * (closed is not None):
         words += ["--remount-ro", str(path)]
     if "=" in argv[0] or not _env_sets_signals():
@@ -155,11 +158,6 @@ def _links_to(paths: Iterable[Path], mounts: Mapping[Path, tuple[str, ...]]) -> 
 def existing(paths: Iterable[Path]) -> set[Path]:
     found = filter(os.path.exists, paths)  # unlike `Path.exists`, it accepts a closed folder
     return {Path(path).resolve() for path in found} - {Path("/")}
-
-
-def _installation() -> set[Path]:
-    """The folders of the PATH, Python and crewlet, which a private /tmp must not hide."""
-    return existing([*_on_path(), Path(sys.prefix), Path(sys.base_prefix), *_packages()])
 
 
 def _on_path() -> list[Path]:

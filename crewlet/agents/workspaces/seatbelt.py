@@ -26,13 +26,16 @@ _BASE: Final = """\
 (version 1)
 (deny default)
 (allow process-exec process-fork pseudo-tty ipc-posix-sem file-read-metadata mach-host*)
+(allow ipc-posix-shm)
 (allow signal process-info* (target same-sandbox))
 (allow sysctl-read (sysctl-name-prefix "hw.") (sysctl-name-prefix "machdep.cpu.")
   (sysctl-name-prefix "kern.os") (sysctl-name-prefix "kern.max") (sysctl-name "kern.argmax")
   (sysctl-name "kern.hostname") (sysctl-name "kern.version") (sysctl-name "kern.usrstack64")
   (sysctl-name "vm.loadavg"))
 (allow mach-lookup (global-name "com.apple.system.opendirectoryd.libinfo")
-  (global-name "com.apple.trustd.agent"))
+  (global-name "com.apple.trustd.agent") (global-name "com.apple.bsd.dirhelper")
+  (global-name "com.apple.logd") (global-name "com.apple.system.logger")
+  (global-name "com.apple.system.notification_center"))
 (allow system-socket (socket-domain AF_UNIX))
 (allow file-read* (literal "/") (literal "/dev/random") (literal "/dev/urandom"))
 (allow file-read* file-write* file-ioctl (literal "/dev/null") (literal "/dev/zero")
@@ -53,9 +56,10 @@ _NO_NODE: Final = (
 
 _WITH_TMP: Final = (
     "TMPDIR=$(mktemp -d /tmp/crewlet-sandbox.XXXXXX) && TMPDIR=$(cd $TMPDIR && pwd -P) || exit;"
-    ' export TMPDIR CLAUDE_CODE_TMPDIR=$TMPDIR "$1=1"; shift; trap : TERM;'
+    ' export TMPDIR TMPPREFIX=$TMPDIR/zsh CLAUDE_CODE_TMPDIR=$TMPDIR "$1=1"; shift; trap : TERM;'
     ' "$0" -D "TMP=$TMPDIR" "$@"; code=$?; rm -rf "$TMPDIR"; exit $code'
 )
+"""zsh writes here-documents below TMPPREFIX, and ignores TMPDIR."""
 
 
 def probe() -> list[str]:

@@ -25,6 +25,7 @@ from actors.ports import Clock
 from crewlet.agents.origins import log_of_event
 from crewlet.agents.workspaces.blockers import start_after
 from crewlet.agents.workspaces.branch import Branch
+from crewlet.agents.workspaces.caches import Caches
 from crewlet.agents.workspaces.checkout import Checkout, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
@@ -99,6 +100,7 @@ class Workspaces:
         self._has_runner = has_runner
         self._reveal = reveal
         self._root = data.resolve() / "workspaces"
+        self.caches = Caches(self._root / "caches", clock, has_runner)
         self.folder = folder
         self._clock = clock
         self._clones: dict[Path, BareClone] = {}
@@ -283,6 +285,7 @@ class Workspaces:
         while True:
             try:
                 await self.sweep()
+                await self.caches.trim()
             except (OSError, msgspec.DecodeError) as error:
                 log.warning("workspace_sweep_failed", error=str(error))
             await asyncio.sleep(SWEEP_S)

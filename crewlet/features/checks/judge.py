@@ -111,7 +111,7 @@ class Judge:
             changes = await self._changes(tips.base, commit)
             if not changes:
                 return unchanged(tips), "", {}
-            ran = await self._trials.run(checkout)
+            ran = await self._trials.run(checkout, tips)
         await self._on_ran(ran)
         place = f"on {head[:7]} with {base}"
         if ran.failure:

@@ -39,7 +39,8 @@ _NO_MESSAGE: Final = 3
 async def commit_all(shell: Shell, base: str, message: str, *, hooks: bool) -> list[str]:
     """Return sentences on what was left out. `hooks` runs those of a commit. Raises Refusal."""
     script = _git_with("core.quotePath=false") + _OBSTACLES
-    said = os.fsdecode((await shell.run(script, f"origin/{base}", timeout_s=COMMIT_S)).stdout)
+    asked = await shell.run(script, f"origin/{base}", timeout_s=COMMIT_S, by="node")
+    said = os.fsdecode(asked.stdout)
 
     def found(kind: str) -> list[str]:
         return sorted({shown(name) for name in re.findall(f"(?m)^{kind} (.*)$", said)})
@@ -54,7 +55,9 @@ async def commit_all(shell: Shell, base: str, message: str, *, hooks: bool) -> l
             "there. Run `rm -rf FOLDER/.git; git rm -f --cached FOLDER`, and push again."
         )
     script = _COMMIT if hooks else _git_with("core.hooksPath=/dev/null") + _COMMIT
-    ended = await shell.run(script, message.strip(), timeout_s=COMMIT_S)
+    ended = await shell.run(
+        script, message.strip(), timeout_s=COMMIT_S, by="agent" if hooks else "node"
+    )
     if ended.code == _NO_MESSAGE:
         raise Refusal("There are changes, so `message` is needed for their commit.")
     if ended.code != 0:

@@ -19,6 +19,7 @@ TRIAL_S: Final = 300.0
 
 SETUP_S: Final = 1800.0
 SHOWN_CHARS: Final = 300
+NOT_FOUND: Final = 127
 
 log = structlog.get_logger(__name__)
 
@@ -49,7 +50,7 @@ async def set_up(
         return ""
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))
     earlier = await checkout.untracked() if checkout else []
-    ended = await shell.run(f"set -e; {script}", timeout_s=min(SETUP_S, _half_of(turn)))
+    ended = await shell.run(f"set -e; {script}", timeout_s=min(SETUP_S, _half_of(turn)), by="setup")
     if checkout is not None:
         await checkout.exclude_untracked(but=earlier)
     turn.checkpoint()
@@ -64,6 +65,8 @@ async def set_up(
     if same.code == 1:
         return f"On this branch, {problem}"
     fix = "correct the command or raise `timeout_s`; list the hosts it needs in `workspace.network`"
+    if ended.code == NOT_FOUND:
+        fix = "install that program; if it works in your shell, add its folder to `workspace.read`"
     raise SeatBlocked(problem, fix=fix)
 
 

@@ -87,7 +87,9 @@ class FileSearch:
         return False
 
     async def _grep(self, script: str, *options: str) -> list[str]:
-        ended = await self._shell.run(script, *options, "--", *self._pathspecs, timeout_s=SEARCH_S)
+        ended = await self._shell.run(
+            script, *options, "--", *self._pathspecs, timeout_s=SEARCH_S, by="node"
+        )
         if ended.code is None:
             raise Refusal(f"The search did not end within {SEARCH_S:.0f} s; narrow `path`.")
         if ended.code not in (0, 1) or ended.stderr:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shlex
 import shutil
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 from crewlet.agents.handlers.command import turn_variables
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
 from crewlet.agents.turn_workspace import has_sandbox, sandboxed, spec_of
+from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.coding.files import MAX_CHARS, masked
 from crewlet.redaction import redacted_for_storage
@@ -31,24 +33,41 @@ _CREDENTIALS: Final = (
 
 
 class Shell:
-    """`home` is a folder that lasts for the turn. Methods raise OSError and ValueError."""
+    """`home` is a folder that lasts for the turn. Without a `cache`, packages are downloaded to it.
 
-    def __init__(self, turn: Turn, checkout: Path, home: Path) -> None:
+    Methods raise OSError and ValueError."""
+
+    def __init__(self, turn: Turn, checkout: Path, home: Path, cache: Path | None = None) -> None:
         self._turn = turn
         self._checkout = checkout
         self._home = home
+        self._cache = cache
 
-    async def run(self, script: str, *args: str, timeout_s: float) -> Ended:
-        """Run a script with these arguments. Its errors go to stdout too."""
+    async def run(
+        self,
+        script: str,
+        *args: str,
+        timeout_s: float,
+        by: Literal["agent", "setup", "node"] = "agent",
+    ) -> Ended:
+        """Run a script with these arguments. Its errors go to stdout too.
+
+        A script of the `node` takes no program from the checkout. `setup` also finds those that
+        were installed with crewlet, after all others."""
         user = Path(os.path.expanduser("~"))  # noqa: ASYNC240, PTH111 - it never raises
         variables = child_environment("basic") | _VARIABLES | turn_variables(self._turn)
         variables |= {"HOME": str(self._home), "PATH": absolute_path()}
-        spec = spec_of(self._turn)
-        bash = None if spec and spec.wrapper else shutil.which("bash")  # an image may lack it
+        spec = spec_of(self._turn) or WorkspaceSpec()
+        variables |= tool_variables(spec, self._home, self._cache or self._home / ".cache")
+        if by == "setup":
+            variables["PATH"] += os.pathsep + absolute_path()
+        elif by == "agent":  # in the script, because the variables also start the sandbox
+            script = f'PATH={shlex.quote(str(self._checkout / PROJECT_BIN))}:"$PATH"; {script}'
+        bash = None if spec.wrapper else shutil.which("bash")  # an image may lack it
         argv = sandboxed(
             [bash or "sh", "-c", f"exec 2>&1; {script}", "sh", *args],
             turn=self._turn,
-            writable=[self._home],
+            writable=filter(None, [self._home, self._cache]),
             hidden=[user / name for name in _CREDENTIALS],
             pushes=False,
             variables=variables,
@@ -72,7 +91,7 @@ class Shell:
     async def git(self, *args: str, timeout_s: float) -> Ended:
         """Unlike the node's git, this one may meet settings that a command has just written."""
         script = 'git -c core.hooksPath=/dev/null -c core.quotePath=false "$@"'
-        return await self.run(script, *args, timeout_s=timeout_s)
+        return await self.run(script, *args, timeout_s=timeout_s, by="node")
 
 
 def may_run(spec: WorkspaceSpec) -> bool:

@@ -13,6 +13,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
 
     `readable` and `writable` are the paths that git needs in a sandbox. `base` is the branch from
     which it started. `notes` says in sentences what a turn must know, such as a force-push.
+    `cache` is the folder for the downloads of package managers.
     """
 
     path: Path
@@ -22,6 +23,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     writable: tuple[Path, ...] = ()
     base: str = ""
     notes: str = ""
+    cache: Path | None = None
 
     def __repr__(self) -> str:
         return f"Workspace({str(self.path)!r}, {self.branch!r})"

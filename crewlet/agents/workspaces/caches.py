@@ -1,0 +1,131 @@
+"""Keeps what package managers download, in `workspaces/caches/HANDLE/KIND`.
+
+A cache holds code that later runs, so no two seats share one, and a check shares none with turns.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from datetime import timedelta
+from pathlib import Path
+from typing import Final, Literal
+
+import structlog
+
+from actors.ports import Clock
+from crewlet.agents.workspaces.tree import remove_tree
+
+MAX_BYTES: Final = 5 * 1024**3
+KEPT_FOR: Final = timedelta(days=30)
+
+_FOLDERS: Final = {
+    "PIP_CACHE_DIR": "pip",
+    "UV_CACHE_DIR": "uv",
+    "POETRY_CACHE_DIR": "pypoetry",
+    "npm_config_cache": "npm",
+    "PNPM_HOME": "pnpm",
+    "YARN_GLOBAL_FOLDER": "yarn-berry",
+    "BUN_INSTALL_CACHE_DIR": "bun",
+    "CARGO_HOME": "cargo",
+    "GOMODCACHE": "go-mod",
+    "GOCACHE": "go-build",
+    "GRADLE_USER_HOME": "gradle",
+    "NUGET_PACKAGES": "nuget",
+}
+"""Of the tools that ignore XDG_CACHE_HOME, on Linux or on macOS."""
+
+_IN_THE_CHECKOUT: Final = {
+    "POETRY_VIRTUALENVS_IN_PROJECT": "true",
+    "PIPENV_VENV_IN_PROJECT": "1",
+    "UV_LINK_MODE": "copy",
+}
+"""What is installed must outlast the cache, and an edit of it must not change the cache."""
+
+log = structlog.get_logger(__name__)
+
+
+def cache_variables(cache: Path) -> dict[str, str]:
+    folders = {name: str(cache / folder) for name, folder in _FOLDERS.items()}
+    return {"XDG_CACHE_HOME": str(cache), **folders, **_IN_THE_CHECKOUT}
+
+
+def stamp_of(cache: Path) -> Path:
+    """A file out of a turn's reach. Its time is the cache's last use. Its text may say what the
+    cache was filled for, and goes when the cache is trimmed."""
+    return cache.with_suffix(".stamp")
+
+
+class Caches:
+    """Methods raise OSError. `has_runner` is as in `Workspaces`."""
+
+    def __init__(self, root: Path, clock: Clock, has_runner: Callable[[str], bool]) -> None:
+        self._root = root
+        self._clock = clock
+        self._has_runner = has_runner
+        self._users: Counter[Path] = Counter()
+        self._excess: dict[Path, list[Path]] = {}
+        self.locks: defaultdict[Path, asyncio.Lock] = defaultdict(asyncio.Lock)
+        """For a user that needs a cache alone."""
+
+    @contextmanager
+    def open(self, handle: str, kind: Literal["seat", "check"]) -> Iterator[Path]:
+        """Nothing is trimmed from the cache during the block."""
+        cache = self._root / handle / kind
+        self._drop_excess(cache)
+        cache.mkdir(parents=True, exist_ok=True)
+        cache.chmod(0o700)  # a turn may have closed it
+        now = self._clock.now().timestamp()
+        stamp_of(cache).touch()
+        os.utime(stamp_of(cache), (now, now))
+        self._users[cache] += 1
+        try:
+            yield cache
+        finally:
+            self._users[cache] -= 1
+
+    async def trim(self) -> None:
+        """A cache that is in use loses its excess before a later use."""
+        oldest = (self._clock.now() - KEPT_FOR).timestamp()
+        for stamp in list(self._root.glob("*/*.stamp")):
+            cache = stamp.with_suffix("")
+            limit = 0 if stamp.stat().st_mtime < oldest else MAX_BYTES
+            self._excess[cache] = await asyncio.to_thread(_excess, cache, limit)
+            self._drop_excess(cache)
+        for dropped in list(self._root.glob("*/dropped-*")):
+            await asyncio.to_thread(remove_tree, dropped)
+
+    def _drop_excess(self, cache: Path) -> None:
+        if not self._excess.get(cache) or self._users[cache] or self._has_runner(cache.parent.name):
+            return
+        for part in self._excess.pop(cache):
+            with suppress(OSError):
+                part.rename(cache.with_name(f"dropped-{secrets.token_hex(8)}"))
+                log.info("workspace_cache_trimmed", path=str(part))
+        stamp_of(cache).write_bytes(b"")
+
+
+def _excess(cache: Path, limit: int) -> list[Path]:
+    """The largest tools' folders, each whole: few tools cope with half of their cache."""
+    sizes = {part: _size(part) for part in cache.glob("*")}
+    excess = []
+    while sum(sizes.values()) > limit:
+        excess.append(max(sizes, key=sizes.__getitem__))
+        del sizes[excess[-1]]
+    return excess
+
+
+def _size(path: Path) -> int:
+    size = 0
+    left = [path]
+    while left:
+        with suppress(OSError):  # a tool may be at work
+            path = left.pop()
+            size += path.lstat().st_blocks * 512
+            if path.is_dir() and not path.is_symlink():
+                left += path.iterdir()
+    return size

@@ -1,0 +1,158 @@
+"""Finds the compilers and version managers of the node's user, so that they work in a sandbox.
+
+There the home is another folder, and the user's own may be hidden.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from actors import syscalls
+from crewlet.agents.workspaces.caches import cache_variables
+from crewlet.company.sections.workspace import WorkspaceSpec
+
+PROJECT_BIN: Final = ".venv/bin"
+"""First on the PATH, so that `python` has the packages that `setup` has installed."""
+
+_ROOTS: Final = {
+    "RUSTUP_HOME": ".rustup",
+    "PYENV_ROOT": ".pyenv",
+    "RBENV_ROOT": ".rbenv",
+    "NODENV_ROOT": ".nodenv",
+    "GOENV_ROOT": ".goenv",
+    "JENV_ROOT": ".jenv",
+    "VOLTA_HOME": ".volta",
+    "ASDF_DATA_DIR": ".asdf",
+    "MISE_DATA_DIR": ".local/share/mise",
+    "UV_PYTHON_INSTALL_DIR": ".local/share/uv/python",
+    **dict.fromkeys(("JAVA_HOME", "GOROOT", "DOTNET_ROOT"), ""),
+}
+"""The variable that names a folder of installed tools, and its default below the home."""
+
+_CHOICES: Final = ("RUSTUP_TOOLCHAIN", "PYENV_VERSION", "RBENV_VERSION", "NODENV_VERSION")
+
+_SIGNS: Final = ("conda-meta", "include/node", "lib/jvm.cfg", "pkg/tool", "bin/m2.conf")
+"""A folder with one of these is an installation: of conda, Node, Java, Go or Maven."""
+
+_USERS_OWN: Final = (".", "conda-meta", "envs", "var")
+"""Such parts of an installation may have the user's settings and data."""
+
+_ALWAYS_SHOWN: Final = ("/usr/", "/bin/", "/sbin/", "/opt/", "/nix/")
+
+
+def tool_variables(spec: WorkspaceSpec, home: Path, cache: Path | None) -> dict[str, str]:
+    """Return the variables with which tools find their installation and their cache."""
+    variables = {} if cache is None else cache_variables(cache)
+    if spec.wrapper:  # an image has its own tools
+        return variables
+    variables |= {name: str(path) for name, path in _roots().items()}
+    variables |= {name: os.environ[name] for name in _CHOICES if name in os.environ}
+    variables["PATH"] = search_path()
+    if options := " ".join(_java_options(spec, home, cache)):
+        variables["JAVA_TOOL_OPTIONS"] = options
+    if (xcode := _xcode()) is not None:
+        variables["SDKROOT"] = xcode[1]  # xcrun would set it
+    return variables
+
+
+def _java_options(spec: WorkspaceSpec, home: Path, cache: Path | None) -> Iterator[str]:
+    """Java takes its home from the user database, not from HOME."""
+    shown = [entry.rstrip("/") for entry in spec.read or () if ".m2" in entry]
+    if spec.read is not None and not shown:
+        yield f'-Duser.home="{home}"'
+    has_users_packages = spec.read is None or any(not one.endswith(".xml") for one in shown)
+    if not has_users_packages or spec.network is None or "registries" in spec.network:
+        yield f'-Dmaven.repo.local="{(cache or home) / "maven"}"'
+
+
+def search_path() -> str:
+    """The node's PATH without crewlet's virtual environment, which lacks the project's packages."""
+    entries = [entry for entry in os.get_exec_path() if entry.startswith("/")]
+    if sys.prefix != sys.base_prefix:
+        own = os.path.realpath(Path(sys.prefix, "bin"))
+        entries = [entry for entry in entries if os.path.realpath(entry) != own]
+        entries.append(str(Path(sys.base_prefix, "bin")))  # it may be the only Python
+    if (xcode := _xcode()) is not None and "/usr/bin" in entries:
+        at = entries.index("/usr/bin")
+        entries[at:at] = xcode[0]
+    return os.pathsep.join(dict.fromkeys(entries))
+
+
+def installed() -> list[Path]:
+    """Return what the programs on the PATH need beside their own folders."""
+    found = [*_roots().values(), _home() / ".tool-versions"]
+    for entry in os.get_exec_path():
+        if entry.startswith("/"):
+            with suppress(OSError):
+                found += _needed_by(Path(entry), Path(entry).stat().st_mtime_ns)
+    if (xcode := _xcode()) is not None:
+        found += [one for one in Path(xcode[0][0]).parents if one.suffix == ".app"]
+    return [path for path in dict.fromkeys(found) if not _home().is_relative_to(path)]
+
+
+def _roots() -> dict[str, Path]:
+    home = _home()
+    named = {
+        name: os.environ.get(name) or (default and f"{home}/{default}")
+        for name, default in _ROOTS.items()
+    }
+    # Unlike `Path.is_dir`, this accepts a closed folder.
+    return {name: Path(path) for name, path in named.items() if os.path.isdir(path)}  # noqa: PTH112
+
+
+@functools.lru_cache(maxsize=256)
+def _needed_by(folder: Path, changed_ns: int) -> list[Path]:
+    """Follow links, as pipx and `npm install -g` make them. `changed_ns` is for the cache."""
+    real = folder.resolve()
+    if str(real) in ("/usr/bin", "/usr/sbin", "/bin", "/sbin"):
+        return []
+    found = list(_installation_of(real))
+    for link in filter(Path.is_symlink, folder.iterdir()):
+        program = Path(os.path.realpath(link))
+        if program.parent != real and shutil.which(program):
+            modules = [one for one in program.parents if one.name == "node_modules"]
+            found += [real / link.readlink(), *modules[-1:], *_installation_of(program.parent)]
+    return [path for path in found if not str(path).startswith(_ALWAYS_SHOWN)]
+
+
+def _installation_of(folder: Path) -> Iterator[Path]:
+    prefix = folder.parent
+    is_shared = prefix in (_home(), _home() / ".local") or (prefix / ".git").exists()
+    if folder.name != "bin" or is_shared:
+        return
+    if (prefix / "pyvenv.cfg").exists():  # it may have been made in a folder with other files
+        yield from (prefix / name for name in ("pyvenv.cfg", "bin", "lib", "lib64", "bin/python"))
+        yield (folder / "python").resolve().parent.parent / "lib"
+    elif any((prefix / sign).exists() for sign in _SIGNS):
+        yield from (one for one in prefix.iterdir() if not one.name.startswith(_USERS_OWN))
+
+
+def _home() -> Path:
+    return Path(os.path.expanduser("~"))  # noqa: PTH111 - it never raises
+
+
+def _xcode() -> tuple[list[str], str] | None:
+    """The folders of Apple's tools, and their SDK. Those in /usr/bin start through xcrun, which
+    writes to a folder that the sandbox closes."""
+    xcrun = shutil.which("xcrun") if syscalls.MACOS else None
+    return None if xcrun is None else _ask_xcrun(xcrun)
+
+
+@functools.cache
+def _ask_xcrun(xcrun: str) -> tuple[list[str], str] | None:
+    def ask(*words: str) -> str:
+        done = subprocess.run([xcrun, *words], capture_output=True, timeout=30, check=True)
+        return os.fsdecode(done.stdout).strip()
+
+    with suppress(OSError, subprocess.SubprocessError):
+        folders = [str(Path(ask("--find", name)).parent) for name in ("git", "cc")]
+        return folders, ask("--show-sdk-path")
+    return None

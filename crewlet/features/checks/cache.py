@@ -1,0 +1,40 @@
+"""The package cache of a seat's checks. Only `setup` on the base writes it; a check gets a copy.
+
+Otherwise one branch could plant a package that lets a later branch pass.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+from crewlet.agents.processes.environment import absolute_path
+from crewlet.agents.processes.run import run_process
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.agents.workspaces.tree import remove_tree
+
+COPY_S: Final = 600.0
+
+_NAMES_PACKAGES: Final = re.compile(
+    r"requirements|constraints|[.-]lock|shrinkwrap|\.gradle"
+    r"|(\.toml|proj|setup\.(py|cfg)|package\.json|go\.(mod|sum)|pom\.xml|Makefile)$"
+)
+
+
+async def packages_digest(repository: Repository, base: str, setup: str) -> str:
+    """It changes when `setup` may need other packages, so that most merges refill nothing."""
+    entries = (await repository.git("ls-tree", "-r", "-z", base)).split("\0")
+    named = filter(_NAMES_PACKAGES.search, entries)
+    return hashlib.sha256(os.fsencode("\0".join([setup, *named]))).hexdigest()
+
+
+async def copy_cache(cache: Path, to: Path) -> None:
+    """`cp` shares the blocks where the disk can. After a failure, the check downloads anew."""
+    argv = ["cp", "-RPp", str(cache), str(to)]
+    ended = await run_process(argv, {"PATH": absolute_path()}, to.parent, timeout_s=COPY_S, head=1)
+    if ended.code != 0:
+        await asyncio.to_thread(remove_tree, to)
