@@ -34,8 +34,11 @@ def print_warning(text: str) -> None:
     _printed.append(text)
 
 
-def configure(*, debug: bool = False) -> None:
-    """Log warnings and errors to standard error: as text on a terminal, otherwise as JSON lines."""
+def configure(*, debug: bool = False, quiet: bool = False) -> None:
+    """Log warnings and errors to standard error: as text on a terminal, otherwise as JSON lines.
+
+    `quiet` is for a command that reports those itself."""
+    level = logging.CRITICAL if quiet else logging.WARNING
     structlog.configure(
         processors=[
             structlog.contextvars.merge_contextvars,
@@ -44,9 +47,7 @@ def configure(*, debug: bool = False) -> None:
             _cleaned,
             _for_terminal if sys.stderr.isatty() else structlog.processors.JSONRenderer(),
         ],
-        wrapper_class=structlog.make_filtering_bound_logger(
-            logging.DEBUG if debug else logging.WARNING
-        ),
+        wrapper_class=structlog.make_filtering_bound_logger(logging.DEBUG if debug else level),
         logger_factory=structlog.PrintLoggerFactory(file=sys.stderr),
         cache_logger_on_first_use=True,
     )

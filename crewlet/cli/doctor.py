@@ -37,14 +37,20 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
 
     Each model gets one request of a few tokens, outside the budgets. Tool servers are tried
     through the running node. `notify` gets a test.
+
+    Each seat then goes through the preparation of a turn: its budget, a fresh checkout, `setup`,
+    the repository's tools and `check`, in its own sandbox. Nothing is pushed.
     """
     import asyncio
 
     from crewlet import logs
+    from crewlet.cli.doctor_turns import try_turns
     from crewlet.cli.notices import send_test
+    from crewlet.company import load_company
     from crewlet.node.doctor import findings
 
     found: list[Finding] = []
+    folder = company.absolute().parent
 
     def add(one: Finding) -> None:
         found.append(one)
@@ -56,8 +62,11 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     async def run() -> None:
         async for one in findings(company, offline=offline):
             add(one)
+        needed = (one for one in found if one.check.startswith(("file", "sandbox", "repository")))
+        if all(one.state != "failed" for one in needed):
+            await try_turns(load_company(company), folder, add, offline=offline)
 
-    logs.configure(debug=False)
+    logs.configure(quiet=True)
     asyncio.run(run())
     if not offline and any((one.state, one.check) == ("ok", "file") for one in found):
         add(send_test(company))

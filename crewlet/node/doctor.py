@@ -137,7 +137,11 @@ async def _model(spec: ModelSpec, offline: bool) -> Finding:
         fix = reply.fix or "check its `base_url` and the network, then try again"
         return Finding("failed", check, redaction.redacted(reply.reason), fix)
     tokens = reply.usage.input_tokens + reply.usage.output_tokens
-    return Finding("ok", check, f"{spec.endpoint.model} answered a test of {tokens} tokens")
+    answered = f"{spec.endpoint.model} answered a test of {tokens} tokens"
+    if (await model.prices()).is_guess:
+        fix = f"set `models.{spec.name}.price`; for a local model, {{input: 0, output: 0}}"
+        return Finding("warning", check, f"{answered}, but its price is unknown", fix)
+    return Finding("ok", check, answered)
 
 
 def _local(folder: Path, repo: str) -> str:

@@ -1,0 +1,183 @@
+"""Has each seat go through a turn's own preparation, on a node that is thrown away.
+
+A script stands in for models, programs and the user's code, so nothing is paid for or pushed.
+"""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import aclosing, asynccontextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.models.scripted import ScriptedModel, standing_in
+from crewlet.agents.turn_workspace import open_workspace, spec_of
+from crewlet.agents.workspaces.toolchains import search_path
+from crewlet.broker.memory import MemoryBroker
+from crewlet.cli.output import note
+from crewlet.company import Company, proposals
+from crewlet.company.environment import APP_REFERENCE
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.company.starter import scalar
+from crewlet.events import Event
+from crewlet.events.bodies import AccessRefused
+from crewlet.features.checks.claims import has_checkout
+from crewlet.features.checks.trial import Trials, named, workspaces_of
+from crewlet.features.coding.shell import Shell, may_run, output_of
+from crewlet.features.feature import Host, Parts
+from crewlet.features.polling import feature as polling
+from crewlet.node import Node
+from crewlet.node.doctor import WAIT_S, Finding
+from crewlet.node.verbs.answer import Awaited, progress_of
+from crewlet.testing.offline import offline as cut_off
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.contract.turn import Misconfigured, Outcome, Turn
+from crewlet.turns.contract.workspace import Workspace
+from crewlet.turns.hooks import Call, TurnHooks
+
+TURN_S: Final = 7200.0
+"""Beyond the limits of the fetch, `setup` and the check, which give the better message."""
+SHOWN_CHARS: Final = 300
+
+_COMMIT: Final = "git commit-tree $(git write-tree) <<END\nTest\nEND"
+"""Models write messages as here-documents, for which a shell needs a temporary file."""
+
+
+async def try_turns(
+    company: Company, folder: Path, add: Callable[[Finding], None], *, offline: bool
+) -> None:
+    """Call `add` with each finding. With `offline`, neither `setup` nor `check` runs."""
+    workspaces = dict(_workspaces(company, offline))
+    tried = replace(cut_off(company, lambda spec: spec.agent is None), workspaces=workspaces)
+    probe = _Probe(company, add)
+    with (
+        TemporaryDirectory(prefix="crewlet-doctor-", ignore_cleanup_errors=True) as data,
+        standing_in(ScriptedModel(lambda request: "OK")),
+    ):
+        broker = MemoryBroker().client("doctor")
+        node = Node(tried, folder=folder, broker=broker, data=data, web=False)
+        node.features.remove(polling.setup)
+        node.features.append(probe.setup)
+        async with node:
+            try:
+                for seat in company.agents():
+                    handler = company.handler_of(seat)
+                    if handler is not None and (handler.agent or seat.handle in workspaces):
+                        add(await _turn(node, probe, seat.handle, workspaces.get(seat.handle)))
+            finally:
+                await node.drain(0.0)
+
+
+def _workspaces(company: Company, offline: bool) -> Iterator[tuple[str, WorkspaceSpec]]:
+    """Of seats with equal keys, only the first is tried with them."""
+    seen: list[WorkspaceSpec] = []
+    for handle, spec in company.workspaces.items():
+        needs_node = spec.token is not None and APP_REFERENCE.search(spec.token.reveal())
+        if spec in seen or needs_node or not (spec.repo and has_checkout(company, handle)):
+            continue
+        seen.append(spec)
+        if not offline:
+            yield handle, replace(spec, tools="all")
+        elif spec.is_local:
+            yield handle, replace(spec, tools="all", setup="", check="", merge="off")
+
+
+async def _turn(node: Node, probe: _Probe, handle: str, spec: WorkspaceSpec | None) -> Finding:
+    if spec is not None and (spec.setup or spec.check or not spec.is_local):
+        note(f"preparing a fresh checkout for {handle}, which may take minutes")
+    sent = await node.send(handle, "This only tests the set-up.")
+    async with aclosing(progress_of(node.parts, Awaited(sent.event.id, TURN_S))) as rows:
+        end = await anext(rows)
+    check = f"turn of {handle}"
+    if end.outcome != "ack":
+        held = probe.holds.get(handle) or Misconfigured(end.reason or end.outcome)
+        return Finding("failed", check, held.reason, held.fix)
+    place = "" if spec is None else " in a fresh checkout"
+    after = f", after {named(spec.setup)}" if spec is not None and spec.setup else ""
+    return Finding("ok", check, f"it starts{place}{after}")
+
+
+class _Probe:
+    """The last feature of the node, so that it looks at a turn that is fully prepared."""
+
+    def __init__(self, company: Company, add: Callable[[Finding], None]) -> None:
+        self._company = company
+        self._add = add
+        self._tried: set[str] = set()
+        self.holds: dict[str, Misconfigured] = {}
+
+    async def setup(self, host: Host) -> Parts:
+        hooks = TurnHooks(wrap=(self._once,), enter=(self._inside,))
+        return Parts(hooks=hooks, listeners=(self._on_event,))
+
+    async def _once(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        """A held seat would try again while the next one is tested."""
+        handle = turn.seat.handle
+        outcome = self.holds.get(handle) or await call(turn)
+        if isinstance(outcome, Misconfigured):
+            self.holds[handle] = outcome
+        return outcome
+
+    def _on_event(self, topic: str, event: Event) -> None:
+        if event.type == AccessRefused.TYPE:
+            refused = event.read(AccessRefused)
+            check = f"network of {refused.agent_role}"
+            self._add(Finding("warning", check, f"{refused.target} was refused", refused.fix))
+
+    @asynccontextmanager
+    async def _inside(self, turn: Turn) -> AsyncIterator[None]:
+        workspace = open_workspace(turn)
+        spec = spec_of(turn)
+        if workspace and spec and may_run(spec) and turn.seat.handle not in self._tried:
+            self._tried.add(turn.seat.handle)
+            await self._try_tools(turn, workspace)
+            if spec.check:
+                self._add(await _check(turn, spec, workspace))
+        yield
+
+    async def _try_tools(self, turn: Turn, workspace: Workspace) -> None:
+        handle = turn.seat.handle
+        files = {path.name: "" for path in workspace.path.iterdir()}
+        for name in files.keys() & proposals.READ:
+            files[name] = await workspaces_of(turn).base_file(workspace, name)
+        if not self._company.workspaces[handle].setup and (setup := proposals.propose_setup(files)):
+            why = "nothing installs the repository's packages"
+            fix = f"add to `workspace`: setup: {scalar(setup)}"
+            self._add(Finding("warning", f"setup of {handle}", why, fix))
+        with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
+            shell = Shell(turn, workspace.path, Path(home), workspace.cache)
+            ended = await shell.run('"${SHELL:-sh}" -c "$1"', _COMMIT, timeout_s=WAIT_S)
+            if ended.code != 0:
+                why = f"a shell cannot commit in the sandbox: {output_of(ended)[-SHOWN_CHARS:]}"
+                fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
+                self._add(Finding("warning", f"git of {handle}", why, fix))
+            for tool in proposals.tools_of(files):
+                self._add(await _tool(shell, tool, f"{tool} of {handle}"))
+
+
+async def _tool(shell: Shell, tool: str, check: str) -> Finding:
+    option = {"go": "version", "java": "-version"}.get(tool, "--version")
+    ended = await shell.run(shlex.join([tool, option]), timeout_s=WAIT_S)
+    lines = [line for line in output_of(ended).split("\n") if not line.startswith("Picked up ")]
+    if ended.code == 0:
+        return Finding("ok", check, "".join(lines[:1])[:SHOWN_CHARS])
+    fix = f"install {tool}, outside crewlet's own environment"
+    if path := shutil.which(tool, path=search_path()):
+        fix = f"if {path} works in your shell, add the folder that it misses to `workspace.read`"
+    return Finding("warning", check, f"in the sandbox: {' '.join(lines)[-SHOWN_CHARS:]}", fix)
+
+
+async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Finding:
+    trials = Trials(turn, spec)
+    ran = await trials.run_on_base(await trials.fetch(workspace.branch))
+    check = f"check of {turn.seat.handle}"
+    if not ran.failure:
+        return Finding("ok", check, f"{named(spec.check)} passes on {workspace.base}")
+    output = " ".join(ran.output.split())[-SHOWN_CHARS:] or "no output"
+    detail = f"{workspace.base} is red already: {ran.failure}: {output}"
+    return Finding("failed", check, detail, f"mend {workspace.base}, or correct `workspace.check`")
