@@ -191,7 +191,8 @@ class Watch:
             if note.id not in read:
                 if not self._notes().add(note):
                     return  # it is passed when the turn has read the earlier ones
-                self._unread.append(note)
+                if "remember:" not in text.lower():  # only its own turn makes it a lesson
+                    self._unread.append(note)
             self._passed = position
 
     async def _record_read(self) -> None:
