@@ -64,7 +64,8 @@ def import_skills(data: Path, out: Output, folder: Path, encoding: str) -> int:
     _rows(data, "skill.ls")  # one refusal for a company without skills, not one for each
     if not (found := list(skills_in(folder, encoding))):
         raise Failed(f"there is no SKILL.md in or below {folder}", USAGE)
-    terminal, rows = Terminal(data), []
+    terminal = Terminal(data)
+    rows: list[Row] = []
     first: dict[str, LocalSkill] = {}
     for number, local in enumerate(found):
         terminal.progress("importing", number, len(found))

@@ -35,7 +35,8 @@ def is_admin(caller: Caller) -> bool:
 
 def speaks_as_person(caller: Caller, *, iam: bool) -> bool:
     """An assistant does not, nor with `iam: true` a machine or an operator without a seat."""
-    return caller.transport != "mcp" and (not iam or is_admin(caller) or bool(caller.seat))
+    is_member = bool(caller.person and (caller.seat or is_admin(caller)))
+    return caller.transport != "mcp" and (not iam or is_local(caller) or is_member)
 
 
 class Person(Struct, frozen=True, kw_only=True):

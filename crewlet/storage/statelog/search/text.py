@@ -49,7 +49,8 @@ _NAME: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z][a-z0-9]*+[A-Z][A-Za-z0-9]{1
 _HUMP: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
 _ACRONYM: Final = re.compile(r"\b[A-Z]{2,}\b")
 _WITH_SYMBOL: Final = re.compile(
-    r"(?<![\w.*])(?:[a-z][a-z0-9]{0,20}+(?:\+\+|[+#](?![\w+#]))|[a-z]\*(?![\w*])|[.$][a-z]\w{1,20}+)"
+    r"(?<![\w.*])(?:[a-z][a-z0-9]{0,20}+(?:\+\+|[+#](?![\w+#]))"
+    r"|[a-z]\*(?![\w*])|[.$][a-z]\w{1,20}+)"
 )
 """Names such as C++, C#, A* and .NET, which are another word without their symbol."""
 
