@@ -68,7 +68,10 @@ def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
     """Return the rows of the inbox, and print a note for what they lack."""
     try:
         (report,) = map(json.loads, ask(data, "report", {"person": person or "", "history": False}))
-    except UnknownVerb:  # the node has not been restarted since an upgrade
+    except Failed as failed:
+        # An older node has no report, and a turn that may not read the tracker is refused it.
+        if not isinstance(failed, UnknownVerb) and failed.code != REFUSED:
+            raise
         return [*map(json.loads, ask(data, "todo")), *item_rows(data, person)]
     missing = report["coverage"]["missing"]
     if "requests" in missing:

@@ -17,9 +17,12 @@ from crewlet.events.bodies import WorkChecked
 from crewlet.features.alarms import feature as alarms
 from crewlet.features.outbound.hook import post_notice
 from crewlet.features.report import text, troubles
+from crewlet.features.report.feature import VERBS
 from crewlet.features.report.results import CompanyReport
 from crewlet.node.console import Console, Progress
+from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 from tests.report.night import COMPANY, NOTIFY, idle, play
+from tests.report.test_chase import slow
 from tests.wakes.scene import ADA, seat
 
 EVERY_FIVE = 'notify: {url: "${HOOK}", report: "*/5 * * * *"}\n'
@@ -293,3 +296,31 @@ def test_each_used_budget_is_sent_once():
 
     company = COMPANY.replace("handler:", "budget: {day: 0.15 USD}, handler:")
     play(test, spends, company=company, more=NOTIFY)
+
+
+def test_a_long_turn_after_one_failed_request_is_no_alarm():
+    async def test(night):
+        await night.new(assignee="dev", wait_s=150)
+        assert await night.waits() == {"ENG-1": "working"}
+        assert [row["code"] for row in await night.first.ask("alarms")] == ["held_by_provider"]
+        assert (night.notices, await night.needs()) == ([], [])
+
+    play(test, down, slow, more=NOTIFY.replace("url", "alarms_after_s: 30, url"))
+
+
+@pytest.mark.parametrize(("days", "overdue"), [(6, False), (8, True)])
+def test_the_report_says_when_there_was_no_backup_for_a_week(days, overdue):
+    async def test(night):
+        node = night.first.node
+        at_us = now_us(node.clock) - days * 86_400 * 10**6
+        made = LastBackup(identity="", generation=1, seq=1, at_us=at_us)
+        await node.retention.rows.note_backup("tracker", made)
+        assert (await night.report())["backup_overdue"] is overdue
+
+    play(test)
+
+
+@pytest.mark.parametrize("tools", ["all", "none"])
+def test_a_turn_that_may_not_read_the_tracker_is_refused_the_report(tools):
+    company = parse_company(f"{COMPANY}work_tools: {tools}\n")
+    assert VERBS.bound(None)["report"].refuses_turns(company, None) is (tools == "none")

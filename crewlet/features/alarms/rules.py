@@ -16,6 +16,7 @@ from crewlet.broker.health import STORAGE_FULL
 from crewlet.features.alarms.alarm import CODES, Alarm
 from crewlet.features.alarms.facts import Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.state_logs import log_alarms
+from crewlet.remedies import remedies_in
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.wording import argument, counted
 
@@ -170,7 +171,10 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
 
 def _cause(outage: Outage) -> str:
     """A reason varies with each try. A fix does not, nor a budget's name before its figures."""
-    return re.split(r"[\s$]\d", outage.reason)[0] if outage.hold == BUDGET else outage.fix
+    if outage.hold == BUDGET:
+        return re.split(r"\s\d", outage.reason)[0]
+    # A model and a program advise the same command in different words.
+    return next((one.command for one in remedies_in(outage.fix)), outage.fix)
 
 
 def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Final, TypeAlias
 
 from msgspec.structs import replace
@@ -24,7 +24,7 @@ from crewlet.features.feature import Host
 from crewlet.inbound.refusals import UNKNOWN_SOURCE
 from crewlet.redaction import redacted
 from crewlet.storage.record.rows import EventRow, Filter
-from crewlet.turns.outage import PROVIDER, Outage
+from crewlet.turns.outage import Outage
 
 Mail: TypeAlias = Mapping[Mailbox, MailboxState]
 
@@ -43,9 +43,6 @@ DESCRIBED: Final = 256
 
 RECOUNT_S: Final = 30.0
 """How long a count of the dead letters is reused while the newest one stays the same."""
-
-TRY: Final = timedelta(minutes=1)
-"""A wrong set-up or a used budget ends a turn sooner, so a longer turn has got past them."""
 
 COUNTED_ANSWERS: Final = 100
 MAX_REASON: Final = 300
@@ -125,17 +122,9 @@ class Survey:
     def _outages(self, seats: Sequence[Seat], mail: Mail) -> dict[str, Outage]:
         """An outage lasts while its hold is lifted for a try, or its alarm would come and go."""
         outages, found = self._vitals.outages, {}
-        begun_by = self._host.clock.now() - TRY
-        at_work = {one.seat for one in self._host.turns.all_running() if one.started_at < begun_by}
         for seat in seats:
             outage = outages.known(seat.handle)
             if outage and (outages.holding(seat.handle) or _has_mail(mail, seat.handle)):
-                if (
-                    outage.hold != PROVIDER
-                    and seat.handle in at_work
-                    and not outages.holding(seat.handle)
-                ):
-                    continue
                 found[seat.handle] = replace(outage, reason=_short(outage.reason))
         return found
 

@@ -49,6 +49,8 @@ def _notifies(company: Company) -> bool:
     route="GET /report",
     about="What needs a person, what is stuck, what was done, and the cost",
     row=CompanyReport,
+    role="viewer",
+    people_only=lambda company: "none" in company.work_tools.values(),  # it shows the tracker
     title=lambda args: "report",  # with a title, the node looks up the person at its socket
 )
 async def report(host: Host, args: ReportArgs, caller: Caller) -> Rows:

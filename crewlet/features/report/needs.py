@@ -106,6 +106,12 @@ def of_seats(facts: rules.Facts) -> Iterator[Need]:
             )
 
 
+def is_passing(alarm: Alarm, facts: rules.Facts) -> bool:
+    """Whether all seats of a hold work again. Its alarm stays until their turns have ended."""
+    seats = [facts.seats.get(handle) for handle in alarm.seats]
+    return bool(seats) and all(seat is not None and seat.state == "working" for seat in seats)
+
+
 def of_alarm(alarm: Alarm, others: Collection[Need]) -> Need | None:
     """None for an alarm that only sums up other rows."""
     held = {(f"held_by_{row.code}", row.handle) for row in others if row.kind == "held"}

@@ -52,6 +52,7 @@ class Reader:
             one.ceiling / MICRO for one in limits if (one.period, one.measure) == ("day", "USD")
         )
         self._host = host
+        self._history = host.vitals.history.uncounted()
         self._listed: Counter[str] = Counter()
         self.alarms: list[Alarm] = []
         self.report = CompanyReport(
@@ -78,6 +79,11 @@ class Reader:
             self._work(),
             self._part("alarms", self._alarms()),
         )
+        self.alarms = [one for one in self.alarms if not (facts and needs.is_passing(one, facts))]
+        self.report.stuck += [
+            Waiting(seat=one.seat, code=one.code, text=one.text, since=one.since, fix=one.fix)
+            for one in self.alarms
+        ]
         by_conversation = {needs.conversation_of(one): one for one in items}
         rows = self.report.needs_you
         rows += [needs.of_request(row, by_conversation) for row in requests or ()]
@@ -118,10 +124,6 @@ class Reader:
 
     async def _alarms(self) -> None:
         self.alarms, silent = await alarms_of_fleet(self._host.use(NodeAlarms), ITSELF)
-        self.report.stuck += [
-            Waiting(seat=one.seat, code=one.code, text=one.text, since=one.since, fix=one.fix)
-            for one in self.alarms
-        ]
         if silent:
             self._miss("alarms", f"no answer from {', '.join(silent)}")
 
@@ -157,7 +159,7 @@ class Reader:
 
     async def _cost(self) -> None:
         window = SpendArgs(since=self.report.since, until=self.report.until)
-        spend = await self._host.vitals.history.spend(window)
+        spend = await self._history.spend(window)
         self.report.cost_usd = spend.total.cost_usd
         self.report.unpriced_requests = spend.total.unpriced_rounds
         self._check("cost", spend.coverage)
@@ -165,9 +167,8 @@ class Reader:
     async def _backup(self) -> None:
         """The logs' own rows also know of a backup whose event is no longer kept."""
         since = self.report.until - BACKUP_EVERY
-        rows = self._host.use(NodeRetention).rows
-        noted = [await rows.last_backup(one.name) for one in self._host.state_logs.domains()]
-        if not any(one is not None and one.at_us >= micros(since) for one in noted):
+        noted = await self._host.use(NodeRetention).rows.backed_up_at()
+        if noted is None or noted < since:
             events = await self._events("", BackupRequested.TYPE, since)
             self.report.backup_overdue = not any(e.read(BackupRequested).finished for e in events)
 
@@ -184,7 +185,7 @@ class Reader:
     async def _events(self, part: str, kind: str, since: datetime | None) -> list[Event]:
         """Return the oldest first. A gap in the history makes a named `part` incomplete."""
         args = EventsArgs(type=kind, since=since)
-        page = await self._host.vitals.history.details(args, MAX_EVENTS, refill_suffices=True)
+        page = await self._history.details(args, MAX_EVENTS, refill_suffices=True)
         if part:
             self._check(part, page.coverage)
             if page.cursor:

@@ -88,7 +88,9 @@ class Sender:
         if self._host.company().approvals.alarms_after_s:
             reader = Reader(self._host, self._host.clock.now())
             report = await reader.read(history=False)
-            alarms = (troubles.of_alarm(a) for a in reader.alarms if a.code not in WITHOUT_STORE)
+            # Such a node's other alarms follow from that one, or are sent when it is over.
+            down = {one.node for one in reader.alarms if one.code in WITHOUT_STORE}
+            alarms = (troubles.of_alarm(one) for one in reader.alarms if one.node not in down)
             await self._tell([*alarms, *filter(None, map(troubles.of_need, report.needs_you))])
 
     async def _tell(self, found: Sequence[Trouble]) -> None:

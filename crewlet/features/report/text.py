@@ -71,12 +71,14 @@ def need_line(row: Need) -> Line:
         "review": "waits for a review",
         "assigned": f"assigned to {row.handle}",
         "unassigned": "has no assignee",
-        "asked": row.question,
+        "asked": row.question.replace("```", ""),
         "stalled": row.fix,
         "failed": f"failed: {row.text}",
     }.get(row.kind, row.text)
     if code := publication_of(row.tool, row.arguments):
-        what = ". ".join(filter(None, (code.action, code.check, f"Files: {', '.join(code.files)}")))
+        what = ". ".join(
+            filter(None, (code.action, code.check.rstrip("."), f"Files: {', '.join(code.files)}"))
+        )
     if row.item is None:
         return Line(row.handle, short(what), row.command)
     return _item(row.item["key"], row.item["title"], what)._replace(command=row.command)

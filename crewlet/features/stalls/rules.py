@@ -14,6 +14,7 @@ from zoneinfo import ZoneInfo
 from msgspec import Struct
 
 from crewlet.company import Company
+from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.stalls.seats import SeatState
 from crewlet.features.tracker.progress import NODE, Progress
 from crewlet.sources.native import TRACKER
@@ -111,9 +112,7 @@ def is_overdue(progress: Progress, facts: Facts) -> bool:
 
 def may_stall(progress: Progress, company: Company, now: datetime) -> bool:
     """What the item alone says. A Python or command handler would not expect a chase."""
-    seat = company.seat(progress.item.assignee or "")
-    handler = None if seat is None else company.handler_of(seat)
-    if handler is None or (handler.agent is None and handler.program is None):
+    if not is_agent_or_program(company, progress.item.assignee or ""):
         return False
     return 0 < company.approvals.stalled_after_s <= (now - progress.active).total_seconds()
 

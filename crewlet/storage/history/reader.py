@@ -68,6 +68,10 @@ class FleetHistory:
         self._sources = sources
         self._recent: deque[tuple[float, bool]] = deque(maxlen=10_000)
 
+    def uncounted(self) -> FleetHistory:
+        """Return a reader for routine reads, which would keep an alarm up for one old gap."""
+        return FleetHistory(self._begin, self._monotonic, self._unit_of, self._sources)
+
     def recent_reads(self) -> tuple[int, int]:
         """Count the reads of the last five minutes, and the partial ones among them."""
         since = self._monotonic() - RECENT_S

@@ -4,6 +4,7 @@ import { Dialog, Rows } from "../../components.js";
 import { html, useEffect } from "../../lib.js";
 
 const ROW = ".inbox .rows > .row";
+/** @type {[string, string][]} */
 const KEYS = [
   ["J", "Next row of the inbox"],
   ["K", "Previous row"],
