@@ -1,0 +1,149 @@
+"""Plays a night in minutes: 30 items, agents that lie, forget and loop, and a row of faults.
+
+python -m tests.night
+
+It runs in namespaces with only loopback and a small disk. After a failure its folder is kept.
+"""
+
+import fcntl
+import json
+import os
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+from tests.night import morning
+from tests.night.agents import ITEMS
+from tests.night.company import CREWLET, Company
+from tests.night.endpoint import Endpoint
+from tests.real.__main__ import IFF_UP, SIOCSIFFLAGS, UNSHARE
+from tests.real.parts import install_all
+
+SLEEP_S = 60
+"""Longer than a lease."""
+
+REQUESTS_BETWEEN_FAULTS = 14
+
+
+def sleep(company, endpoint):
+    company.signal_all(signal.SIGSTOP)
+    time.sleep(SLEEP_S)
+    company.signal_all(signal.SIGCONT)
+
+
+def kill(company, endpoint, tool="workspace_run"):
+    endpoint.interrupt = (tool, company.kill)
+    company.process.wait(900)
+    company.start()
+
+
+def kill_under_claude_code(company, endpoint):
+    kill(company, endpoint, "Bash")
+
+
+def expired_key(company, endpoint):
+    endpoint.key += "-new"
+    company.until(lambda: endpoint.alarms("held_by_setup"), "the person hears of the key")
+    company.run(*CREWLET, "secret", "set", "ANTHROPIC_API_KEY", typed=endpoint.key)
+
+
+def full_disk(company, endpoint):
+    ballast = company.data.with_name("ballast")
+    with suppress(OSError), ballast.open("wb", buffering=0) as file:
+        while True:
+            file.write(bytes(2**20))
+    company.until(lambda: endpoint.alarms("storage_full"), "the person hears of the disk")
+    ballast.unlink()
+
+
+def say(text):
+    print(f"{datetime.now(UTC):%H:%M:%S}  {text}", flush=True)
+
+
+def is_morning(company):
+    """Whether each open item waits for a person or for another item, and no request is open."""
+    for report in company.ask("report", history=False):
+        waits = {row["code"] for row in report["stuck"] + report["working"] if row["key"]}
+        is_settled = [row["reserved"] for row in company.ask("budget.ls")] == [0]
+        return report["coverage"]["complete"] and waits <= {"blocked"} and is_settled
+    return False
+
+
+def play(company, endpoint):
+    company.write(endpoint)
+    company.start()
+    for key, item in ITEMS.items():
+        new = {"title": f"Write part {key.removeprefix('ENG-')}", "assignee": item.seat}
+        new["body"] = f"It goes into parts/{key}."
+        new["blocked_by"] = item.blocker.split()
+        assert company.ask("state.write", verb="work.new", args=new)
+    for fault in (sleep, kill, expired_key, full_disk, kill_under_claude_code):
+        count = len(endpoint.served) + REQUESTS_BETWEEN_FAULTS
+        company.until(lambda count=count: len(endpoint.served) >= count, "the work goes on")
+        say(f"after {len(endpoint.served)} requests: {fault.__name__.replace('_', ' ')}")
+        fault(company, endpoint)
+    company.until(lambda: is_morning(company), "all work is done or waits")
+    say("all work is done or waits")
+    sent = len(endpoint.notices)
+    company.until(lambda: "report" in [one["kind"] for one in endpoint.notices[sent:]], "a report")
+    print(company.run(*CREWLET, "report"))
+    report = company.json("report")
+    passed = True
+    for check in morning.CHECKS:
+        for holds, text in check(company, endpoint, report):
+            print(f"{'ok' if holds else 'FAILED':<7}{text}", flush=True)
+            passed &= holds
+    return passed
+
+
+def inside(folder):
+    with Endpoint("sk-ant-0123456789-night").serving() as endpoint:
+        company = Company(folder, folder / "disk")
+        try:
+            return 0 if play(company, endpoint) else 1
+        finally:
+            company.signal_all(signal.SIGKILL)
+            (folder / "notices.json").write_text(json.dumps(endpoint.notices, indent=1))
+            with suppress(OSError):  # the disk ends with its namespace
+                shutil.copytree(company.data / "record", folder / "record")
+
+
+def prepare(folder, uid, gid):
+    """Needs the namespaces' root, whom the sandbox must not inherit from another user."""
+    with socket.socket() as control:
+        fcntl.ioctl(control, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
+    (disk := Path(folder, "disk")).mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=600m", "night", disk], check=True)
+    as_user = [] if uid == "0" else ["unshare", f"--map-user={uid}", f"--map-group={gid}"]
+    command = [*as_user, sys.executable, "-m", "tests.night", "--inside", folder]
+    os.execvp(command[0], command)
+
+
+def main():
+    if missing := install_all(["node", "claude"]):
+        return "\n".join(missing)
+    folder = tempfile.mkdtemp(prefix="night-")
+    say(f"the node's output is in {folder}/node.log")
+    words = ["--prepare", folder, str(os.getuid()), str(os.getgid())]
+    if not (code := subprocess.call([*UNSHARE, "-m", sys.executable, "-m", "tests.night", *words])):
+        shutil.rmtree(folder)
+    return code
+
+
+if __name__ == "__main__":
+    match sys.argv[1:]:
+        case ["--prepare", *words]:
+            prepare(*words)
+        case ["--inside", folder]:
+            sys.exit(inside(Path(folder)))
+        case []:
+            sys.exit(main())
+    sys.exit(__doc__)
