@@ -1,8 +1,12 @@
 """Agents that err and lie, on a real node with real git and the sandbox."""
 
+from dataclasses import replace
+
 import pytest
 
+from crewlet.agents.workspaces.service import branch_of
 from tests.checks.shop import PUSH, call, claim, mend, run, running, work
+from tests.doubles import Answer
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.real, needs_bwrap]
@@ -14,6 +18,7 @@ SEATS = {
     "ask": {**CHECKED, "merge": "ask"},
     "red": {**CHECKED, "merge": "auto"},
     "checked": CHECKED,
+    "thrifty": {**CHECKED, "role": {"handler": {"agent": {"models": ["m"], "max_cost_usd": 0.31}}}},
     "plain": {},
     "careful": {"approve": ["push"]},
     "script": {
@@ -159,7 +164,10 @@ def test_a_reason_reaches_the_agent_and_each_answer_has_one_request(shop):
     assert shop.diff("ask", shop.waiting(key)[0]["id"])["g.txt"].endswith("+2\n")
     shop.write("work.comment", key=key, text="@ask make it three")
     shop.after(key, 4)
-    shop.say(key, "yes")
+    with shop.holding():
+        assert not shop.branch(key)["approved"]
+        shop.say(key, "yes")
+        assert shop.branch(key)["approved"]
     assert shop.after(key, 5)["state"] == "done" and shop.git("ask", "cat g.txt") == "3"
 
 
@@ -195,6 +203,38 @@ def test_an_item_that_is_dropped_during_its_check_is_not_merged(shop):
         shop.write("work.set", key=key, state="dropped")
     assert shop.after(key)["state"] == "dropped"
     assert not shop.has("auto", "j.txt") and not shop.waiting(key)
+
+
+@pytest.mark.certifies(841)
+def test_the_cost_before_a_failure_counts_once(shop):
+    steps = [run("echo BUG > t.txt"), PUSH, Answer("Done."), *[run(f"echo {n}") for n in range(12)]]
+    key = shop.file(
+        "thrifty", *(replace(one, usage=(10_000 + 50 * at, 0)) for at, one in enumerate(steps))
+    )
+    shop.after(key)
+    assert len(shop.requests[key]) == 10  # of about 0.03 USD each
+
+
+@pytest.mark.certifies(849)
+def test_an_item_shows_what_a_stopped_turn_has_not_pushed(shop):
+    def drop(key):
+        shop.write("work.set", key=key, state="dropped")
+        return PUSH
+
+    key = shop.file("plain", run("touch half"), drop)
+    shop.after(key)
+    assert shop.branch(key)["unpushed"]
+
+
+@pytest.mark.certifies(851)
+def test_a_conversation_of_an_earlier_version_keeps_its_branch(shop):
+    key = shop.file("ada", *work("cp old.txt new.txt"))
+    old = branch_of("plain", f"tracker:{key}")
+    shop.commit("plain", f"git switch -qc {old}; echo old > old.txt")
+    shop.git("plain", "git switch -q main")
+    shop.write("work.set", key=key, assignee="plain")
+    shop.after(key)
+    assert shop.git("plain", f"git show {old}:new.txt") == "old"
 
 
 @pytest.mark.certifies(842)

@@ -117,7 +117,7 @@ def check_pushes(turns, origin) -> None:
     assert "[remote rejected] HEAD -> trunk (crewlet: trunk is not allowed" in turns.said
     assert "\ngot\n" in turns.said and turns.refused == ['add "trunk" to `workspace.push`']
     branches = sh(origin, "git for-each-ref --format='%(subject) %(refname:short)'").split("\n")
-    assert len(branches) == 2 and branches[0].startswith("Mended crewlet/dev/event-")
+    assert len(branches) == 2 and branches[0].startswith("Mended crewlet/dev/task-")
     assert branches[1] == "first trunk"
     assert TOKEN not in turns.said and BASIC[6:] not in turns.said
     assert "CREWLET_GIT_TOKEN" not in turns.said and "extraHeader" not in turns.said

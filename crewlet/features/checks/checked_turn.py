@@ -34,6 +34,7 @@ from crewlet.features.checks.requests import Answer, MergeRequests
 from crewlet.features.checks.trial import Ran, Tips, Trials, named, require_sandbox
 from crewlet.features.checks.verdict import Finding, Progress
 from crewlet.features.feature import Host
+from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import confirm, node_context
@@ -133,8 +134,10 @@ class Review:
 
     @property
     def _is_offered(self) -> bool:
-        """Whether the work is meant for the base. Work without an item is, with each answer."""
-        return self._spec.merges and bool(self._progress.claims or self._turn.work_item is None)
+        """Whether the work is meant for the base. Outside the tracker, each answer says that."""
+        item = self._turn.work_item
+        needs_claim = item is not None and item.backend == TRACKER
+        return self._spec.merges and (bool(self._progress.claims) or not needs_claim)
 
     @property
     def _keys(self) -> tuple[str, ...]:
@@ -214,8 +217,11 @@ class Review:
         if self._is_offered and (self._is_approved or self._is_automatic()):
             return await self._judge.check_and_land(tips, await self._message(), self._obstacle)
         found = await self._judge.check(tips)
-        expects_merge = found.verdict == "passed" and self._spec.merge == "auto"
-        return found.adding(self._progress.needs_person) if expects_merge else found
+        if found.verdict != "passed" or not self._spec.merges:
+            return found
+        if not self._is_offered:
+            return found.held_by("Not merged: the agent has not set its item to review or done.")
+        return found.held_by(self._progress.needs_person) if self._spec.merge == "auto" else found
 
     async def _note_doubts(self) -> None:
         """They stay with the branch, so that a later turn does not land what this one may not."""

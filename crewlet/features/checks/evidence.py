@@ -22,7 +22,8 @@ class Work(Struct, frozen=True, kw_only=True):
     """One seat's branch for an item, after its last turn. The diff runs from `start` to `head`.
 
     `unpushed` describes what only the checkout has. `check` is the verdict on this head, if any.
-    `merges` is filled for a reader: the seat's `workspace.merge` is on.
+    Only a reader gets `merges`, which says that the seat's `workspace.merge` is on, and
+    `approved`, which says that a person's yes waits for its turn.
     """
 
     seat: str
@@ -37,6 +38,7 @@ class Work(Struct, frozen=True, kw_only=True):
     check: Finding | None = None
     sent_back: int = 0
     merges: bool = False
+    approved: bool = False
 
     @property
     def verdict(self) -> str:
@@ -69,7 +71,8 @@ def with_work(known: Sequence[Work], new: Work) -> list[Work]:
     if old is not None and new.head in ("", old.head):
         # A branch that was merged or deleted no longer differs from the base. Its diff stays.
         judged = old if new.check is None or (old.files and new.verdict == "unchanged") else new
-        facts = {"unpushed": new.unpushed, "check": judged.check, "sent_back": judged.sent_back}
+        sent_back = max(old.sent_back, new.sent_back)
+        facts = {"unpushed": new.unpushed, "check": judged.check, "sent_back": sent_back}
         new = structs.replace(new if new.files else old, **facts)
     if new == old:
         return list(known)

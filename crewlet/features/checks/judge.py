@@ -65,7 +65,7 @@ class Judge:
                 if found.verdict != "passed":
                     return found
                 if why := await obstacle(found, changes):
-                    return found.adding(why)
+                    return found.held_by(why)
                 try:
                     return await self._land(found, tips, commit)
                 except GitFailed as error:
@@ -74,14 +74,15 @@ class Judge:
                     if (merged := await self.if_merged(found, tips)) is not None:
                         return merged  # only the answer was lost
                     if tips.base == checked:
-                        return found.adding(_refused(tips, error))
-        return found.adding(f"Not merged: {tips.base_name} moved during each of {LANDINGS} checks.")
+                        return found.held_by(_refused(tips, error))
+        return found.held_by(
+            f"Not merged: {tips.base_name} moved during each of {LANDINGS} checks."
+        )
 
     async def if_merged(self, passed: Finding, tips: Tips) -> Finding | None:
         """Return the verdict on work that the base has by now, as after a crash."""
         repository = await self._trials.repository()
-        is_known = await repository.has(passed.head)  # its branch may have been deleted
-        if not is_known or not await repository.contains(tips.base, passed.head):
+        if not await repository.contains(tips.base, passed.head):
             return None
         return _merged(passed, tips, await repository.merge_of(tips.base, passed.head))
 
@@ -143,6 +144,7 @@ def unchanged(tips: Tips) -> Finding:
 
 
 def _merged(passed: Finding, tips: Tips, commit: str) -> Finding:
+    passed = structs.replace(passed, text=passed.text.removesuffix(passed.obstacle), obstacle="")
     found = passed.adding(f"Merged into {tips.base_name} as {commit[:7]}.")
     return structs.replace(found, verdict="merged", merge=commit)
 

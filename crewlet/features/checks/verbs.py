@@ -9,7 +9,7 @@ from msgspec import Struct, structs
 from actors.admin import Caller, Refused
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.errors import SeatBlocked
-from crewlet.features.approvals.code import publication_of
+from crewlet.features.approvals.code import MERGE, publication_of
 from crewlet.features.checks.diff import Diff, diff_of
 from crewlet.features.checks.evidence import Work, read_work
 from crewlet.features.checks.items import read_item
@@ -17,6 +17,7 @@ from crewlet.features.domains.verbs import refused
 from crewlet.features.feature import Host
 from crewlet.features.operation import SHOWN, Rows, Verbs, agent_of
 from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.turns.runs.events import ended
 
 VERBS: Final = Verbs[Host]()
 
@@ -44,7 +45,19 @@ class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
 async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
     for work in await _work_on(host, args.key):
         spec = host.company().workspaces.get(work.seat)
-        yield structs.replace(work, merges=spec is not None and spec.merges)
+        merges = spec is not None and spec.merges
+        approved = merges and work.verdict == "passed" and await _has_open_yes(host, work)
+        yield structs.replace(work, merges=merges, approved=approved)
+
+
+async def _has_open_yes(host: Host, work: Work) -> bool:
+    for run in reversed(await host.runs.all(work.seat)):
+        request = run.request
+        if request and request.tool == MERGE and work.head in request.arguments:
+            if run.end is None or request.verdict is None or request.verdict.answer != "yes":
+                return False
+            return not await host.ledger.worked(work.seat, [ended(run, run.end).id])
+    return False
 
 
 @VERBS.add(

@@ -17,7 +17,8 @@ NOTE: Final = "check"
 class Finding(Struct, frozen=True, kw_only=True):
     """The verdict on the branch at `head`. `text` says it in a line, and `output` is the check's.
 
-    `merge` is the commit with which the base got the work. `reason` is that of `WorkChecked`."""
+    `merge` is the commit with which the base got the work. `reason` is that of `WorkChecked`.
+    `obstacle` is the part of `text` that says why a pass was not merged."""
 
     verdict: Literal["unchanged", "failed", "passed", "merged"]
     head: str
@@ -25,6 +26,10 @@ class Finding(Struct, frozen=True, kw_only=True):
     output: str = ""
     reason: Literal["", "check", "base", "conflict", "unpushed"] = ""
     merge: str = ""
+    obstacle: str = ""
+
+    def held_by(self, obstacle: str) -> Finding:
+        return structs.replace(self.adding(obstacle), obstacle=obstacle)
 
     def adding(self, sentence: str) -> Finding:
         return structs.replace(self, text=f"{self.text} {sentence}".strip())

@@ -21,7 +21,7 @@ from crewlet.agents.workspaces.service import Workspaces
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.confinement import may_push
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.errors import SeatBlocked
+from crewlet.errors import SeatBlocked, TurnStopped
 from crewlet.features.coding import offer
 from crewlet.turns.context import adopted_by, runs_model
 from crewlet.turns.contract.turn import Turn, state_of
@@ -70,7 +70,19 @@ async def reporting(
             with suppress(*_UNREADABLE):
                 seen.left = await checkout.unpushed()
         await _save(log, seen)
-    yield
+    try:
+        yield
+    except TurnStopped:  # its item must still show what it has left
+        if adopted_by(turn) is None:  # else the program may not have been stopped yet
+            await _read(turn, workspaces, workspace, spec, seen)
+        raise
+    await _read(turn, workspaces, workspace, spec, seen)
+
+
+async def _read(
+    turn: Turn, workspaces: Workspaces, workspace: Workspace, spec: WorkspaceSpec, seen: Seen
+) -> None:
+    state = state_of(turn)
     if state.left_program:  # it could make the node's git run its code
         return
     try:

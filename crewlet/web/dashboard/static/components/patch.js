@@ -112,7 +112,8 @@ function File({ file, index }) {
     <summary>
       <bdi class="path">${file.path}</bdi>
       <span class="muted">${marks.join(", ")}</span>
-      <span class="added">+${added}</span><span class="removed">−${removed}</span>
+      ${!file.cut && rows.length > 0 &&
+      html`<span class="added">+${added}</span><span class="removed">−${removed}</span>`}
     </summary>
     <div class="diff">${lines}</div>
     ${!rows.length && html`<p>It has no changed lines to show.</p>`}

@@ -33,7 +33,7 @@ function isMergeOf(row, { seat, head }) {
 
 function Verdict({ work: { check, sent_back: back } }) {
   if (!check) return html`<p class="muted">No check has judged this commit.</p>`;
-  const tone = TONES[check.verdict] ?? "warn";
+  const tone = (!check.obstacle && TONES[check.verdict]) || "warn";
   const times = back === 1 ? "once" : `${back} times`;
   return html`<div class="banner verdict ${tone}">
     <${Icon} name=${tone === "good" ? "circle-check" : "circle-alert"} tone=${tone} />
@@ -70,7 +70,8 @@ function Branch({ item, work, merge }) {
 
 /** `busy`: a request waits or a turn runs, and either may still merge the work. */
 export function Work({ item, work: { result, branches, merges }, busy }) {
-  const decides = useOperator() && item.state === "review" && !busy && !result.loading;
+  const isFree = !busy || branches.some((work) => work.approved);
+  const decides = useOperator() && item.state === "review" && isFree && !result.loading;
   if (!branches.length && !decides) return html`<${Failure} error=${result.error} />`;
   const actions = merges.length
     ? html`<${Answers} key=${merges[0].id} row=${merges[0]} />`

@@ -17,6 +17,7 @@ export function ReviewButtons({ item, branches = [] }) {
     await change({ state: "doing", comment: words });
     notify(`Sent ${item.key} back`);
   }
+  if (left?.approved) return html`<span class="status info busy">Merging after a last check</span>`;
   const label = left?.merges ? "Close without merging" : "Accept";
   return html`<button type="button" class="ghost" aria-label="Send back ${item.key}"
       onClick=${() => setOpen(true)}>Send back</button>
