@@ -18,7 +18,9 @@ from actors.tasks import Tasks
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, types
+from crewlet.events.bodies import WorkChecked
 from crewlet.events.phases import Spend
+from crewlet.features.approvals.code import publication_of
 from crewlet.features.domains.verbs import READ, DomainCall
 from crewlet.node.node import Node
 from crewlet.sources import vendors
@@ -110,6 +112,13 @@ class Progress:
     def event(self, topic: str, event: Event) -> None:
         if event.type == types.AGENT_TURN_COMPLETED:
             self._turn(event)
+        elif event.type == WorkChecked.TYPE and (checked := event.read(WorkChecked)).sent_back:
+            back = (
+                f"the work failed its check {counted(checked.sent_back, 'time')} and was sent back"
+            )
+            self._console.step(
+                event.timestamp, checked.agent_role, "check", f"{' '.join(checked.items)} {back}"
+            )
         elif event.type == types.A2A_REQUEST:
             sender, to, text = (event.value(k, str, "") for k in ("sender", "recipient", "text"))
             self._console.step(event.timestamp, sender, "asks", f"{to}: {text}")
@@ -150,8 +159,8 @@ class Progress:
         outcome = word("outcome", event.value("outcome", str, ""))
         text = event.value("answer", str, "") or event.value("reason", str, "")
         self._console.step(event.timestamp, seat, outcome, f"{about} {text}", spend)
-        if work := event.value("work", str, ""):
-            self._console.step(event.timestamp, seat, "work", work)
+        for line in event.value("work", str, "").splitlines():
+            self._console.step(event.timestamp, seat, "work", line)
 
     def _asking(self, event: Event, field: str) -> Run | None:
         run_id, runs = event.value(field, str, ""), self._node.runs
@@ -170,9 +179,13 @@ class Progress:
         source, _, key = run.origin.conversation_identity.partition(":")
         if source == "tracker":
             text = f"on {key} {text}"
-        self._console.step(run.question.at, run.handle, "waits", text + run.question.text, spend)
+        code = run.request and publication_of(run.request.tool, run.request.arguments)
+        text += code.action if code else run.question.text
+        self._console.step(run.question.at, run.handle, "waits", text, spend)
         if is_repeat:
             return
+        for line in code.lines() if code else ():
+            self._console.line(f"          {line}")
         self._shown.append(asked)
         data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
         words, other = ["approve", run.run_id], " (or with refuse)"

@@ -20,6 +20,7 @@ URL: Final = "http://scripted.invalid/v1"
 ENDED: Final = "The script has ended."
 
 _stand_ins: Final[dict[asyncio.AbstractEventLoop | None, ScriptedModel]] = {}
+_served: Final[dict[str, ScriptedModel]] = {}
 
 
 class Step(Struct, frozen=True):
@@ -131,5 +132,10 @@ def standing_in(model: ScriptedModel) -> Iterator[None]:
         del _stand_ins[loop]
 
 
-def stand_in() -> ScriptedModel | None:
-    return _stand_ins.get(asyncio._get_running_loop())
+def serve_at(url: str, model: ScriptedModel) -> None:
+    """Have `model` answer for each model of this process that has this `base_url`."""
+    _served[url] = model
+
+
+def stand_in(url: str = "") -> ScriptedModel | None:
+    return _stand_ins.get(asyncio._get_running_loop()) or _served.get(url)
