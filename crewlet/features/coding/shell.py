@@ -72,6 +72,7 @@ class Shell:
             pushes=False,
             variables=variables,
             folder=self._checkout,
+            connects=by != "node",
         )
         stop = asyncio.ensure_future(self._turn.stopping())
         try:
