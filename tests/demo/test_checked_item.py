@@ -1,0 +1,20 @@
+"""The demo's item with code, under a real `crewlet up`."""
+
+import pytest
+
+from crewlet.demo import coding
+from tests.dashboard import site
+from tests.end_to_end.harness import until
+from tests.workspaces.conftest import sh
+
+
+@pytest.mark.real
+def test_the_demo_shows_an_item_that_is_sent_back_and_then_merged():
+    with site.running() as demo:
+        until(lambda: "Merged into main" in demo.log.read_text(), 90)
+        shown = demo.text("work", "show", coding.KEY)
+        print(demo.log.read_text(), shown)
+        assert "APP-1 the work failed its check 1 time and was sent back" in demo.log.read_text()
+        assert "state       done" in shown and "All tests pass" not in shown
+        assert "ENG-" in demo.text("work", "new", "Mine", "--assignee", "dev")
+        assert sh(demo.data / coding.REPOSITORY, "sh shipping.sh 49; sh shipping.sh 50") == "5\n0"
