@@ -19,9 +19,9 @@ def test_the_readme_shows_a_part_of_the_company_that_init_writes():
     shown = first_block("README.md", "yaml")
     names = {"name": "Acme", "mission": "m", "person": "Ada", "workers": ("Dev",), "repo": "./app"}
     model = {"handler": "agent", "provider": "anthropic", "key": "ANTHROPIC_API_KEY"}
-    written = Team(template=TEMPLATES["software"], **names, **model).text()
+    written = Team(template=TEMPLATES["software"], check="make test", **names, **model).text()
     assert all(line.rstrip("}") in written for line in shown.splitlines())
-    assert len(shown.splitlines()) == 11
+    assert len(shown.splitlines()) == 16
     assert parse_company(shown, env={"ANTHROPIC_API_KEY": "k"}).seat("dev")
 
 

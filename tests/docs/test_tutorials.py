@@ -32,9 +32,10 @@ def sandbox():
 @pytest.mark.real
 def test_your_first_agent(tmp_path, sandbox):
     read = ("workspace_read", {"path": "calc.py"})
-    with Vendor(*calls(read, EDIT, PUSH), FIXED).serving() as vendor:
+    done = ("work_update", {"key": "ENG-1", "state": "done"})
+    with Vendor(*calls(read, EDIT, PUSH, done), FIXED).serving() as vendor:
         Reader(tmp_path, vendor).follow("first-agent.md")
-    assert "return a - b" in results(vendor) and len(vendor.seen) == 4
+    assert "return a - b" in results(vendor) and len(vendor.seen) == 5
     assert "return a + b" in (tmp_path / "acme/app/calc.py").read_text()
 
 

@@ -59,7 +59,7 @@ def crewlet(tmp_path):
 
 
 @pytest.mark.quick
-def test_from_an_empty_folder_to_a_commit_on_a_branch_with_one_key(crewlet):
+def test_from_an_empty_folder_to_a_merged_commit_with_one_key(crewlet):
     if not is_confined("auto"):
         pytest.skip("the company of `init` needs a sandbox")
     look = f"echo hello > README; env; cat {crewlet.folder}/.env {crewlet.folder}/company.yaml"
@@ -68,14 +68,17 @@ def test_from_an_empty_folder_to_a_commit_on_a_branch_with_one_key(crewlet):
         crewlet.how["env"]["ANTHROPIC_API_KEY"] = RIGHT
         crewlet("init", "--handler", "agent", "--base-url", vendor.url)
         del crewlet.how["env"]["ANTHROPIC_API_KEY"]
-        with crewlet.up():
+        with crewlet.up() as printed:
             assert "Pushed." in crewlet("send", "dev", "Add a README", "--wait")
+            (request,) = json.loads(crewlet("todo", "-o", "json"))
+            crewlet("approve", request["id"])
+            until(lambda: "Merged into main" in printed.read_text())
     log = [
         "git",
         "-C",
         "app",
         "log",
-        "--branches=crewlet/dev/*",
+        "main^2",
         "-1",
         "--format=%an: %s",
         "--stat",
