@@ -36,7 +36,7 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     """Try the keys, models, programs, repositories and sandbox.
 
     Each model gets one request of a few tokens, outside the budgets. Tool servers are tried
-    through the running node. `notify` gets a test.
+    through the node, if one runs. `notify` gets a test.
 
     Each seat then goes through the preparation of a turn: its budget, a fresh checkout, `setup`,
     the repository's tools and `check`, in its own sandbox. Nothing is pushed.
@@ -68,25 +68,39 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
 
     logs.configure(quiet=True)
     asyncio.run(run())
-    if not offline and any((one.state, one.check) == ("ok", "file") for one in found):
-        add(send_test(company))
-        for one in _tool_servers(company, data):
+    if any((one.state, one.check) == ("ok", "file") for one in found):
+        if not offline:
+            add(send_test(company))
+        for one in _without_node(company, offline) if offline else _tool_servers(company, data):
             add(one)
     if out.format != "table":
         out.rows(map(msgspec.json.encode, found), columns_of("state check detail fix"))
     return FAILED if any(one.state == "failed" for one in found) else OK
 
 
+def _without_node(file: Path, offline: bool) -> list[Finding]:
+    import asyncio
+
+    from crewlet.company import load_company
+    from crewlet.node.doctor import Finding
+    from crewlet.node.doctor_connections import tool_servers
+
+    lines = asyncio.run(tool_servers(load_company(file), file.absolute().parent, offline=offline))
+    return [Finding(*line) for line in lines]
+
+
 def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
+    from crewlet.agents.tools.folders import Folders
     from crewlet.company import load_company
     from crewlet.node.doctor import Finding
 
+    folders = Folders(file.absolute().parent, data)
     for seat in (seat for seat in load_company(file).agents() if seat.tools):
         check, fix = f"tools of {seat.handle}", f"`crewlet tools ls {seat.handle}` has the details"
         try:
             rows = [*map(json.loads, ask(data, "tools.ls", {"handle": seat.handle}, follow=True))]
         except NoNode:
-            yield Finding("skipped", "tool servers", "no node runs", "crewlet up, then try again")
+            yield from _without_node(file, offline=False)
             return
         except Failed as error:
             yield Finding("failed", check, str(error), f"crewlet apply {argument(str(file))}")
@@ -95,3 +109,5 @@ def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
         yield from (Finding("failed", check, text, fix) for text in errors)
         if not errors:
             yield Finding("ok", check, ", ".join(server.name for server in seat.tools))
+            for spec in (spec for spec in seat.tools if spec.address.command):
+                yield Finding("ok", f"tool server {spec.name}", folders.describe(spec, seat.handle))

@@ -61,7 +61,7 @@ async def findings(file: Path, *, offline: bool) -> AsyncIterator[Finding]:
     ]
     for task in [asyncio.create_task(one) for one in tries]:
         yield await task
-    async for line in doctor_connections.lines(company, folder, offline=offline):
+    for line in doctor_connections.network_settings(folder):
         yield Finding(*line)
 
 

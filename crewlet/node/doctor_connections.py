@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal, TypeAlias
 
@@ -19,9 +19,9 @@ Line: TypeAlias = tuple[Literal["ok", "warning", "failed", "skipped"], str, str,
 """The fields of a `Finding`."""
 
 
-async def lines(company: Company, folder: Path, *, offline: bool) -> AsyncIterator[Line]:
-    for line in _network(folder):
-        yield line
+async def tool_servers(company: Company, folder: Path, *, offline: bool) -> list[Line]:
+    """Only while no node runs: a second process of a server might disturb the node's."""
+    found = []
     # Without a data folder, a server that has a folder of its own is tried in an empty one.
     toolbox = Toolbox(lambda: company, folder=folder)
     tried: list[ToolServerSpec] = []
@@ -30,12 +30,13 @@ async def lines(company: Company, folder: Path, *, offline: bool) -> AsyncIterat
             for spec in seat.tools:
                 if (spec.read or spec.write) and spec not in tried:
                     tried.append(spec)
-                    yield await _tool_server(toolbox, seat.handle, spec, offline)
+                    found.append(await _tool_server(toolbox, seat.handle, spec, offline))
     finally:
         await toolbox.stop()
+    return found
 
 
-def _network(folder: Path) -> Iterator[Line]:
+def network_settings(folder: Path) -> Iterator[Line]:
     stored = env_file.read(folder)
     for name in network.VARIABLES:
         value = os.environ.get(name, "")

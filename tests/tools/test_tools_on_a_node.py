@@ -2,13 +2,15 @@
 
 import asyncio
 import json
+import subprocess
+import sys
 
 import pytest
 
 from crewlet.agents.models.reply import Call
 from crewlet.agents.session import agent_session
 from crewlet.broker.memory import MemoryBroker
-from crewlet.node.doctor import findings
+from crewlet.node.doctor import Finding
 from crewlet.node.verbs import dispatcher
 from crewlet.turns.contract.tool import ToolsUnavailable
 from tests.handlers.model_server import Models, calls, text
@@ -182,10 +184,9 @@ def test_doctor_names_a_servers_folder_a_rule_without_a_tool_and_odd_settings(
     monkeypatch.delenv("ALL_PROXY", raising=False)
     monkeypatch.setenv("PIP_CERT", str(tmp_path / "c.yaml"))
 
-    async def main():
-        return [one async for one in findings(tmp_path / "c.yaml", offline=False)]
-
-    found = asyncio.run(main())
+    command = [sys.executable, "-m", "crewlet", "doctor", "c.yaml", "-o", "json"]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, check=False)
+    found = [Finding(**row) for row in json.loads(ended.stdout)]
     bad, good = (one for one in found if one.check.startswith("tool server"))
     assert good.state == "ok" and "tools/dev/good" in good.detail and "`cwd: " in good.detail
     assert bad.state == "failed" and "'coment'" in bad.detail
