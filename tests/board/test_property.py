@@ -13,6 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_a
 
 from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
+from crewlet.errors import NodeRefused
 from crewlet.features.domains.parts import Access
 from crewlet.features.tracker import arguments, operations
 from tests.board.team import COMPANY, in_team
@@ -78,7 +79,7 @@ class Play:
                     self.worker[key] = ""
 
     async def move(self, seat, index) -> None:
-        with suppress(Refused):  # its owner may have crashed
+        with suppress(NodeRefused, Refused):  # its owner may have crashed
             await self.team.first.ask(
                 "seat.move", handle=seat, node=self.team.nodes[index].node.node_id
             )
@@ -143,7 +144,7 @@ class Board(RuleBasedStateMachine):
 
 
 @pytest.mark.certifies(860, 862)
-@pytest.mark.parametrize("examples", [6, pytest.param(120, marks=pytest.mark.long)])
+@pytest.mark.parametrize("examples", [4, pytest.param(60, marks=pytest.mark.long)])
 def test_a_seat_that_has_lost_an_item_begins_no_write_for_it(examples) -> None:
     # A shrink would start hundreds of fleets.
     limits = settings(

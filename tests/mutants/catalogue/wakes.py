@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from crewlet.events.ids import new_id
+from crewlet.features.board.watch import Watch
 from crewlet.inbound import router
 from crewlet.storage.statelog.service import StateLogService
+from crewlet.turns.context import NodeTurnContext
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("wakes")
@@ -32,3 +34,26 @@ def repeated_wake_gets_a_new_id(patch: Patches) -> None:
         return (new_id(),)
 
     patch.set(router, "_occurrence_parts", parts)
+
+
+ENDING = "tests/board/test_ending.py::test_"
+
+
+@TIER.fault(f"{ENDING}a_running_turn_begins_no_further_write", lines=(860,))
+def a_write_does_not_read_its_item(patch: Patches) -> None:
+    """A turn learns of a decision only from its periodic read, which a write can overtake."""
+
+    async def unread(context: NodeTurnContext, *, exact: bool = True) -> None:
+        return None
+
+    patch.set(NodeTurnContext, "catch_up", unread)
+
+
+@TIER.fault(f"{ENDING}after_a_stop_the_item_rests_until_a_person_acts", lines=(862,))
+def a_stop_is_not_written_on_the_item(patch: Patches) -> None:
+    """A stop ends only the turn, so the next message starts the work again."""
+
+    async def unrecorded(watch: Watch) -> None:
+        return None
+
+    patch.set(Watch, "_record_stop", unrecorded)
