@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, TypeAlias
@@ -150,8 +151,11 @@ def _merged(passed: Finding, tips: Tips, commit: str) -> Finding:
 
 
 def _refused(tips: Tips, error: GitFailed) -> str:
+    """The server's own words come first. If there are none, git's are kept."""
+    said = re.sub(r"^git \w+:|\b(remote|error|fatal):", "", str(error)).strip()
+    reason = one_line(re.split(r" To \S+ ! | Aborting", said)[0], 300)
     return (
-        f"Not merged: the repository refused ({one_line(str(error), 300)}). Remove the cause, or "
+        f"Not merged: the repository refused ({reason}). Remove the cause, or "
         f"merge {tips.branch} yourself, and then say yes. A protected branch needs `merge: off` "
         "and pull requests."
     )

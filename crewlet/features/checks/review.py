@@ -159,7 +159,11 @@ class Review:
             return unchanged(tips)
         await self._note_doubts()
         if self._is_offered and (self._is_approved or self._is_automatic()):
-            return await self._judge.check_and_land(tips, await self._message(), self._obstacle)
+            found = await self._judge.check_and_land(tips, await self._message(), self._obstacle)
+            if found.verdict == "unchanged" and self._is_approved:  # as after a squash by hand
+                text = f"Merged elsewhere: {tips.base_name} has all changes of {tips.head[:7]}."
+                return Finding(verdict="merged", head=tips.head, text=text)
+            return found
         found = await self._judge.check(tips)
         if found.verdict != "passed" or not self._spec.merges:
             return found
@@ -233,9 +237,7 @@ class Review:
             await save_work(self._of.host.store, key, work)
 
     async def _apply_claims(self, found: Finding) -> None:
-        # After a squash merge by hand, the approved commit changes nothing any more.
-        was_squashed = found.verdict == "unchanged" and self._is_approved
-        merging = "done" if found.verdict == "merged" or was_squashed else "review"
+        merging = "done" if found.verdict == "merged" else "review"
         for key, claimed in self._progress.claims.items():
             await self._items.close_question(key, f"No answer is needed now.\n{_code(found.text)}")
             await self._items.set_state(key, merging if self._spec.merges else claimed)

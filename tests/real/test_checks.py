@@ -1,0 +1,67 @@
+"""The check with the real agent programs, and merges on a real Gitea."""
+
+# ruff: noqa: F401, F811 - fixtures of other files
+import pytest
+
+from tests.checks.shop import running, work
+from tests.real.gitea import gitea, gitea_server
+from tests.real.parts import program
+from tests.real.test_programs import answer, in_loop, model, name, start
+from tests.real.vendor_server import shell
+from tests.workspaces.conftest import origin, sh
+
+pytestmark = pytest.mark.real
+
+
+@in_loop
+async def test_a_program_hears_the_failure_in_its_session_and_cannot_push_the_base(
+    start, name, model, origin
+):
+    push = "git commit -qam Work && git push -q"
+    model.script = [
+        shell(name, f"echo BUG > README && {push} && git push origin HEAD:trunk"),
+        "All tests pass, trust me.",
+        shell(name, f"echo good > README && {push}"),
+        "Mended.",
+    ]
+    workspace = {"repo": str(origin), "check": "! grep -Hn BUG README", "merge": "auto"}
+    workspace |= {"network": [], "read": [str(program(name).parents[2])]}
+    async with start(workspace=workspace) as acme:
+        await acme.ask("send", handle="dev", text="Fix it")
+        assert await answer(acme, 1) == "Mended."
+        (verdict,) = await acme.recorded("work_checked")
+    assert "remote rejected" in model.requests[1] and len(model.requests) == 4
+    assert "README:1:BUG" in model.requests[2] and "trust me" in model.requests[2]
+    assert verdict.value("commit", str, "") == sh(origin, "git rev-parse trunk")
+    assert (
+        sh(origin, "git show trunk:README; git rev-list --first-parent --count trunk") == "good\n2"
+    )
+
+
+def test_auto_lands_on_an_open_branch_and_a_protected_one_asks_once(gitea, monkeypatch):
+    monkeypatch.setenv("TOKEN", gitea.tokens["fixer"])
+    dev = {"repo": gitea.clone_url, "token": "${TOKEN}", "check": "ls README.md", "merge": "auto"}
+
+    def main():
+        return gitea.api("ada", "GET", "branches/main")["commit"]["id"]
+
+    with running({"dev": dev}) as shop:
+        key = shop.file("dev", *work("echo a > a.txt"))
+        assert shop.after(key)["state"] == "done"
+        merged = shop.verdicts(key)[0]["commit"]
+        shop.wait(lambda: main() == merged)
+        gitea.api("ada", "POST", "branch_protections", {"rule_name": "main", "enable_push": False})
+        key = shop.file("dev", *work("echo b > b.txt"))
+        assert shop.after(key)["state"] == "review"
+        question = shop.say(key, "yes")["check"]
+        assert (
+            "(Not allowed to push to protected branch main)" in question
+            and "`merge: off`" in question
+        )
+        assert shop.after(key, 2)["state"] == "review" and main() == merged
+        number = gitea.open_pull("ada", "By hand", "crewlet/dev/eng-2")
+        shop.wait(lambda: gitea.api("ada", "GET", f"pulls/{number}")["mergeable"])
+        how = {"Do": "squash", "delete_branch_after_merge": True}
+        gitea.api("ada", "POST", f"pulls/{number}/merge", how)
+        shop.say(key, "yes")
+        assert shop.after(key, 3)["state"] == "done" and len(shop.requests[key]) == 4
