@@ -12,6 +12,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from crewlet import redaction
+from crewlet.agents.context_size import FIX_SMALL, SMALL_CONTEXT
 from crewlet.agents.handlers.check_file import check_references
 from crewlet.agents.models.model import PROBE, Model
 from crewlet.agents.models.reply import ModelError
@@ -138,6 +139,11 @@ async def _model(spec: ModelSpec, offline: bool) -> Finding:
         return Finding("failed", check, redaction.redacted(reply.reason), fix)
     tokens = reply.usage.input_tokens + reply.usage.output_tokens
     answered = f"{spec.endpoint.model} answered a test of {tokens} tokens"
+    async with model.connected():  # after the test, which has made the server load the model
+        context = await model.client.context_tokens()
+    if context and context < SMALL_CONTEXT:
+        small = f"{answered}, but its context has only {context:,} tokens"
+        return Finding("warning", check, small, FIX_SMALL)
     if (await model.prices()).is_guess:
         fix = f"set `models.{spec.name}.price`; for a local model, {{input: 0, output: 0}}"
         return Finding("warning", check, f"{answered}, but its price is unknown", fix)

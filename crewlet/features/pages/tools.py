@@ -194,7 +194,7 @@ TOOLS: Final = (
     ),
     DomainTool(
         name="page_write",
-        description="Create or change a wiki page. Also takes: edits [{old, new}].",
+        description="Create or change a wiki page, never a file. Also takes: edits [{old, new}].",
         args=PageWrite,
         run=_write,
         writes=True,

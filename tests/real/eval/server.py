@@ -33,6 +33,7 @@ def llama(model, threads, log):
     command = [program("llama.cpp", "llama-server"), "-m", need(model) / "model.gguf"]
     command += f"{OPTIONS} -t {threads} --host 127.0.0.1 --port {port}".split()
     command += ["--chat-template-file", Path(__file__).with_name(f"{model}.jinja")]
+    command += ["-fa", "off"]  # on a CPU, flash attention took nine tenths of the time
     env = dict(os.environ)
     if is_installed("kernels"):
         env["LD_PRELOAD"] = str(FOLDER / "kernels/libggml-cpu.so.0")

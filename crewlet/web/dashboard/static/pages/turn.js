@@ -30,6 +30,8 @@ function eventsOf(turn, trace) {
   return [...inTrace, ...others.map((row) => ({ row, event: phases.get(row.span_id) }))];
 }
 
+const cachedShare = (spend) => Math.floor((100 * spend.cached_tokens) / spend.input_tokens);
+
 function Summary({ turn, traceback }) {
   const facts = [
     ["Outcome", html`<${Outcome} outcome=${turn.outcome} failed=${turn.failed} />`],
@@ -39,6 +41,7 @@ function Summary({ turn, traceback }) {
     ["Attempts", number(turn.attempts)],
     turn.tokens > 0 && ["Tokens", number(turn.tokens)],
     ["Cost", costOf(turn.spend)],
+    turn.spend.input_tokens > 0 && ["From the cache", `${cachedShare(turn.spend)} % of the input`],
     ["Woken by", wokenBy(turn)],
     turn.conversation &&
       ["Conversation", html`<a href=${href("conversations", turn.conversation)}>All its turns</a>`],
