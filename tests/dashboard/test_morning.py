@@ -63,6 +63,14 @@ def test_the_inbox_has_the_rows_of_todo_and_then_the_report(open_tab, morning, a
     tab.shot("morning-inbox")
 
 
+@pytest.mark.certifies(440)
+def test_markup_in_the_report_stays_text(open_tab, morning):
+    tab = open_tab(morning)
+    tab.hostile(keep=("kind",))
+    shows(tab.go("/"), "Done in the last 24 hours")
+    tab.check()
+
+
 def test_keys_move_open_and_accept_and_the_search_finds_an_action(open_tab, morning):
     key = write(morning, "work.new", title="Add a logo", assignee="dev", state="review")["key"]
     tab = open_tab(morning)

@@ -56,8 +56,8 @@ def test_the_report_has_the_records_and_no_boast():
     async def test(night):
         await night.new(assignee="dev")
         await night.new(assignee="code")
-        await checked(night, "ENG-2", "failed")
-        await checked(night, "ENG-2", "merged", 1)
+        await checked(night, "ENG-2", "passed", 1)
+        await checked(night, "ENG-2", "merged")
         between = night.first.node.clock.now().isoformat()
         await night.set("ENG-2", state="done")
         await night.new(assignee="code", state="review")
@@ -123,7 +123,7 @@ def test_a_part_that_cannot_be_read_is_named(monkeypatch, owner, method, parts):
 
     async def test(night):
         await night.new(assignee="code")
-        monkeypatch.setattr(getattr(night.first.node.parts, owner), method, broken)
+        monkeypatch.setattr(type(getattr(night.first.node.parts, owner)), method, broken)
         report = await night.report()
         assert report["coverage"]["missing"] == dict.fromkeys(parts, "no leader")
         assert "Missing" in worded(report) and "- nothing" not in worded(report)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Sequence
 from datetime import datetime, timedelta
 from typing import Final, TypeVar
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from crewlet.company.sections.budget import MICRO
 from crewlet.events import Event, decode, types
@@ -138,8 +138,7 @@ class Reader:
         # An item may be accepted days after its check.
         first = min(item.opened for item in closed.items)
         events = await self._part("checks", self._events("checks", WorkChecked.TYPE, first))
-        checks = (event.read(WorkChecked) for event in events or ())
-        last = {key: check for check in checks for key in check.items}
+        last = _last_checks([event.read(WorkChecked) for event in events or ()])
         is_known = "checks" not in self.report.coverage.missing
         for item in closed.items:
             check = last.get(item.key)
@@ -207,3 +206,14 @@ class Reader:
     def _miss(self, part: str, reason: str) -> None:
         self.report.coverage.complete = False
         self.report.coverage.missing[part] = redacted(reason)
+
+
+def _last_checks(checks: Sequence[WorkChecked]) -> dict[str, WorkChecked]:
+    """Return each item's last check, with `sent_back` summed over the item's turns."""
+    last = {}
+    by_turn: dict[str, Counter[str]] = defaultdict(Counter)
+    for check in checks:
+        for key in check.items:
+            by_turn[key][check.turn_id] = max(by_turn[key][check.turn_id], check.sent_back)
+            last[key] = replace(check, sent_back=by_turn[key].total())
+    return last

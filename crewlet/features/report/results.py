@@ -49,9 +49,9 @@ class Waiting(Struct, frozen=True, kw_only=True):
 
 
 class Finished(Struct, frozen=True, kw_only=True):
-    """A closed item. `verdict`, `commit` and `sent_back` are from its last `work_checked`.
+    """A closed item. `verdict` and `commit` are from its last `work_checked`.
 
-    `verdict` is None without one. `cost_usd` is all that the item has cost."""
+    `verdict` is None without one. `sent_back` and `cost_usd` cover all its turns."""
 
     key: str
     title: str
