@@ -138,8 +138,8 @@ def test_a_model_pushes_lfs_files_and_rebases_after_a_refused_push(tmp_path, ori
         ("push", {}),
         ("run", {"command": "git commit -q --amend -m Other"}),
         ("push", {"force": True}),
-        ("run", {"command": "git rebase -q @{u}"}),
-        ("push", {}),
+        ("run", {"command": "git rebase -q @{u}; echo more > more"}),
+        ("push", {"message": "More"}),
         repo=f"{site}/origin.git",
         token="${T}",
     )
