@@ -63,6 +63,7 @@ def known_secrets() -> list[str]:
     """The registered values and those of variables named like a secret, longest first."""
     named = {os.environ.get(name, "") for name in os.environ if _SECRET_NAME.search(name)}
     found = {value.strip() for value in named | _registered}
+    # If a shorter secret inside a longer one went first, the rest of the longer would show.
     return sorted((value for value in found if len(value) >= MIN_LENGTH), key=len, reverse=True)
 
 

@@ -50,6 +50,7 @@ def backoff_s(failures: int, policy: Backoff = Backoff()) -> float:  # noqa: B00
     """Seconds to wait after the `failures`-th failure (1 is the first)."""
     if failures < 1:
         raise ValueError(f"a backoff needs a failure, got {failures}")
+    # The exponent is bounded, because a float overflows after about 1,000 doublings.
     return float(min(policy.longest_s, policy.first_s * 2.0 ** min(failures - 1, 30)))
 
 

@@ -66,8 +66,10 @@ def decide_write(
         if one.status == "succeeded" or (one.status == "failed" and not was_told(one)):
             return Replay(one)
     unknown = [one for one in equal if one.status != "failed"]
+    # With the same key, the server makes the write once however often it is asked.
     if unknown and tool.idempotent:
         return Make(unknown[-1].key, repeats=True)
+    # Only the caller can find out whether the write happened. Once told, it may call again.
     if unknown and not was_told(unknown[-1]):
         return ReportUnknown(unknown[-1])
     exempt = {one.name for one in tools if one.private and one.max_calls}

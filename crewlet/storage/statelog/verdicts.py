@@ -100,6 +100,8 @@ def judge(record: Envelope, facts: Facts) -> Verdict:
     # having no effect.
     if record.seen < facts.admitted or (facts.ledger and record.seen < facts.ledger.mark):
         return "raced"
+    # The broker compares only the record's own subject. Whatever else the writer has read is
+    # compared here, where every node comes to the same result.
     for path, base in record.bases.items():
         if facts.touched.get(path, NEVER) != base:
             return "raced"

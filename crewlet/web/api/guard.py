@@ -95,6 +95,8 @@ def _check_sender(connection: HTTPConnection, origins: Origins) -> None:
     host, origin = connection.headers.get("host", ""), connection.headers.get("origin")
     own_address = (connection.scope.get("server") or ("",))[0]
     fix = "if that is the dashboard's address, set it as `dashboard.url` in the node file"
+    # Another site can point its own name at 127.0.0.1, and its page then has the same origin as
+    # this listener. Only the Host header shows that.
     if not origins.allows_host(host, own_address):
         raise Refused("bad_host", f"this node does not serve the host {host[:100]!r}; {fix}")
     if origin is not None and not origins.allows_origin(origin, host):
@@ -133,6 +135,7 @@ class Login:
         else:  # any other header may be a proxy's own login
             secret = connection.cookies.get(self.cookie, "")
             reads = connection.scope.get("method") in ("GET", "HEAD")
+            # A browser adds the cookie by itself, so only the Origin shows which page asks.
             if secret and not reads and "origin" not in connection.headers:
                 raise Refused("bad_origin", "with a session cookie this request needs an Origin")
             grant = await self.authenticator.check(secret, "session")
@@ -146,6 +149,7 @@ class Login:
         found: Grant | None = self.authenticator.stored(grant)
         if found is not None and self.bindings is not None:
             found = await self.bindings.resolve(found, fresh=fresh)
+        # Checked last, because a revocation may have arrived during the wait above.
         if found is None or not self.authenticator.valid(grant):
             raise unauthorized()
         return found
@@ -183,6 +187,7 @@ async def json_body(request: Request, limit: int = BODY_BYTES) -> Any:
         async with asyncio.timeout(BODY_S):
             async for chunk in request.stream():
                 body += chunk
+                # Counted as it arrives, because a chunked body states no length.
                 if len(body) > limit:
                     raise Refused("too_large", f"a body has at most {limit} bytes")
     except (TimeoutError, ClientDisconnect):

@@ -116,10 +116,12 @@ class SignIn:
         url = await (await self._provider()).login_url(_state(secret), nonce, verifier)
         place = request.query_params.get("to", "")
         until = self._clock.now() + timedelta(seconds=ATTEMPT_S)
+        # Only a page of the dashboard, or a link could send a person elsewhere after the login.
         attempt = Attempt(nonce, verifier, place if _PLACE.fullmatch(place) else "", until)
         await self._store.create(ATTEMPTS, _state(secret), msgspec.json.encode(attempt))
         response = RedirectResponse(url, 303)
         secure = self._url.startswith("https:")
+        # Lax, because the browser comes back from the provider's site.
         response.set_cookie(
             self._cookie, secret, ATTEMPT_S, secure=secure, httponly=True, samesite="lax"
         )
@@ -144,6 +146,7 @@ class SignIn:
         url = f"{self._url}/{attempt.place}"
         refresh = f'<meta http-equiv="refresh" content="0; url={html.escape(url)}">'
         response = HTMLResponse(_page("Signed in", person.login, url, "Continue", refresh))
+        # The address of this page has the provider's code.
         response.headers["referrer-policy"] = "no-referrer"
         response.delete_cookie(self._cookie, httponly=True, samesite="lax")
         set_session_cookie(self._login, response, *session, self._url)
