@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import Final, TypeAlias
+from typing import Final, Protocol, TypeAlias, runtime_checkable
 from weakref import WeakKeyDictionary
 
 import msgspec
@@ -43,10 +43,17 @@ Change: TypeAlias = Callable[[Lesson], Lesson]
 log = structlog.get_logger(__name__)
 
 
+@runtime_checkable
+class DraftWriter(Protocol):
+    """The feature `skills` provides it."""
+
+    async def accept_draft(self, row: Lesson, proposal: Version, by: str) -> None:
+        """Write the skill of a draft, before the row counts as accepted."""
+
+
 class Lessons:
     """Its methods raise StoreUnavailable.
 
-    `accept_draft(row, proposal, by)` writes the skill of a draft before the row counts as accepted.
     `activated` are called with each row that got a new active version on this node.
     """
 
@@ -56,8 +63,11 @@ class Lessons:
         self._migrated: set[str] = set()
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._of_attempt: WeakKeyDictionary[object, list[Lesson]] = WeakKeyDictionary()
-        self.accept_draft: Callable[[Lesson, Version, str], Awaitable[None]] | None = None
         self.activated: list[Callable[[Lesson], None]] = []
+
+    @property
+    def drafts(self) -> DraftWriter | None:
+        return self._host.find(DraftWriter)  # type: ignore[type-abstract]
 
     async def of_seat(self, handle: str) -> list[Lesson]:
         """The seat's rows in all states, sorted by key."""

@@ -224,11 +224,11 @@ async def accept(subject: Subject, args: Accept, caller: Caller) -> Rows:
     by, proposal = teacher(host, row.handle, caller), row.open_proposal(args.version)
     if not proposal.draft:
         text = checked("text", args.text, MAX_TEXT, required=False)
-    elif lessons.accept_draft is None or len(text := args.text or proposal.text) > MAX_DRAFT:
+    elif lessons.drafts is None or len(text := args.text or proposal.text) > MAX_DRAFT:
         why = f"a draft needs `skill_space`, and has at most {MAX_DRAFT:,} characters"
         raise Refused("not_so", why)
     else:
-        await lessons.accept_draft(row, structs.replace(proposal, text=text), by)
+        await lessons.drafts.accept_draft(row, structs.replace(proposal, text=text), by)
 
     def accepted(row: Lesson) -> Lesson:
         return row.accepted(by, host.clock.now(), proposal.version, text)

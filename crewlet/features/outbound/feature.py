@@ -10,7 +10,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.features.feature import Host, Parts
 from crewlet.features.outbound.earlier_posts import earlier_posts
 from crewlet.features.outbound.line_comments import with_line_comments
-from crewlet.features.outbound.poster import Poster
+from crewlet.features.outbound.poster import Items, Poster
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
 from crewlet.turns.contract.outcomes import PostDelayed
@@ -19,7 +19,10 @@ from crewlet.turns.hooks import Call, TurnHooks
 
 
 async def setup(host: Host) -> Parts:
-    poster = Poster(host.company, host.clock)
+    def find_items() -> Items | None:
+        return host.find(Items)  # type: ignore[type-abstract]
+
+    poster = Poster(host.company, host.clock, find_items=find_items)
     wrap = (partial(with_line_comments, poster), partial(post_answer, poster))
     return Parts(
         hooks=TurnHooks(wrap=wrap),

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 KEY_LASTS: Final = timedelta(hours=24)
 
 
+@runtime_checkable
 class Items(Protocol):
     """Comments on the item `key`, once for each `marker`. The methods raise PostFailed."""
 
@@ -58,14 +59,24 @@ class Poster:
     """A node's access to the vendors and its tracker. Tests may set `transport` for httpx."""
 
     def __init__(
-        self, company: Callable[[], Company], clock: Clock, items: Items | None = None
+        self,
+        company: Callable[[], Company],
+        clock: Clock,
+        items: Items | None = None,
+        *,
+        find_items: Callable[[], Items | None] = lambda: None,
     ) -> None:
-        self.items = items
+        self._find_items = find_items if items is None else lambda: items
         self._company = company
         self._clock = clock
         self._loaded = False
         self._apps: AppTokens | None = None
         self.transport: Any = None
+
+    @property
+    def items(self) -> Items | None:
+        """The tracker provides them, and starts after this feature."""
+        return self._find_items()
 
     def can_post(self, handle: str, conversation: str) -> bool:
         """Whether the seat has a token for the conversation's vendor. The tracker needs none."""

@@ -42,7 +42,6 @@ async def setup(host: Host) -> Parts:
     skills, lessons = Skills(host), host.use(Lessons)
     host.use(Opening).parts.append(skills.catalogue)
     host.use(PageHooks).guards.append(skills)
-    lessons.accept_draft = skills.accept_draft
     lessons.activated.append(skills.on_lesson)
     host.closers.push_async_callback(skills.drafting.stop)
     return Parts(

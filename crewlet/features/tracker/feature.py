@@ -11,7 +11,6 @@ from crewlet.agents.prompt import Told
 from crewlet.features.domains.parts import DomainParts
 from crewlet.features.domains.register import StateLog, log_spec
 from crewlet.features.feature import Host, Parts, with_log
-from crewlet.features.outbound import Poster
 from crewlet.features.tracker.answers import ItemComments
 from crewlet.features.tracker.briefing import item_told
 from crewlet.features.tracker.costs import ItemCosts
@@ -41,7 +40,6 @@ LOG: Final = StateLog(
 
 @with_log(LOG)
 async def setup(host: Host) -> Parts:
-    host.use(Poster).items = ItemComments(host.state_logs, host.company)
     costs = ItemCosts(host.state_logs)
     host.closers.push_async_callback(costs.stop)
     host.use(WakeSingleton).tasks.append(LostCosts(costs, host.broker, host.clock).run)
@@ -63,6 +61,7 @@ async def setup(host: Host) -> Parts:
         briefing=(told,),
         listeners=(costs.on_event,),
         provides=(
+            ItemComments(host.state_logs, host.company),
             costs,
             host.upgrade,
         ),

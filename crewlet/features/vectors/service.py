@@ -172,7 +172,7 @@ class Vectors:
 
     def _attach(self, replica: Replica) -> None:
         if replica.indexer is not None:
-            replica.indexer.meaning = partial(self._similar, replica.domain.name)
+            replica.indexer.search_by_meaning(partial(self._similar, replica.domain.name))
             replica.add_listener(self._due.set)
 
     async def _similar(self, domain: str, text: str) -> Similarities | None:

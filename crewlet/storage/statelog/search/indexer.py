@@ -68,6 +68,10 @@ class Indexer:
         self._replaced = False
         self._task: asyncio.Task[None] | None = None
 
+    def search_by_meaning(self, similar: Callable[[str], Awaitable[Similarities | None]]) -> None:
+        """From now on, also rank by what `similar` finds for a query."""
+        self.meaning = similar
+
     def start(self) -> None:
         self._task = asyncio.create_task(self._run(), name=f"{self._domain}-indexer")
         self.changed()
