@@ -9,19 +9,10 @@ from crewlet.features.artifacts import arguments, commands, names, operations
 from crewlet.features.artifacts.domain import ARTIFACTS
 from crewlet.features.artifacts.results import ArtifactDetail, ArtifactList
 from crewlet.features.artifacts.tools import TOOLS
-from crewlet.features.domains.parts import Access, DomainParts, Run
+from crewlet.features.domains.parts import DomainParts, Run, write_verb
 from crewlet.features.operation import Operation
-from crewlet.storage.statelog.answers import Written
 
 REQUEST_BYTES: Final = 2 * names.PART_BYTES
-
-
-async def _trash(access: Access, args: arguments.SetTrashed) -> Written:
-    return await access.write(commands.TRASH, args)
-
-
-async def _purge(access: Access, args: arguments.OfArtifact) -> Written:
-    return await access.write(commands.PURGE, args)
 
 
 VERBS: Final[Mapping[str, Operation[Run]]] = {
@@ -54,17 +45,13 @@ VERBS: Final[Mapping[str, Operation[Run]]] = {
         about="Store one of the `parts` of a file for 24 hours",
         body_bytes=REQUEST_BYTES,
     ),
-    "artifact.set": Operation(
-        arguments.SetTrashed,
-        _trash,
-        route="PATCH /artifacts/{artifact}",
-        about="Trash or restore an artifact",
+    "artifact.set": write_verb(
+        "Trash or restore an artifact", "PATCH /artifacts/{artifact}", commands.TRASH
     ),
-    "artifact.purge": Operation(
-        arguments.OfArtifact,
-        _purge,
-        route="DELETE /artifacts/{artifact}",
-        about="Delete an artifact in the trash with all its versions",
+    "artifact.purge": write_verb(
+        "Delete an artifact in the trash with all its versions",
+        "DELETE /artifacts/{artifact}",
+        commands.PURGE,
     ),
     "artifact.share": Operation(
         arguments.NewShare,

@@ -62,6 +62,24 @@ class Access:
 Run: TypeAlias = Callable[[Access, Any], Awaitable[Answer[Any] | Written]]
 
 
+def read_verb(
+    about: str, path: str, question: Question[Any, Any], run: Run | None = None, **options: Any
+) -> Operation[Run]:
+    """A verb with the arguments and the result of a question. By default it only asks that."""
+    run = run or (lambda access, args: access.read(question, args))
+    route = f"GET {path}"
+    return Operation(question.args, run, route=route, about=about, row=question.result, **options)
+
+
+def write_verb(about: str, route: str, command: Command[Any]) -> Operation[Run]:
+    """A verb that passes its arguments to a command."""
+
+    async def run(access: Access, args: Any) -> Written:
+        return await access.write(command, args)
+
+    return Operation(command.args, run, route=route, about=about)
+
+
 @dataclass(frozen=True, kw_only=True)
 class DomainTool:
     """A tool for seats and for an operator's assistant. `args` gives its JSON schema.

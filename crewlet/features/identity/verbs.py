@@ -8,7 +8,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from actors.admin import Caller
-from crewlet.features.domains.parts import Access, DomainParts, Run
+from crewlet.features.domains.parts import Access, DomainParts, Run, read_verb
 from crewlet.features.identity import domain
 from crewlet.features.identity.arguments import AddPerson, Adopt, Find, PeoplePage
 from crewlet.features.operation import KNOWN, SHOWN, Operation
@@ -55,10 +55,7 @@ def _read(about: str, path: str, question: Question[Any, Any], role: Role) -> Op
         answer = await access.read(question, args)
         return replace(answer, value=_shown_to(access.caller, answer.value))
 
-    route, row = f"GET {path}", question.result
-    return Operation(
-        question.args, ask, route=route, about=about, row=row, role=role, people_only=True
-    )
+    return read_verb(about, path, question, ask, role=role, people_only=True)
 
 
 def _shown_to(caller: Caller | None, value: object) -> object:
