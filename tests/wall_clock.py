@@ -7,6 +7,7 @@ verdict on a busy machine.
 from __future__ import annotations
 
 import asyncio
+import functools
 import signal
 import sys
 import threading
@@ -28,6 +29,7 @@ class WallClock:
         call_at = asyncio.BaseEventLoop.call_at
         sleep = time.sleep
 
+        @functools.wraps(call_at)
         def watched_call_at(loop, when, *args, **options):
             if type(loop).time is asyncio.BaseEventLoop.time and when - loop.time() < HANG_S:
                 self._note("sets a timer on the wall clock")
