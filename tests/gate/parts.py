@@ -109,7 +109,13 @@ PARTS = (
         "outside",
         minutes=8,
         commands=('python -m tests.real -n 3 -rfEs --certified="$RESULTS/outside.certified"',),
-        needs=(SANDBOX, "python -m tests.real.parts"),
+        needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
+    ),
+    Part(
+        "night",
+        minutes=4,
+        commands=("python -m tests.night",),
+        needs=(SANDBOX, "python -m tests.real.parts node claude"),
     ),
     Part("soak", minutes=1, commands=("python -m tests.chaos.agent_soak --turns 1500",)),
     Part(
