@@ -9,6 +9,7 @@ from crewlet.errors import NodeRefused
 from crewlet.storage.statelog import store
 from crewlet.storage.statelog.retention import backup, files
 from crewlet.storage.statelog.retention.backup import BackedUpLog, BadBackup, Manifest
+from crewlet.storage.statelog.schema import UnusableFile
 from crewlet.testing.statelog.registers import NAME, REGISTERS
 from tests.statelog.kept import with_keepers
 
@@ -86,3 +87,11 @@ def test_a_backup_in_the_folder_for_staged_streams_is_not_deleted(tmp_path, plac
     with pytest.raises(NodeRefused, match="move"):
         backup.stage(folder, manifest, tmp_path, print)
     assert backup.read_manifest(folder) == manifest
+
+
+def test_a_damaged_day_of_events_is_named_and_leaves_no_file(tmp_path):
+    (source := tmp_path / "2026-01-01.db").write_text("no database" * 100)
+    (folder := tmp_path / "backup").mkdir()
+    with pytest.raises(UnusableFile, match="2026-01-01"):
+        backup.copy_of_day(source, folder)
+    assert not list(folder.iterdir())
