@@ -12,14 +12,15 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from structlog.testing import capture_logs
 
+from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.service import Workspaces
+from crewlet.agents.workspaces.tree import Tree
 from crewlet.company.secret import Secret
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.turn import Conversation, SeatView, Turn, TurnEvent
-from tests.workspaces.conftest import sh
+from tests.workspaces.conftest import person, sh
 
 pytestmark = pytest.mark.real
 
@@ -105,26 +106,66 @@ def test_a_seat_has_one_checkout_and_a_repository_may_be_empty(tmp_path) -> None
 
 
 @pytest.mark.certifies(356)
-def test_only_a_checkout_without_unpushed_work_expires(tmp_path, origin) -> None:
-    node, paths = Machine(tmp_path / "1", origin), {}
-    scripts = {
-        "merged": f"{COMMIT}; git push -q",
-        "file": "touch new",
-        "commit": f"{COMMIT} -m other",  # or it may get the id of the pushed commit
-        "stash": "echo x >> README; git stash -q",
-    }
-    for name, script in scripts.items():
-        node.work(script, name)
-        paths[name] = node.path
+def test_a_checkout_whose_branch_was_merged_leaves_nothing(tmp_path, origin) -> None:
+    node = Machine(tmp_path / "1", origin)
+    node.work(f"{COMMIT}; git push -q")
     sh(origin, "git branch -D $(git branch --list 'crewlet/*')")
-    node.work("true", "merged")
+    node.work("true")
     node.sweep(6.9)
-    assert paths["merged"].exists()
-    with capture_logs() as logs:
-        node.sweep(0.2)
-    assert [name for name, path in paths.items() if not path.exists()] == ["merged"]
-    assert [line["event"] for line in logs].count("workspace_kept") == 3
-    assert sh(paths["commit"], "git show HEAD:README") == "hello"
+    assert node.path.exists()
+    node.sweep(0.2)
+    assert not list(node.path.parent.iterdir())
+
+
+@pytest.mark.certifies(356)
+@pytest.mark.parametrize(
+    ("left", "found"),
+    [
+        ("echo x > test-output.log", "git show HEAD:test-output.log"),
+        (COMMIT, "cat fix"),
+        ("echo x > README; git stash -q", "git show stash:README"),
+        (f"git switch -qc side; {COMMIT}; git switch -q -", "git show side:fix"),
+        ("git init -q a/nested; echo x > a/nested/f", "cat a/nested/f"),
+        ("git switch -qd; mkdir a; echo x > a/f", "cat a/f"),
+    ],
+)
+def test_an_expired_checkout_goes_and_its_work_comes_back(tmp_path, origin, left, found) -> None:
+    node = Machine(tmp_path / "1", origin)
+    installed = "mkdir -p packages .git/crewlet-setup-1; touch packages/big"
+    node.work(f"echo packages >> .git/info/exclude; {installed}; {left}")
+    for _ in range(2):
+        node.sweep(90)
+    assert not node.path.exists()
+    assert not {"big", "README", "crewlet-setup-1"} & {
+        one.name for one in node.path.parent.rglob("*")
+    }
+    assert node.work(f"cat README; {found}") == "hello\nx" and "put away" in node.notes
+
+
+@pytest.mark.parametrize(("per", "used"), [("seat", set()), ("conversation", {"a"})])
+def test_a_seats_own_checkout_stays_and_so_does_one_that_waits(tmp_path, origin, per, used):
+    node = Machine(tmp_path / "1", origin, per=per)
+    node.service._in_use = lambda handle: asyncio.sleep(0, used)
+    node.work("true", "a")
+    node.sweep(90)
+    assert node.path.exists()
+
+
+def test_a_file_that_a_full_disk_cut_short_is_no_edit(tmp_path, origin, monkeypatch) -> None:
+    async def full(tree, *args):
+        if args[0] not in ("checkout", "merge", "reset"):
+            return await git(tree, *args)
+        (tree.path / "fix").touch()
+        raise GitFailed("No space left on device")
+
+    git = Tree.git
+    node = Machine(tmp_path / "1", origin)
+    node.work("true")
+    person(origin, f"{COMMIT}; git push -q")
+    with monkeypatch.context() as patch, pytest.raises(SeatBlocked, match="No space"):
+        patch.setattr(Tree, "git", full)
+        node.work("true")
+    assert node.work("cat fix; git status --short") == "x"
 
 
 def test_the_clone_goes_with_its_last_checkout(tmp_path, origin) -> None:

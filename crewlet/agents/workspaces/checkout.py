@@ -23,12 +23,25 @@ from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
 from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.locks import remove_stale_locks
-from crewlet.agents.workspaces.tree import PUSHED, Damaged, Tree, quoted, remove_tree
+from crewlet.agents.workspaces.tree import (
+    PUSHED,
+    Damaged,
+    Tree,
+    quoted,
+    remove_all_but,
+    remove_tree,
+)
 from crewlet.wording import counted
 
 MAX_COMMITS: Final = 50
 MAX_FILES: Final = 200
 """The most that `changes_since` names."""
+
+SAVED: Final = ".saved"
+"""The suffix of a checkout that was put away."""
+
+SET_UP: Final = "crewlet-setup-"
+"""With the script's digest, the mark in `.git` that `workspace.setup` has run."""
 
 log = structlog.get_logger(__name__)
 
@@ -111,6 +124,7 @@ class Checkout:
         if not await tree.succeeds("rev-parse", "--git-dir"):
             raise Damaged("git does not recognise its .git folder")
         await remove_stale_locks(tree.git_dir, self.path)
+        await self._undo_half_move()
         seen = await tree.commit_of(refs.ORIGIN + branch)
         if seen and await self._contains("HEAD", seen):
             await tree.git("update-ref", PUSHED, seen)
@@ -241,10 +255,8 @@ class Checkout:
         if is_merging or not await tree.succeeds("symbolic-ref", "HEAD"):
             return
         # `git add` and `git commit` would run git in nested repositories, whose configuration the
-        # turn has written, outside the sandbox. Each entry here is two letters, a space and a name.
-        flags = ("-z", "--branch", "-uall", "--no-renames", "--ignore-submodules=all")
-        _, *entries = (await tree.git("status", "--porcelain", *flags)).split("\0")
-        names = [entry[3:] for entry in entries if entry and not entry.endswith("/")]
+        # turn has written, outside the sandbox.
+        names = [entry[3:] for entry in await _status(tree) if not entry.endswith("/")]
         if not names:
             return
         staging = ("update-index", "--add", "--remove", "--replace", "-z", "--stdin")
@@ -297,6 +309,32 @@ class Checkout:
         names = {*files.split("\0"), *(await tree.git(*listing)).split("\0")} - {""}
         return commits.split("\n")[::-1] if commits else [], sorted(names)[:MAX_FILES]
 
+    async def put_away(self) -> None:
+        """Commit the edits, and delete the files that git can bring back or ignores.
+
+        The git folder stays, which is small and also has stashes, other branches and LFS files. So
+        does what no commit holds: nested repositories, submodules and an unfinished merge.
+        """
+        await self.commit_edits("Keep unfinished work\n\nIts checkout was put away.")
+        tree = await self._reclaimed()
+        kept = [".git", *(entry[3:] for entry in await _status(tree)), *await self._ignored(tree)]
+        kept += (str(one.path.relative_to(self.path)) for one in await submodules.registered(tree))
+        for mark in tree.git_dir.glob(f"{SET_UP}*"):
+            remove_tree(mark)
+        # Renamed first, so that after a crash the missing files do not look like edits.
+        saved = self.path.rename(self.path.with_suffix(SAVED))
+        await asyncio.to_thread(remove_all_but, saved, kept)
+
+    async def bring_back(self) -> None:
+        """Undo `put_away`. The folder appears when it is complete."""
+        path = self.path.with_suffix(SAVED)
+        tree = await Checkout(path, self.clone, self.origin, self._env, self._one_host)._reclaimed()
+        await remove_stale_locks(tree.git_dir, path)
+        missing = [entry[3:] for entry in await _status(tree) if entry.startswith(" D")]
+        for start in range(0, len(missing), MAX_FILES):
+            await tree.git("checkout-index", "--index", "--", *missing[start : start + MAX_FILES])
+        path.rename(self.path)
+
     def delete(self) -> None:
         """Rename first, so that a half-deleted folder never passes for a checkout."""
         doomed = self.path.with_suffix(".new")
@@ -304,6 +342,7 @@ class Checkout:
         with suppress(FileNotFoundError):
             self.path.rename(doomed)
         self._written_file.unlink(missing_ok=True)
+        self._moving_file.unlink(missing_ok=True)
         remove_tree(doomed)
 
     @property
@@ -380,6 +419,8 @@ class Checkout:
     async def _move(self, move: Move, upstream: Upstream) -> bool:
         """Git refuses both moves if they would overwrite a changed or untracked file."""
         tree, target = self._tree, upstream.target
+        if self.path.suffix != ".new" and not await _status(tree):
+            self._moving_file.touch()
         try:
             if move == "reset":
                 await tree.git("checkout", "--quiet", "--no-track", "-B", upstream.branch, target)
@@ -389,8 +430,22 @@ class Checkout:
             if self.path.suffix == ".new":
                 raise
             log.warning("workspace_diverged", path=str(self.path), error=str(error))
+            await self._undo_half_move()
             return False
+        self._moving_file.unlink(missing_ok=True)
         return True
+
+    async def _undo_half_move(self) -> None:
+        """A full disk or a crash leaves a part of the new files, which would pass for edits."""
+        if self._moving_file.exists():
+            await self._tree.git("reset", "--quiet", "--hard")
+            await self._tree.git("clean", "--quiet", "-fd")
+            self._moving_file.unlink()
+
+    @property
+    def _moving_file(self) -> Path:
+        """It exists while a checkout without any edits is being moved."""
+        return self.path.with_suffix(".moving")
 
     async def _lacks(self, head: str, upstream: Upstream) -> Distance:
         had = [head] if head else []
@@ -409,6 +464,12 @@ class Checkout:
     async def _contains(self, later: str, commit: str) -> bool:
         ancestor = ("merge-base", "--is-ancestor", commit, later)
         return commit == later or await self._tree.succeeds(*ancestor)
+
+
+async def _status(tree: Tree) -> list[str]:
+    """Each entry is two letters, a space and a name. A nested repository's ends in a slash."""
+    flags = ("-z", "--branch", "-uall", "--no-renames", "--ignore-submodules=all")
+    return (await tree.git("status", "--porcelain", *flags)).split("\0")[1:-1]
 
 
 def _lent(fetched: Fetched, upstream: Upstream) -> dict[str, str]:

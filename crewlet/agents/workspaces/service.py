@@ -26,7 +26,7 @@ from crewlet.agents.origins import log_of_event
 from crewlet.agents.workspaces.blockers import start_after
 from crewlet.agents.workspaces.branch import Branch
 from crewlet.agents.workspaces.caches import Caches
-from crewlet.agents.workspaces.checkout import Checkout, Fetched, Origin
+from crewlet.agents.workspaces.checkout import SAVED, Checkout, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import GitFailed
@@ -54,6 +54,10 @@ SHORT_BRANCHES: Final = "short_branches"
 """The fact in a node's session that it knows both names of `branches_of`."""
 
 NEW: Final = "It was just made, so it has only what was pushed, and no other edits from earlier."
+RESTORED: Final = (
+    "It was put away and has been made again. Edits from earlier are in its last commit, which is "
+    "not pushed, and ignored files are gone."
+)
 
 log = structlog.get_logger(__name__)
 
@@ -84,7 +88,8 @@ class Workspaces:
     """`folder` is the company file's folder, where a relative `repo` starts.
 
     `has_runner` says whether a program of a seat may be at work although no turn attends it.
-    `may_shorten` says whether a new branch gets the short name.
+    `may_shorten` says whether a new branch gets the short name. `in_use` is
+    `users.conversations_in_use`.
     """
 
     def __init__(
@@ -95,7 +100,9 @@ class Workspaces:
         reveal: Callable[[Secret], Awaitable[str]] = as_written,
         has_runner: Callable[[str], bool] = lambda handle: False,
         may_shorten: Callable[[], bool] = lambda: True,
+        in_use: Callable[[str], Awaitable[set[str]]] | None = None,
     ) -> None:
+        self._in_use = in_use
         self._may_shorten = may_shorten
         self._has_runner = has_runner
         self._reveal = reveal
@@ -246,11 +253,10 @@ class Workspaces:
             return await self._unpushed(path, record)
 
     async def sweep(self) -> None:
-        """Delete expired checkouts without unpushed work, then the clones that none uses."""
+        """Free the expired checkouts, then delete the clones that none uses."""
         for path, record in (await asyncio.to_thread(self.records)).items():
-            if record.expires <= self._clock.now() and not (lock := self._lock(path)).locked():
-                async with lock:
-                    await self._expire(path)
+            if record.expires <= self._clock.now():
+                await self.free(path, record)
         for path in list(self._root.glob("seats/*/_*")):
             if not self._lock(path).locked():
                 await asyncio.to_thread(remove_tree, path)
@@ -261,18 +267,38 @@ class Workspaces:
                     await asyncio.to_thread(remove_tree, bare)
                 await asyncio.to_thread(remove_tree, bare.with_suffix(".new"))
 
-    async def _expire(self, path: Path) -> None:
-        file = path.with_suffix(".json")
-        record = msgspec.json.decode(file.read_bytes(), type=Record)  # a turn may have used it
-        if record.expires > self._clock.now() or self._has_runner(record.seat):
+    async def free(self, path: Path, record: Record) -> None:
+        """Delete a checkout that nothing uses. Of one with unpushed work, that work stays."""
+        # With `per: seat` there is no conversation, and the one checkout is the seat's for good.
+        if not record.conversation or (lock := self._lock(path)).locked():
             return
-        if work := await self._unpushed(path, record):
-            fix = "push the work or delete the folder"
-            log.warning("workspace_kept", seat=record.seat, path=str(path), unpushed=work, fix=fix)
-            return
-        await asyncio.to_thread(self._checkout(path, record).delete)
-        file.unlink()
-        log.info("workspace_deleted", seat=record.seat, branch=record.origin.branch)
+        async with lock:
+            used = await self._in_use(record.seat) if self._in_use else set()
+            if used & {"", record.conversation, *record.pull_requests}:
+                return
+            # A turn may have used it since the caller read the record.
+            if self._has_runner(record.seat) or self.records(record.seat).get(path) != record:
+                return
+            checkout = self._checkout(path, record)
+            if work := await self._unpushed(path, record):
+                await self._save(checkout, record, work)
+                return
+            await asyncio.to_thread(checkout.delete)
+            # Until it expires, the record keeps the clone and the program's session.
+            if record.expires <= self._clock.now() and not path.with_suffix(SAVED).exists():
+                path.with_suffix(".json").unlink()
+                log.info("workspace_deleted", seat=record.seat, branch=record.origin.branch)
+
+    async def _save(self, checkout: Checkout, record: Record, work: str) -> None:
+        path = checkout.path
+        try:
+            await checkout.put_away()
+        except (GitFailed, Damaged, SeatBlocked, OSError) as error:
+            if record.expires <= self._clock.now():  # that of a closed item is tried each minute
+                fix = "push the work or delete the folder"
+                log.warning("workspace_kept", path=str(path), error=str(error), fix=fix)
+        else:
+            log.warning("workspace_saved", path=str(path.with_suffix(SAVED)), unpushed=work)
 
     async def _unpushed(self, path: Path, record: Record) -> str:
         checkout = self._checkout(path, record)
@@ -316,9 +342,12 @@ class Workspaces:
     async def _prepare(self, checkout: Checkout, fetched: Fetched) -> list[str]:
         """Create or update the checkout, and return what its turn must know."""
         path = checkout.path
+        if is_saved := not path.exists() and path.with_suffix(SAVED).exists():
+            await checkout.bring_back()
         if path.exists():
             try:
-                return await checkout.update(fetched)
+                notes = await checkout.update(fetched)
+                return [RESTORED, *notes] if is_saved else notes
             except Damaged as error:
                 aside = path.with_suffix(f".damaged-{self._clock.now():%Y%m%dT%H%M%S%f}")
                 path.rename(aside)
@@ -333,7 +362,8 @@ class Workspaces:
         names = branches_of(record.seat, record.conversation)
         if len(names) == 1:
             return record
-        used = [name for name in names if self.path_of(record.seat, name, repository.url).exists()]
+        paths = {name: self.path_of(record.seat, name, repository.url) for name in names}
+        used = [name for name, at in paths.items() if at.exists() or at.with_suffix(SAVED).exists()]
         used = used or await repository.existing(names)
         new = names[0] if self._may_shorten() else names[-1]
         origin = structs.replace(record.origin, branch=used[0] if used else new)

@@ -10,6 +10,7 @@ import os
 import re
 import shutil
 import stat
+import unicodedata
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -166,6 +167,25 @@ def remove_tree(path: Path) -> None:
             if not inner.is_symlink():
                 inner.chmod(stat.S_IRWXU)
     shutil.rmtree(path)
+
+
+def remove_all_but(folder: Path, names: Iterable[str]) -> None:
+    """Empty a folder except for these paths below it. Follows no link."""
+
+    def key(path: Path) -> str:  # on a Mac, git may spell a name otherwise than the disk
+        return unicodedata.normalize("NFC", str(path)).casefold()
+
+    paths = [folder / name for name in names]
+    kept = set(map(key, paths))
+    above = {key(parent) for path in paths for parent in path.parents}
+    left = list(folder.iterdir())
+    while left:
+        if key(path := left.pop()) in kept:
+            continue
+        if key(path) in above and path.is_dir() and not path.is_symlink():
+            left += path.iterdir()
+        else:
+            remove_tree(path)
 
 
 def quoted(text: str) -> str:

@@ -8,7 +8,7 @@ from typing import Final
 
 import structlog
 
-from crewlet.agents.workspaces.checkout import Checkout
+from crewlet.agents.workspaces.checkout import SET_UP, Checkout
 from crewlet.errors import SeatBlocked
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.turn import Turn
@@ -45,7 +45,7 @@ async def set_up(
     With `checkout`, git ignores the files that the script makes, so that no push takes them.
     """
     git_dir = workspace.path / ".git"
-    done = git_dir / f"crewlet-setup-{hashlib.sha256(script.encode()).hexdigest()[:16]}"
+    done = git_dir / f"{SET_UP}{hashlib.sha256(script.encode()).hexdigest()[:16]}"
     if done.is_dir():
         return ""
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))

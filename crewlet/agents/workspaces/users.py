@@ -1,0 +1,16 @@
+"""Finds the conversations whose checkouts must stay, because work in them will go on."""
+
+from __future__ import annotations
+
+from crewlet.errors import StoreUnavailable
+from crewlet.turns.running import TurnRegistry
+from crewlet.turns.runs.runs import Runs
+
+
+async def conversations_in_use(turns: TurnRegistry, runs: Runs, handle: str) -> set[str]:
+    """Those of the seat's turns, runs and approvals. '' stands for one that may be any."""
+    try:
+        waiting = {run.origin.conversation_identity for run in await runs.all(handle)}
+    except StoreUnavailable:
+        return {""}
+    return waiting | {turn.conversation for turn in turns.all_of(handle)}
