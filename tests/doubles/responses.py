@@ -25,7 +25,11 @@ def _items(body):
 
 
 def read(asked):
-    asked.tools = [name for name, _ in _functions(asked.body.get("tools", ()))]
+    lists = [
+        asked.body,
+        *(one for one in _items(asked.body) if one.get("type") == "additional_tools"),
+    ]
+    asked.tools = [name for one in lists for name, _ in _functions(one.get("tools", ()))]
     asked.may_call = asked.body.get("tool_choice") != "none"
     asked.system = asked.body.get("instructions") or ""
     for item in _items(asked.body):

@@ -62,6 +62,7 @@ def _settings(job: Job) -> Iterator[str]:
     yield "shell_environment_policy.ignore_default_excludes = true"
     yield 'shell_environment_policy.exclude = ["CODEX_API_KEY"]'
     yield "features.unbounded_connection_retries = false"  # the node waits out an outage
+    yield "features.plugins = false"  # or each start would fetch their lists from three hosts
     if job.access == "none":
         yield "features.shell_tool = false"
     if job.access == "edit":
@@ -104,12 +105,17 @@ def _rows(line: Json) -> Iterator[Output]:
 
 def _report(stdout: str, stderr: str) -> Report | None:
     report, ended = Report(), False
+    answers: list[str] = []
     for line in json_lines(stdout):
         match line.get("type"):
             case "thread.started":
                 report = structs.replace(report, session_id=text_at(line, "thread_id"))
             case "item.completed" if text_at(line, "item", "type") == "agent_message":
-                report = structs.replace(report, answer=text_at(line, "item", "text"))
+                text = text_at(line, "item", "text")
+                report = structs.replace(report, answer="\n\n".join([*answers, text]))
+                # Newer models also answer while they work, and do not repeat that at the end.
+                if text_at(line, "item", "phase") == "final_answer":
+                    answers.append(text)
             case "turn.completed":
                 report, ended = structs.replace(report, usage=_usage(line)), True
             case "turn.failed":

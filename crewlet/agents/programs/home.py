@@ -24,8 +24,8 @@ STANDING: Final = (
 """Instructions, skills, hooks and what a shell runs at its start. `work` is the folder of a run
 without a checkout."""
 
-_BUILT_IN: Final = ".system"
-"""Codex unpacks its own skills there at each start, so their removal is not worth a message."""
+_OWN: Final = (".codex/skills/.system", ".codex/memories_*.sqlite*", ".claude/plugins/store")
+"""The programs make these at each start. They are removed too, but a warning would hide others."""
 
 log = structlog.get_logger(__name__)
 
@@ -37,7 +37,8 @@ def clear_home(home: Path) -> None:
     for pattern in STANDING:
         for path in list(_matches(home, pattern.split("/"))):
             name, is_folder = path.relative_to(home), path.is_dir() and not path.is_symlink()
-            if not is_folder or any(one.name != _BUILT_IN for one in path.iterdir()):
+            inside = path.iterdir() if is_folder else [path]
+            if not all(any(map(one.match, _OWN)) for one in inside):
                 kept_in = "" if done.exists() else str(aside)
                 log.warning("program_file_removed", path=str(path), kept_in=kept_in)
                 if kept_in and not (aside / name).exists():
