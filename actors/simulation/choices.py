@@ -9,7 +9,7 @@ from actors.delivery import FreeRequeue
 from actors.machines.consumer import Consumer
 from actors.machines.retry_policy import exceeds_max_deliveries
 from actors.machines.signals import Effect, Input, Pull, Pulled, Run, Settle, State
-from actors.simulation.history import CHAT, FREE
+from actors.simulation.history import CHAT, FREE, NEW_CONSUMER
 from actors.simulation.host import Host
 
 
@@ -19,10 +19,14 @@ class ChoiceRecorder:
     def __init__(self, host: Host, seat: str) -> None:
         self._note = partial(host.noter(), seat=seat)
         self._head_starts: Mapping[str, float] = {}
+        self._machine: Consumer | None = None
         self._batch = 0
         self._room = 0
 
     def __call__(self, machine: Consumer, given: Input, effects: Sequence[Effect]) -> None:
+        if machine is not self._machine:
+            self._machine = machine
+            self._note("note", code=NEW_CONSUMER)
         if isinstance(given, Pulled):
             self._pulled(given)
         for effect in effects:

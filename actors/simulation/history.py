@@ -28,6 +28,9 @@ FREE: Final = "free"
 CHAT: Final = "chat"
 """Code of a `queued` message that may take the last free place."""
 
+NEW_CONSUMER: Final = "new_consumer"
+"""Code of a `note`: a consumer that looks ahead takes its first step, and so has no message."""
+
 ATTEMPTS_LOST: Final = "attempts_lost"
 """Code of a `note`: a write of attempts was lost, or was replaced by an older one."""
 

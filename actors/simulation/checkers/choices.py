@@ -9,7 +9,7 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from actors.simulation.checkers.checker import Checker, Fail, Rules, who
-from actors.simulation.history import CHAT, FREE, Record
+from actors.simulation.history import CHAT, FREE, NEW_CONSUMER, Record
 
 
 class _Inbox(Struct):
@@ -49,8 +49,9 @@ class Choices(Checker):
     def _inbox(self, record: Record) -> _Inbox:
         return self._inboxes.setdefault((who(record), record.seat), _Inbox())
 
-    def on_reclaim(self, record: Record) -> None:
-        self._inboxes.pop((who(record), record.seat), None)
+    def on_note(self, record: Record) -> None:
+        if record.code == NEW_CONSUMER:
+            self._inboxes.pop((who(record), record.seat), None)
 
     def on_queued(self, record: Record) -> None:
         self._inbox(record).waiting[record.seq] = record
