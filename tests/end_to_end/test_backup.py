@@ -6,6 +6,7 @@ import contextlib
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -143,3 +144,13 @@ def test_a_fleet_that_stops_together_finishes_its_turns_without_warnings(
     assert handled(*members) == ["sleep 4"]
     logs = [member.log.read_bytes()[size:] for member, size in zip(members, logged, strict=True)]
     assert logs == [b"", b"", b""]
+
+
+@pytest.mark.real
+def test_the_event_of_a_backup_names_the_folder_that_has_it(tmp_path):
+    company = Company(tmp_path)
+    with company.running() as node:
+        command = [sys.executable, "-m", "crewlet", "backup", "bk", "--data", str(company.data)]
+        subprocess.run(command, cwd=tmp_path, check=True, capture_output=True)
+        (event,) = until(lambda: node.events("backup_requested"))
+    assert event["dir"] == str(tmp_path / "bk")

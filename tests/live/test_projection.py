@@ -39,6 +39,19 @@ def test_a_burst_is_cut_to_40_events_a_delta_and_400_a_snapshot():
     assert snapshot.series[-1] == Point(SECOND, events=1000, turns=1000, failures=7)
 
 
+def test_a_seat_works_until_the_last_of_its_turns_has_ended():
+    projection = Projection("n1", "T", [DEV])
+    for kind, conversation, shown in (
+        (types.AGENT_TURN_STARTED, "a", ("working", "a")),
+        (types.AGENT_TURN_STARTED, "b", ("working", "a, b")),
+        (types.AGENT_TURN_COMPLETED, "a", ("working", "b")),
+        (types.AGENT_TURN_COMPLETED, "b", ("idle", "")),
+    ):
+        projection.apply(event(kind, conversation_key=conversation))
+        (seat,) = projection.delta(NOW).seats
+        assert (seat.state, seat.detail) == shown
+
+
 def test_a_quiet_delta_repeats_nothing():
     projection = Projection("n1", "T", [DEV])
     projection.delta(NOW)
