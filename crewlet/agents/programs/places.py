@@ -16,6 +16,7 @@ from crewlet.turns.context import adopted_by, conversation_in
 from crewlet.turns.contract.turn import Turn
 
 HOMES: Final = "programs"
+"""The folder in the data folder that holds a home folder for each place and program."""
 
 
 def place_of(turn: Turn, branch: str = "") -> str:
