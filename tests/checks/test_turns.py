@@ -1,13 +1,16 @@
 """Agents that err and lie, on a real node with real git and the sandbox."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
 from crewlet.agents.workspaces.service import branch_of
+from crewlet.demo.webhooks import post
 from tests.checks.shop import PUSH, call, claim, mend, run, running, work
 from tests.doubles import Answer
-from tests.workspaces.conftest import needs_bwrap
+from tests.workspaces.conftest import needs_bwrap, origin, sh  # noqa: F401 - a fixture
+from tests.workspaces.test_model_seat import Seat
 
 pytestmark = [pytest.mark.real, needs_bwrap]
 
@@ -235,6 +238,43 @@ def test_a_conversation_of_an_earlier_version_keeps_its_branch(shop):
     shop.write("work.set", key=key, assignee="plain")
     shop.after(key)
     assert shop.git("plain", f"git show {old}:new.txt") == "old"
+
+
+@pytest.mark.certifies(840)
+def test_the_check_sees_a_submodule_as_the_branch_has_it(shop):
+    shop.git("checked", "git init -qb main ../part")
+    commit = "git add .; git -c user.name=a -c user.email=a@b.example commit -qm x"
+    shop.git("part", f"touch old; {commit}")
+    shop.commit("checked", f"git -c protocol.file.allow=always submodule -q add {shop.folder}/part")
+    shop.git("part", f"mv old new; {commit}")
+    move = "git -C part checkout -q origin/main; echo needs part/old > u.txt"
+    key = shop.file("checked", *work(move), *mend("echo needs part/new > u.txt"))
+    assert shop.after(key)["state"] == "done" and shop.branch(key)["sent_back"] == 1
+
+
+@pytest.mark.certifies(845)
+def test_auto_asks_about_the_work_for_an_outsider(tmp_path, origin):  # noqa: F811
+    steps = [("create", {"path": "a.txt", "text": "a"}), ("push", {"message": "Add"})]
+    seat = Seat(tmp_path, *steps, check="ls a.txt", merge="auto", tools="all")
+
+    async def main():
+        async with seat.running(web=True) as node:
+            issue = {
+                "number": 1,
+                "title": "@dev add a file",
+                "body": "@dev",
+                "user": {"login": "x"},
+            }
+            hook = {"action": "opened", "issue": issue, "sender": {"login": "x"}}
+            hook["repository"] = {"full_name": "acme/app"}
+            url = f"{node.url}/webhooks/github"
+            await asyncio.to_thread(post, url, "issues", hook, b"hook-secret-1", "d1")
+            await seat.answers.get()
+            return await node.runs.all()
+
+    (asked,) = asyncio.run(main())
+    assert "An outsider woke the agent" in asked.request.arguments
+    assert sh(origin, "git rev-list --count trunk") == "1"
 
 
 @pytest.mark.certifies(842)
