@@ -57,6 +57,7 @@ def _settings(job: Job) -> Iterator[str]:
     yield 'approval_policy = "never"'
     yield 'web_search = "disabled"'
     yield "check_for_update_on_startup = false"
+    yield "allow_login_shell = false"  # /etc/profile would replace the PATH
     yield "analytics.enabled = false"
     # Commands get no key. The default rule would also drop the variables of `pass_env`.
     yield "shell_environment_policy.ignore_default_excludes = true"
