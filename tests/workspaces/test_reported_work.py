@@ -74,6 +74,17 @@ def test_a_reminded_model_pushes_and_the_next_turn_gets_no_credit(tmp_path, orig
     assert second == f"no change; earlier {first}"
 
 
+def test_a_turn_gets_no_credit_for_what_a_person_pushes_meanwhile(tmp_path, origin):
+    def person_pushes(asked):
+        branch = asked.messages[-1]["text"].split()[0]
+        person(origin, f"echo x > theirs; {COMMIT}; git push -q origin HEAD:refs/heads/{branch}")
+        return "done"
+
+    seat = Seat(tmp_path, run(f"echo x > ours; {COMMIT}; git branch --show-current"))
+    seat.vendor.script.insert(1, person_pushes)
+    assert lines(seat)[0].startswith("not pushed: 1 commit; earlier pushed")
+
+
 def test_a_later_turn_that_only_looks_is_not_told_to_push(tmp_path, origin):
     seat = Seat(tmp_path, EDIT, run("ls"))
     seat.vendor.script[1:1] = ["done", "It should stay here."]

@@ -32,7 +32,7 @@ class Branch(Struct, frozen=True, kw_only=True):
     """`head` and `base` are commits of the repository, or empty. `files` is what `head` changes.
 
     `unpushed` describes the work that only the checkout has. `others` are further branches that
-    were pushed from the checkout.
+    were pushed from the checkout. `from_elsewhere`: another has pushed `head`.
     """
 
     name: str
@@ -41,6 +41,7 @@ class Branch(Struct, frozen=True, kw_only=True):
     files: tuple[FileChange, ...] = ()
     unpushed: str = ""
     others: tuple[str, ...] = ()
+    from_elsewhere: bool = False
 
     def line(self, before: str = "") -> str:
         """`before` is the head at the turn's start, so that no turn gets credit for older work."""
@@ -49,7 +50,7 @@ class Branch(Struct, frozen=True, kw_only=True):
             parts.append(f"pushed to {listed([shown(name) for name in self.others])}")
         files = listed(self.files) or "no difference from the base"
         pushed = f"{self.head[:7]} to {self.name}: {files}"
-        if self.head not in ("", before) and (self.files or before):
+        if self.head not in ("", before) and (self.files or before) and not self.from_elsewhere:
             parts.append(f"pushed {pushed}")
         elif self.files:
             parts = [*(parts or [NO_CHANGE]), f"earlier pushed {pushed}"]

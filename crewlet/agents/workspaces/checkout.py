@@ -202,8 +202,15 @@ class Checkout:
         if not files and base != old_base:  # it was merged during the turn
             files = await changes_between(self.clone.path, old_base, head)
         others = tuple(to for to in pushes if to != name and known.get(HEADS + to) == pushes[to])
+        is_own = not head or name in pushes or await self._contains("HEAD", head)
         return Branch(
-            name=name, head=head, base=base, files=files, unpushed=unpushed, others=others
+            name=name,
+            head=head,
+            base=base,
+            files=files,
+            unpushed=unpushed,
+            others=others,
+            from_elsewhere=not is_own,
         )
 
     async def differs_from(self, base: str) -> bool:
