@@ -188,7 +188,7 @@ async def test_a_background_command_ends_with_the_turn_and_each_request_has_its_
     flag = {"claude": {"run_in_background": True}, "gemini": {"is_background": True}}
     steps = [shell(name, "sleep 900", **flag.get(name, {"yield_time_ms": 250}))]
     # Gemini CLI waits until the command's output is closed, for up to five minutes.
-    detached = "sleep 901 > log 2>&1 &" if name == "gemini" else "sleep 901 &"
+    detached = "sleep 901 > /tmp/log 2>&1 &" if name == "gemini" else "sleep 901 &"
     steps += [shell(name, detached), *(call("board__comments", text=n) for n in "abcd")]
     model.script = [replace(step, usage=(50_000, OUTPUT_TOKENS)) for step in steps] + ["served"]
     async with start(workspace={"repo": str(origin), "sandbox": "required"}) as acme:
