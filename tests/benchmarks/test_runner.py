@@ -11,7 +11,7 @@ from benchmarks import __main__ as runner
 from benchmarks.report import MISSING, Report
 
 LONG = ("actors", "agents", "boot", "idle", "fleet", "record", "runs", "statelog")
-LONG += ("aged", "dashboard", "learning", "catch_up", "slow_disk", "turns", "busy_seat")
+LONG += ("aged", "dashboard", "learning", "catch_up", "slow_disk", "turns", "busy_seat", "task")
 """Slow even with --quick. Other tests here and in tests/end_to_end run parts of them."""
 
 

@@ -1,0 +1,186 @@
+"""What a coding task costs in downloads and waiting, beside a person's shell.
+
+Each item is done by a node with a scripted model, and then by a shell. The first is not timed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import subprocess
+import time
+from dataclasses import dataclass
+from itertools import pairwise
+from pathlib import Path
+from statistics import mean, median
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from benchmarks.report import Report
+from benchmarks.task_projects import Project, Registry, projects, serving, sh
+from crewlet import Node
+from crewlet.agents.models.scripted import URL, ModelRequest, ScriptedModel, Step, standing_in
+from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.company import parse_company
+from crewlet.testing.local_company import LocalCompany
+
+ROUNDS: Final = 15
+WITHIN_S: Final = 600.0
+
+_BWRAP: Final = "bwrap --ro-bind / / --dev /dev --proc /proc --unshare-all bash -c true"
+
+
+@dataclass(frozen=True)
+class Times:
+    ready_s: float
+    merged_s: float
+
+
+class Plan:
+    """The model. It notes when it is asked."""
+
+    def __init__(self) -> None:
+        self.steps: list[Step] = []
+        self.asked_at: list[float] = []
+
+    def __call__(self, request: ModelRequest) -> str | Step:
+        self.asked_at.append(time.perf_counter())
+        return self.steps.pop(0) if self.steps else "Done."
+
+    def follow(self, *steps: Step) -> None:
+        self.steps = list(steps)
+        self.asked_at = []
+
+
+class Person:
+    """Has a clone, a repository and a home with caches, apart from the node's."""
+
+    def __init__(self, folder: Path, project: Project) -> None:
+        self._project = project
+        self._clone = folder / "app"
+        self._env = {"PATH": os.environ["PATH"], "HOME": str(folder)}
+        self._clone.mkdir(parents=True)
+        for name, text in {**project.files, ".gitignore": ".venv\nnode_modules\n*.pyc\n"}.items():
+            (self._clone / name).write_text(text)
+        self._sh(
+            f"{project.lock}; git init -qb main; git config user.name A; git config user.email a@b;"
+            "git add .; git commit -qm Start; git clone -q --bare . ../node.git;"
+            "git clone -q --bare . ../own.git; git remote add origin ~/own.git; git fetch -q"
+        )
+
+    def work(self, name: str) -> Times:
+        setup = self._project.setup
+        check = self._project.check
+        began = time.perf_counter()
+        self._sh(f"git worktree add -qb {name} ../{name} origin/main; cd ../{name}; {setup}")
+        ready_s = time.perf_counter() - began
+        self._sh(
+            f"cd ../{name}; echo x > {name}; {check}; git add -A; git commit -qm Work;"
+            f"git push -q origin {name}; git worktree add -q --detach ../m{name} origin/main;"
+            f"cd ../m{name}; git merge -q --no-ff -m Merge {name}; {setup}; {check};"
+            "git push -q origin HEAD:main"
+        )
+        return Times(ready_s, time.perf_counter() - began)
+
+    def _sh(self, script: str) -> None:
+        sh(self._clone, script, self._env)
+
+
+async def _item(company: LocalCompany, plan: Plan, project: Project, number: int) -> Times:
+    """It ends with the turn, which is after the merge and the comment."""
+    plan.follow(
+        Step("workspace_create", {"path": f"item{number}", "text": "x\n"}),
+        Step("workspace_run", {"command": project.check}),
+        Step("workspace_push", {"message": "Work"}),
+        Step("work_update", {"key": f"ENG-{number}", "state": "done"}),
+    )
+    company.turns.clear()
+    began = time.perf_counter()
+    await company.ask("state.write", verb="work.new", args={"title": "Work", "assignee": "dev"})
+    async with asyncio.timeout(WITHIN_S):
+        while not company.turns:  # noqa: ASYNC110 - the list has no event
+            await asyncio.sleep(0.01)
+    if "Merged into" not in str(company.turns[0].work):
+        raise RuntimeError(f"the item was not merged: {company.turns[0]}")
+    return Times(plan.asked_at[0] - began, time.perf_counter() - began)
+
+
+async def _rounds(report: Report, name: str, node: Node, plan: Plan) -> None:
+    """The limit's round has a writing tool that starts no process."""
+    steps = []
+    for number in range(ROUNDS):
+        steps.append(Step("workspace_run", {"command": f"true {number}"}))
+        steps.append(Step("workspace_create", {"path": f"{number}.pyc", "text": ""}))
+    plan.follow(*steps)
+    await node.request("dev", "Run nothing", timeout_s=WITHIN_S)
+    took = [later - earlier for earlier, later in pairwise(plan.asked_at)][: len(steps)]
+    limit = median(took[1::2]) + median(_bare_command_s() for _ in range(ROUNDS))
+    ours = median(took[::2])
+    report.add(name, "a round with an empty command", "ms", ours * 1000, ours / limit)
+
+
+def _bare_command_s() -> float:
+    began = time.perf_counter()
+    subprocess.run(_BWRAP.split(), check=True)
+    return time.perf_counter() - began
+
+
+def _node(folder: Path, project: Project, registry: Registry) -> Node:
+    workspace = {"repo": "node.git", "network": [registry.address], "read": []}
+    company = {
+        "name": "A",
+        "project": "ENG",
+        "models": {"m": {"openai": "m", "base_url": URL, "context_tokens": 200_000}},
+        "handler": {"agent": {"models": ["m"], "rounds": 3 * ROUNDS}},
+        "workspace": workspace | {"setup": project.setup, "check": project.check, "merge": "auto"},
+        "roles": [{"name": "Ada", "kind": "human"}, {"name": "Dev", "memory": False}],
+    }
+    return Node(parse_company(json.dumps(company)), folder=folder, data=folder / "data", web=False)
+
+
+async def _measure(
+    report: Report, name: str, project: Project, registry: Registry, folder: Path, items: int
+) -> None:
+    person = Person(folder, project)
+    plan = Plan()
+    model = ScriptedModel(plan)
+    pairs = []
+    sent = []
+    with standing_in(model):
+        async with _node(folder, project, registry) as node:
+            company = LocalCompany(node, model)
+            for number in range(1, items + 1):
+                registry.sent.clear()
+                times = await _item(company, plan, project, number)
+                sent.append(sum(registry.sent))
+                pairs.append((times, await asyncio.to_thread(person.work, f"item{number}")))
+            await _rounds(report, name, node, plan)
+    report.add(name, "downloaded by the first task", "KB", sent[0] / 1000)
+    report.add(name, "by a later task", "KB", mean(sent[1:]) / 1000, mean(sent[1:]) / sent[0])
+    for metric, field in (("to the first request", "ready_s"), ("to merged", "merged_s")):
+        ours = median(getattr(times, field) for times, _ in pairs[1:])
+        limit = median(getattr(times, field) for _, times in pairs[1:])
+        report.add(name, metric, "s", ours, ours / limit)
+
+
+def run(*, quick: bool) -> Report:
+    report = Report("task")
+    if not shutil.which("bwrap") or not is_confined("auto"):
+        report.missing("crewlet", "bwrap does not work here")
+        return report
+    with TemporaryDirectory() as packages, serving(Path(packages)) as registry:
+        for name, project in projects(f"http://{registry.address}").items():
+            if name != "pip" and not shutil.which(name):
+                report.missing(name, "it is not on the PATH")
+                continue
+            try:
+                sh(registry.folder, project.download)
+            except RuntimeError:
+                report.missing(name, "its packages could not be downloaded")
+                continue
+            with TemporaryDirectory() as folder:
+                items = 2 if quick else 10
+                asyncio.run(_measure(report, name, project, registry, Path(folder), items))
+    return report
