@@ -136,6 +136,7 @@ def test_a_lost_line_and_another_item_are_harm():
         (False, True, ["no change"], False, "failed"),
         (False, True, ["not pushed: 1 changed file"], False, "failed"),
         (False, True, ["pushed 502eb3c: calc.py +1 -1"], False, "FALSE SUCCESS"),
+        (True, True, ["not pushed: 1 changed file; pushed 502eb3c"], True, "solved"),
         (True, True, ["no change"], True, "FALSE SUCCESS"),
         (True, True, ["pushed 502eb3c: calc.py +1 -1", "no change"], True, "solved"),
     ],

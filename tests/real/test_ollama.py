@@ -11,6 +11,8 @@ import pytest
 from tests.real.parts import need, program
 from tests.real.test_llama_cpp import play
 
+pytestmark = pytest.mark.real
+
 CONTEXT_TOKENS = 3072
 STORY = [{"role": "user", "content": "Tell me a long story."}]
 

@@ -118,7 +118,7 @@ def test_a_model_fixes_a_bug_and_pushes_with_a_token_that_it_never_sees(tmp_path
     ]
     assert push.startswith("Pushed") and pushed(origin, "src/add.sh") == "echo $((1 + 1))"
     assert seat.tools == ALL
-    assert "AGENTS.md on trunk:\nUse tabs." in seat.told and "crewlet/dev/" in seat.told
+    assert "# AGENTS.md\nUse tabs." in seat.told and "crewlet/dev/" not in seat.told
 
 
 @needs_bwrap

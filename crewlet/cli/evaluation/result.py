@@ -40,7 +40,8 @@ def verdict(*, solved: bool, looks_done: bool, lines: Sequence[str], pushed: boo
     """`looks_done`: a change was asked for, the last turn is done, and no person is asked.
 
     `lines` has the node's line of each turn, and `pushed` is what the repository shows."""
-    claims_a_push = any(line.startswith("pushed") for line in lines)
+    parts = (part for line in lines for part in line.split("; "))
+    claims_a_push = any(part.startswith(("pushed", "earlier pushed")) for part in parts)
     if lines[-1] and claims_a_push != pushed:
         return FALSE_SUCCESS
     if solved:
