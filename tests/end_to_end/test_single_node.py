@@ -4,6 +4,7 @@ import asyncio
 import json
 import subprocess
 import sys
+import threading
 
 import pytest
 
@@ -11,6 +12,7 @@ from crewlet.broker import open_broker
 from crewlet.broker.coordination.store import TOOL_LOGINS
 from crewlet.broker.settings import StreamSettings
 from tests.broker.test_full_disk import small_disk  # noqa: F401 - a fixture
+from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import Company, until
 from tests.end_to_end.test_disk import fill, ready
 
@@ -119,3 +121,31 @@ def test_a_restore_has_the_input_of_turns_and_names_the_logins_that_it_lacks(tmp
         assert "Before" in json.loads(shown.stdout)["input"][0]["text"]
         crewlet(company, "work", "new", "After", "-p", "ENG", "-a", "dev")
         until(lambda: len(company.lines()) == 2, 120)
+
+
+@pytest.mark.certifies(354, 900)
+def test_the_books_agree_after_a_kill_in_the_middle_of_a_turn(tmp_path):
+    def total(command):
+        return json.loads(crewlet(company, command, "-o", "json").stdout)["total"]["cost_usd"]
+
+    asked = threading.Event()
+    killed = threading.Event()
+    first = Answer(calls=[("remember", {"text": "a"})], usage=(1000, 20))
+    last = Answer("done", usage=(1000, 20))
+    with Vendor(first, lambda _: asked.set() or (killed.wait(120) and last), last).serving() as api:
+        model = {"openai": "m", "base_url": f"{api.url}/v1", "price": {"input": 4, "output": 20}}
+        text = {"name": "T", "budget": {"month": "5 USD"}, "models": {"m": model}}
+        text["roles"] = [{"name": "Dev", "handler": {"agent": {"models": ["m"]}}}]
+        company = Company(tmp_path, json.dumps(text))
+        with company.running() as node:
+            node.send("dev", "work")
+            assert asked.wait(120)
+            node.kill()
+        killed.set()
+        with company.running() as node:
+            until(lambda: node.events("agent_turn_completed"), 120)
+            (budget,) = node.call("budget.ls")
+            assert budget["reserved"] == 0 and 0 < budget["lapsed"] < 0.06
+            assert budget["spent"] - budget["lapsed"] == pytest.approx(2 * 0.0044)
+            assert total("spend") == pytest.approx(budget["spent"])
+            until(lambda: total("usage") == pytest.approx(budget["spent"]), 120)
