@@ -155,7 +155,7 @@ async def test_a_request_that_was_cut_off_counts_towards_max_cost_usd(start, mod
     moved = threading.Event()
     model.steps = [lambda asked: moved.wait(60) and "done"]
     async with start({"max_cost_usd": 0.01}) as acme:
-        await acme.node.send("dev", "fix it")
+        await acme.node.send("dev", "fix it " * 1000)  # its input alone costs more
         await until(lambda: asyncio.sleep(0, model.seen))
         await acme.moved("n1")
         moved.set()
@@ -164,10 +164,17 @@ async def test_a_request_that_was_cut_off_counts_towards_max_cost_usd(start, mod
 
 
 @pytest.mark.certifies(363)
+@pytest.mark.parametrize(
+    ("more", "fix"),
+    [
+        ({"tools": [{"type": "web_fetch_20250910", "name": "web_fetch"}]}, "workspace.network"),
+        ({"plugins": [{"id": "web"}]}, "other_fields"),
+        ({"model": "m:online"}, "other_models"),
+    ],
+)
 @in_loop
-async def test_the_provider_is_no_way_out_of_a_closed_network(start, model):
-    fetch = {"type": "web_fetch_20250910", "name": "web_fetch"}
-    body = json.dumps({"model": "m", "max_tokens": 9, "tools": [fetch], "messages": []})
+async def test_the_provider_is_no_way_out_of_a_closed_network(start, model, more, fix):
+    body = json.dumps({"model": "m", "max_tokens": 9, "messages": []} | more)
     ask = (
         "import sys, urllib.request as u\n"
         "try: u.urlopen(sys.argv[1], sys.argv[2].encode())\n"
@@ -178,7 +185,7 @@ async def test_the_provider_is_no_way_out_of_a_closed_network(start, model):
     async with start() as acme:
         await acme.node.send("dev", "fix it")
         await acme.outcome("ack")
-    assert len(model.seen) == 2 and "workspace.network" in model.requests[-1]
+    assert len(model.seen) == 2 and fix in model.requests[-1]
 
 
 @in_loop

@@ -11,7 +11,14 @@ import httpx
 import pytest
 
 from crewlet.agents.gateway import providers
-from crewlet.agents.gateway.requests import Parts, UsageReader, unbounded_in, web_access_in
+from crewlet.agents.gateway.requests import (
+    Parts,
+    UsageReader,
+    other_models_in,
+    unbounded_in,
+    unknown_field,
+    web_access_in,
+)
 from crewlet.agents.gateway.upstream import Upstream
 from crewlet.agents.models.messages import TEMPLATE_TOKENS
 from crewlet.agents.models.reply import Usage
@@ -169,6 +176,7 @@ def test_a_bearer_token_of_pass_env_reaches_the_provider_beside_the_key(company,
         async with company({"requests": [10]}, more=more) as acme:
             await acme.node.send("dev", "work")
             await acme.ended(1)
+        assert "token-of-the-router" not in json.dumps(acme.runs)
         return acme.vendor.seen
 
     (asked,) = asyncio.run(main())
@@ -263,3 +271,37 @@ def test_max_cost_usd_counts_every_request_of_a_run(company, plan, most):
         return len(acme.vendor.seen)
 
     assert asyncio.run(main()) == most
+
+
+@pytest.mark.certifies(368)
+@pytest.mark.parametrize(
+    "more",
+    [
+        {"fallbacks": [{"model": "dear"}]},
+        {"plugins": [{"id": "web"}]},
+        {"web_search_options": {}},
+        {"search_parameters": {"mode": "on"}},
+        {"speed": "fast"},
+        {"service_tier": "priority"},
+        {"api_base": ELSEWHERE},
+        {"container": "a"},
+        {"not_invented_yet": False},
+    ],
+)
+def test_a_closed_sandbox_passes_only_known_fields_and_those_that_the_seat_adds(more):
+    for api, body in ASKED.values():
+        assert unknown_field(api, body | {"service_tier": "auto"}, ()) is None
+        assert unknown_field(api, body | more, ()) == json.dumps(*more)
+        assert unknown_field(api, body | more, more) is None
+
+
+def test_a_fallback_is_a_model_of_the_request_too():
+    request = {"fallbacks": [{"model": "a"}], "models": ["b"], "tools": [{"model": "c"}, {}]}
+    assert other_models_in(request) == ["a", "b", "c"]
+
+
+def test_an_alias_that_lets_the_program_choose_limits_no_models():
+    limiting = ["sonnet[1m]", "claude-opus-5-6", "flash"]
+    choosing = ["", "opusplan", "auto", "default", "best[1m]", "auto-gemini-3"]
+    specs = (ProgramSpec(name="claude", model=model) for model in limiting + choosing)
+    assert [spec.model for spec in specs if spec.has_one_model] == limiting

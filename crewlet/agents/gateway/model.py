@@ -20,14 +20,17 @@ from crewlet.agents.gateway.requests import (
     Parts,
     UsageReader,
     most_output,
+    other_models_in,
     read_request,
     unbounded_in,
+    unknown_field,
     web_access_in,
     with_limit,
 )
 from crewlet.agents.gateway.upstream import NotSent, Upstream, passed_on
 from crewlet.agents.models.parts import thinking_budget
 from crewlet.agents.models.payment import Payment
+from crewlet.agents.models.reply import Json
 from crewlet.redaction import redacted
 
 MAX_REQUEST_BYTES: Final = 32 * 1024 * 1024
@@ -42,10 +45,11 @@ _ENCODED: Final = (b"content-length", b"content-encoding")
 
 
 class Provider(Struct, frozen=True, kw_only=True):
-    """Without `key`, the program's own credentials pass. `allows` judges a model's name.
+    """Without secrets, the program's own credentials pass. `allows` judges a model's name.
 
-    `bearer` is a token that goes beside the key. Without `may_browse`, the provider may reach no
-    other host for the program."""
+    `bearer` is a token that goes beside the key or, for a subscription, in its place. Without
+    `may_browse`, the provider may reach no other host for the program, and a request may have only
+    the API's known fields and `other_fields`."""
 
     api: Api
     url: str
@@ -53,6 +57,7 @@ class Provider(Struct, frozen=True, kw_only=True):
     allows: Callable[[str], bool]
     bearer: str = ""
     may_browse: bool = True
+    other_fields: tuple[str, ...] = ()
 
 
 class ModelRoute:
@@ -101,10 +106,7 @@ class ModelRoute:
         model = path.groupdict().get("model") or request.get("model")
         if not isinstance(model, str) or not model.isprintable() or not 0 < len(model) <= 200:
             raise Refusal(400, "the request names no model")
-        if not self._provider.allows(model):
-            raise Refusal(400, self._refusals.model(model))
-        if not self._provider.may_browse and (way := web_access_in(request)):
-            raise Refusal(400, self._refusals.web_access(way))
+        self._check(model, request)
         if path.groupdict().get("free"):
             await self._forward(exchange, body, None)
             return
@@ -130,6 +132,18 @@ class ModelRoute:
         finally:
             await payment.end(reader.ending())
 
+    def _check(self, model: str, request: Json) -> None:
+        provider = self._provider
+        for name in (model, *other_models_in(request)):
+            if not provider.allows(name):
+                raise Refusal(400, self._refusals.model(name))
+        if provider.may_browse:
+            return
+        if way := web_access_in(request):
+            raise Refusal(400, self._refusals.web_access(way))
+        if field := unknown_field(self._api, request, provider.other_fields):
+            raise Refusal(400, self._refusals.field(field))
+
     async def _forward(
         self, exchange: Exchange, body: bytes, paid: tuple[Payment, UsageReader] | None
     ) -> None:
@@ -137,11 +151,11 @@ class ModelRoute:
         headers = passed_on(exchange.headers, *_ENCODED) | {b"accept-encoding": b"identity"}
         if key:
             headers[api.key_header] = (api.key_prefix + key).encode()
-            if bearer := self._provider.bearer:
-                headers[b"authorization"] = f"Bearer {bearer}".encode()
         else:
             own = (b"authorization", api.key_header)
             headers |= {name: value for name, value in exchange.headers if name in own}
+        if bearer := self._provider.bearer:
+            headers[b"authorization"] = f"Bearer {bearer}".encode()
         query = f"?{exchange.query}" if exchange.query else ""
         url = self._provider.url.rstrip("/") + exchange.path + query
         async with self._upstream.request("POST", url, headers, body) as response:

@@ -20,6 +20,7 @@ class Api(Struct, frozen=True, kw_only=True):
     - `unbounded` are fields with which a request's size does not bound its cost, unless they
       are 1. A dot leads into an object.
     - `counts` and `usage` are not used: `Arrival` reads the counts of all APIs.
+    - `fields` are the top-level fields that reach no other host and choose no other model.
     - `last_events` are the types after which a client may close the stream.
     """
 
@@ -32,6 +33,7 @@ class Api(Struct, frozen=True, kw_only=True):
     counts: Callable[[Json], object] | None = None
     usage: Callable[[Mapping[str, object]], Usage] | None = None
     last_events: tuple[str, ...] = ()
+    fields: str = ""
 
 
 ANTHROPIC: Final = Api(
@@ -40,6 +42,8 @@ ANTHROPIC: Final = Api(
     paths=re.compile(r"/v1/messages(?P<free>/count_tokens)?"),
     limit=("max_tokens",),
     last_events=("message_stop", "error"),
+    fields="cache_control context_management max_tokens messages metadata model output_config "
+    "output_format stop_sequences stream system temperature thinking tool_choice tools top_k top_p",
 )
 
 OPENAI: Final = Api(
@@ -50,6 +54,10 @@ OPENAI: Final = Api(
     limit=("max_output_tokens",),
     unbounded=("previous_response_id", "conversation", "background", "prompt"),
     last_events=("response.completed", "response.incomplete", "response.failed", "error"),
+    fields="client_metadata context_management include input instructions max_output_tokens "
+    "max_tool_calls metadata model parallel_tool_calls previous_response_id prompt_cache_key "
+    "prompt_cache_retention reasoning safety_identifier store stream stream_options temperature "
+    "text tool_choice tools top_logprobs top_p truncation user",
 )
 
 GEMINI: Final = Api(
@@ -64,4 +72,5 @@ GEMINI: Final = Api(
         *("cachedContent", "cached_content", "generation_config"),
         *("generationConfig.candidateCount", "generationConfig.candidate_count"),
     ),
+    fields="contents generationConfig labels safetySettings systemInstruction toolConfig tools",
 )

@@ -34,6 +34,10 @@ class Refusals:
     def model(self, name: str) -> str:
         return self._refused("model", name, f'add "{name}" to `other_models` of the handler')
 
+    def field(self, quoted: str) -> str:
+        fix = f"add {quoted} to `other_fields` of the handler"
+        return self._refused("model", f"the field {quoted} of a model request", fix)
+
     def web_access(self, way: str) -> str:
         fix = 'add "open" to `workspace.network`'
         return self._refused("host", f"the provider's access to the web (`{way}`)", fix)

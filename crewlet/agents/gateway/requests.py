@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Collection
 from typing import Any, Final
 
 from msgspec import structs
@@ -27,6 +28,10 @@ _WEB_TYPE: Final = re.compile(r"web_\w+|mcp(_toolset)?")
 _WEB_FIELD: Final = re.compile(
     r"mcpservers|urlcontext|google(search\w*|maps)|\w+(web|ai)search|retrieval|alloweddomains"
 )
+WEB_MODEL: Final = re.compile(r":online\b|\b(search|research|sonar|compound)\b", re.IGNORECASE)
+"""Models that search the web without being given a tool."""
+_TIERS: Final = ("service_tier", "speed")
+_AT_LIST_PRICE: Final = ("auto", "default", "flex", "standard", "standard_only")
 _ADDRESS_FIELD: Final = re.compile(r"\w*ur[il]")
 _DATA_FIELD: Final = re.compile(r"\w*(schema|metadata)|parameters|args|arguments|response|input")
 """An object in such a field is a tool's own data, on which the provider does not act."""
@@ -131,6 +136,24 @@ def unbounded_in(api: Api, request: Json) -> str:
         if value and not (type(value) is int and value == 1):
             return field
     return ""
+
+
+def unknown_field(api: Api, request: Json, allowed: Collection[str]) -> str | None:
+    """Return a top-level field that is not known to be harmless. Providers keep adding fields."""
+    known = {_plain(name) for name in (*api.fields.split(), *allowed)}
+    for name, value in request.items():
+        is_harmless = value is None or (name in _TIERS and value in _AT_LIST_PRICE)
+        if _plain(name) not in known and not is_harmless:
+            return json.dumps(name[:80])
+    return None
+
+
+def other_models_in(request: Json) -> list[str]:
+    """The models that may answer beside the request's own: fallbacks, and those of tools."""
+    lists = (request.get(name) for name in ("fallbacks", "models", "tools"))
+    entries = (one for found in lists for one in (found if isinstance(found, list) else [found]))
+    names = (one.get("model") if isinstance(one, dict) else one for one in entries)
+    return [json.dumps(str(name)[:200])[1:-1] for name in names if name]
 
 
 def web_access_in(request: Json) -> str:

@@ -125,6 +125,7 @@ CLAUDE: Final = Preset(
     own_route=tuple(f"CLAUDE_CODE_USE_{name}" for name in ("BEDROCK", "VERTEX", "FOUNDRY")),
     key_variable="ANTHROPIC_API_KEY",
     bearer_variable="ANTHROPIC_AUTH_TOKEN",
+    plan_variable="CLAUDE_CODE_OAUTH_TOKEN",
     other_keys={"CLAUDE_CODE_OAUTH_TOKEN": "CLAUDE_CODE_OAUTH_TOKEN"},
     invocation=_invocation,
     report=_report,

@@ -32,5 +32,6 @@ def behind_gateway(variables: Mapping[str, str], key: str) -> dict[str, str]:
     found = {name: NO_KEY if key and value == key else value for name, value in variables.items()}
     excluded = found.get("no_proxy") or found.get("NO_PROXY")
     if excluded != "*":
-        found["no_proxy"] = found["NO_PROXY"] = ",".join(filter(None, (excluded, "127.0.0.1")))
+        hosts = dict.fromkeys([*(excluded or "").split(","), "127.0.0.1"])
+        found["no_proxy"] = found["NO_PROXY"] = ",".join(filter(None, hosts))
     return found

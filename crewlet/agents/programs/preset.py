@@ -75,6 +75,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `key_variable` is for its key. If the node has none, `other_keys` maps further variables of
       the node to the program's names for them.
     - `bearer_variable` is for a token that it sends beside the key, as routers need it.
+    - `plan_variable` is for the token of a subscription, which it sends instead of a key.
     - `own_route` are the variables that make it reach a cloud without the gateway.
     - `report` reads stdout and stderr, and returns None if they hold no result.
     - `rows` returns the steps in one line of its output, except calls of the seat's tools.
@@ -105,6 +106,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     started_session: Callable[[str], str] | None = None
     instruction_files: Sequence[str] = ()
     session_usage: bool = False
+    plan_variable: str = ""
 
 
 def total_usage(usages: Iterable[Usage]) -> Usage:

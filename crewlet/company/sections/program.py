@@ -15,6 +15,7 @@ from crewlet.company.secret import Secret
 from crewlet.company.sections.endpoint import check_access
 
 PROGRAMS: Final = ("claude", "codex", "gemini")
+_FAMILIES: Final = ("fable", "opus", "sonnet", "haiku", "pro", "flash", "flash-lite")
 MAX_COST_USD: Final = 5.0
 RESERVE_TOKENS: Final = 500_000
 STALL_S: Final = 900.0
@@ -43,10 +44,17 @@ class ProgramSpec(Struct, frozen=True, kw_only=True):
     detach: bool = True
     stall_s: float = STALL_S
     orphan_timeout_s: float = ORPHAN_TIMEOUT_S
+    other_fields: tuple[str, ...] = ()
 
     @property
     def command(self) -> tuple[str]:
         return (self.acp[0] if self.acp else self.executable or self.name,)
+
+    @property
+    def has_one_model(self) -> bool:
+        """Whether `model` names a model or a family. Other aliases let the program choose."""
+        own = self.model.partition("[")[0]
+        return own in _FAMILIES or bool(re.search(r"\d", own) and not own.startswith("auto"))
 
     def names_model(self, asked: str) -> bool:
         """Whether `model` or `other_models` covers a model. An alias has no digit."""
@@ -86,6 +94,11 @@ PROGRAM: Final = {
         default="none with `model` and `workspace.network`, else any",
         example='["claude-haiku-*"]',
         about="The models that the program may use beside `model`.",
+    ),
+    "other_fields": Key(
+        shape="lines",
+        example="[service_tier]",
+        about="Further fields that its model requests may have in a closed `workspace.network`.",
     ),
     "key": Key(
         shape="secret",
