@@ -35,56 +35,71 @@ from crewlet.cli.version import version
 from crewlet.version import __version__
 
 EPILOG: Final = """\b
-First steps:
-  crewlet demo                      run a demo company, without a key
-  crewlet init                      write a company of your own
-  crewlet up                        run it, data in ./.crewlet
-  crewlet chat dev                  talk to an agent (in another shell)
-  crewlet todo                      see what waits for you
-\b
-Exit codes: 0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer, 130 interrupted.
+First steps: `crewlet init`, then `crewlet up`. `crewlet demo` needs no key.
+`crewlet help --all` lists every command, `crewlet help COMMAND` shows one.
 """
 
+EXIT_CODES: Final = "0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer, 130 interrupted"
+
+DAILY: Final = (
+    "init up doctor secret apply dashboard work chat report approve refuse answer why spend"
+)
+"""What `--help` lists. It must fit a terminal of 24 lines."""
 
 TOPICS: Final = {
     "Start": "init up demo doctor eval secret check dashboard invite service",
     "Work": "report todo answer approve refuse work page artifact data chat send",
-    "Agents": "seats seat why tell ask channel run budget schedule tools workspace learning lesson "
-    "skill memory mcp",
+    "Agents": "seats seat why tell ask channel run budget schedule tools workspace lesson skill mcp",
     "Inspect": "status top ps tree inflight turn events event trace spend usage alarms inbox "
     "consumer shell",
     "Operate": "apply revision",
 }
-"""The order of `--help`. Commands that are not named here go to the end of the last topic."""
+"""The order of `help --all`. Other commands go to the end of the last topic."""
 
 
 class _App(OrderedGroup):
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """The usage line has both options, which leaves the screen to the commands."""
+        self.format_commands(ctx, formatter)
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        left = {name: one for name, one in self.commands.items() if not one.hidden}
-        width = max(map(len, left))
-        for topic, listed in TOPICS.items():
-            names = [name for name in listed.split() if name in left]
-            names += [name for name in left if name not in names] * (topic == "Operate")
-            limit = formatter.width - width - 4
-            with formatter.section(topic):
-                formatter.write_dl(
-                    [
-                        (name.ljust(width), left.pop(name).get_short_help_str(limit))
-                        for name in names
-                    ]
-                )
+        _write_topic(formatter, "Commands of daily work", DAILY.split())
 
 
-@click.group(cls=_App, epilog=EPILOG, context_settings=SETTINGS)
+def _write_topic(formatter: click.HelpFormatter, topic: str, names: Sequence[str]) -> None:
+    width = max(map(len, app.commands))
+    limit = formatter.width - width - 4
+    rows = [(name.ljust(width), app.commands[name].get_short_help_str(limit)) for name in names]
+    with formatter.section(topic):
+        formatter.write_dl(rows)
+
+
+def _all_commands() -> str:
+    formatter = click.Context(app, **SETTINGS).make_formatter()
+    topics = {topic: listed.split() for topic, listed in TOPICS.items()}
+    named = {name for names in topics.values() for name in names}
+    topics["Operate"] += [name for name in app.commands if name not in named]
+    for topic, names in topics.items():
+        _write_topic(formatter, topic, names)
+    return f"{formatter.getvalue()}\nExit codes: {EXIT_CODES}."
+
+
+@click.group(
+    cls=_App, epilog=EPILOG, context_settings=SETTINGS, options_metavar="[--version] [--help]"
+)
 @click.version_option(__version__, "-V", "--version", message="crewlet %(version)s")
 def app() -> None:
-    """Run companies of AI agents: every seat an actor with a durable mailbox."""
+    """Run a company of AI agents that you can leave alone overnight."""
 
 
-@click.command("help", epilog=examples("help", "help seat pause"))
+@click.command("help", epilog=examples("help --all", "help seat pause"))
 @click.argument("words", nargs=-1, metavar="[COMMAND]...")
-def help_(words: tuple[str, ...]) -> None:
+@click.option("--all", "every", is_flag=True, help="List every command, by topic.")
+def help_(words: tuple[str, ...], every: bool = False) -> None:
     """Show the list of commands, or the help of one."""
+    if every and not words:
+        click.echo(_all_commands())
+        return
     found, rest = find(app, words)
     if rest and isinstance(found, click.Group):
         raise Failed(unknown(rest[0], list(found.commands)), USAGE)

@@ -56,7 +56,7 @@ Nodes = list[dict[str, Any]]
 )
 @remote_options
 def apply(file: Path, dry_run: bool, wait: bool, within_s: float, data: Path, out: Output) -> int:
-    """Apply a company file to the whole fleet.
+    """Make a changed company file take effect.
 
     FILE is company.yaml by default.
     """

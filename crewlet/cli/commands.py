@@ -133,7 +133,7 @@ def run_line(line: str, form: str = "table") -> int | None:
     if words[0] in LEAVE and len(words) == 1:
         return None
     if words[0] == HELP:
-        return _help(words[1:])
+        return _help([word for word in words[1:] if word != "--all"])
     if below(console, words[0]) is None:
         return _unknown(words[0], list(console.commands))
     return run_in(console, words, _defaults(console, form))

@@ -79,7 +79,7 @@ def unknown(word: str, known: Sequence[str]) -> str:
     near = difflib.get_close_matches(word, known, n=3)
     hint = f"did you mean {' or '.join(near)}? " if near else ""
     hint = f"{HINTS[word]}; " if word in HINTS else hint
-    return f"unknown command {word[:40]!r}; {hint}`help` lists them all"
+    return f"unknown command {word[:40]!r}; {hint}`help --all` lists them"
 
 
 def takes_free_text(command: click.Command) -> bool:

@@ -68,7 +68,7 @@ def send(
     data: Path,
     out: Output,
 ) -> None:
-    """Put a task into a seat's inbox.
+    """Give an agent one task, without an item.
 
     The seat HANDLE gets TEXT as a task_assigned event; `-` reads it from standard input.
     """
@@ -93,7 +93,7 @@ def send(
 @click.option("--conversation", metavar="NAME", help="Continue this one; default: a new one.")
 @remote_options
 def chat(handle: str, conversation: str | None, data: Path, out: Output) -> None:
-    """Talk to a seat: each line is a message. Ctrl-D ends."""
+    """Talk to an agent: each line is a message. Ctrl-D ends."""
     list(ask(data, "seat.show", {"handle": handle}))  # an unknown seat is refused at once
     name = _utf8(conversation or f"{handle}:{secrets.token_hex(4)}")
     if interactive := sys.stdin.isatty():

@@ -87,7 +87,7 @@ def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
 @click.argument("id")
 @remote_options
 def approve(id: str, data: Path, out: Output) -> None:
-    """Say yes to a request that `crewlet todo` lists, or accept an item in review."""
+    """Say yes to a merge, a call, a lesson or an item in review."""
     _answer(id, "yes", data, out)
 
 
@@ -96,7 +96,7 @@ def approve(id: str, data: Path, out: Output) -> None:
 @click.argument("reason", required=False)
 @remote_options
 def refuse(id: str, reason: str | None, data: Path, out: Output) -> None:
-    """Say no to a request that `crewlet todo` lists.
+    """Say no, or send work back with a reason.
 
     With a reason, a merge or an item in review goes back to its agent."""
     _answer(id, f"no: {reason}" if reason else "no", data, out)
@@ -107,7 +107,7 @@ def refuse(id: str, reason: str | None, data: Path, out: Output) -> None:
 @click.argument("text")
 @remote_options
 def answer(id: str, text: str, data: Path, out: Output) -> None:
-    """Answer any row of `crewlet todo`.
+    """Answer a question, or anything else that needs you.
 
     \b
     question, asked          your answer, or one of the options

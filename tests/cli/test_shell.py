@@ -84,7 +84,7 @@ def test_a_script_comes_from_a_pipe(operated: Running, shell: Shell):
         ("!ls", "unknown command"),
         ("$(reboot)", "unknown command"),
         ("help seat hodl", "did you mean hold"),
-        ("help nope", "`help` lists them all"),
+        ("help nope", "`help --all` lists them"),
     ],
 )
 def test_an_unknown_command_is_refused_with_a_hint(

@@ -238,10 +238,19 @@ def test_the_crash_demo_ends_with_one_comment(crewlet):
     assert "OPS-1 is done, with 1 comment" in out
 
 
+def test_the_help_fits_one_screen(crewlet, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    lines = crewlet("--help")[1].splitlines()
+    assert len(lines) < 24 and max(map(len, lines)) <= 80
+    assert not [line for line in lines[1:] if line.endswith("...")]
+
+
 def test_the_help_has_each_command_once_under_five_topics(crewlet):
     from crewlet.cli.app import app
 
-    lines = crewlet("--help")[1].partition("Start:")[2].partition("First steps")[0].splitlines()
+    lines = (
+        crewlet("help", "--all")[1].partition("Start:")[2].partition("Exit codes")[0].splitlines()
+    )
     assert [line for line in lines if line[:1].isalpha()] == [
         *("Work:", "Agents:", "Inspect:", "Operate:")
     ]
