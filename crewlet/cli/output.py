@@ -81,6 +81,7 @@ def _decoded(row: bytes) -> Row:
 
 
 def _listing(rows: Sequence[Row], columns: Sequence[Column]) -> int:
+    columns = [column for column in columns if column.matters_in(rows)]
     if sink.rich_here():
         table.framed(rows, columns)
     else:

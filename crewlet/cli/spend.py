@@ -9,6 +9,7 @@ from typing import Any, Final
 import click
 
 from crewlet.cli import history
+from crewlet.cli.budget import print_budgets
 from crewlet.cli.exits import PARTIAL, Failed
 from crewlet.cli.options import remote_options
 from crewlet.cli.output import Output, encode
@@ -40,11 +41,12 @@ AMOUNTS: Final = (
 @history.window_options("requests")
 @remote_options
 def spend(by: str, data: Path, out: Output, **args: Any) -> None:
-    """Show the tokens and the cost of the whole fleet."""
+    """Show the agents' cost, and what is left of each budget."""
     row, answer = history.read(data, "spend", args)
     if out.format == "table":
         groups = [*answer[f"by_{by.replace('-', '_')}"], {**answer["total"], "key": "(total)"}]
         out.rows(map(_table_row, groups), (Column("key", by), *AMOUNTS, Column("usd")))
+        print_budgets(data, out, args["seat"] or "")
     else:
         out.one(row)
     if text := history.missing(answer["coverage"]):

@@ -31,6 +31,7 @@ class Column:
 
     `least` is its width in a stream, where later rows are unknown. `free` marks text of any length,
     which only a terminal truncates. A narrow terminal hides `spare` columns, the highest first.
+    A table leaves out a column whose cells are all `usual`.
     """
 
     key: str
@@ -38,6 +39,7 @@ class Column:
     least: int = 0
     free: bool = False
     spare: int = 0
+    usual: tuple[str, ...] = ()
 
     @property
     def title(self) -> str:
@@ -45,6 +47,9 @@ class Column:
 
     def cell(self, row: Row) -> str:
         return visible(cell(row.get(self.key)))
+
+    def matters_in(self, rows: Sequence[Row]) -> bool:
+        return not self.usual or any(self.cell(row) not in self.usual for row in rows)
 
 
 def columns_of(keys: str, *, free: str = "", spare: str = "") -> tuple[Column, ...]:

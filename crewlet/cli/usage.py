@@ -51,10 +51,10 @@ _DAY: Final = click.DateTime(["%Y-%m-%d"])
 @click.option("--days", type=click.IntRange(1, 181), help="In place of --since. Default: 30.")
 @remote_options
 def usage(data: Path, out: Output, **args: Any) -> None:
-    """Show turns, tokens and cost by day, also of nodes that have left.
+    """Show turns, tokens and cost for up to 181 days.
 
-    Days are those of `scheduling.timezone`. Other nodes report once a minute. A cost with + leaves
-    out requests whose price is unknown.
+    Days are those of `scheduling.timezone`. Other nodes report once a minute, and those that have
+    left still count. A cost with + leaves out requests whose price is unknown.
     """
     if args["since"] and args["days"]:
         raise click.UsageError("use either --since or --days")
