@@ -11,7 +11,7 @@ from crewlet.cli.output import Output
 from crewlet.cli.state import Json
 from crewlet.cli.table import columns_of
 
-WRITTEN: Final = columns_of("id page version outcome position", spare="position")
+WRITTEN: Final = columns_of("id page version outcome")
 
 page_argument = click.argument("page")
 note_option = click.option("-m", "--note", metavar="TEXT", help="Say why, for the history.")

@@ -1,4 +1,4 @@
-"""`--web`: opens a page of the dashboard."""
+"""Links to pages of the dashboard, and `--web`, which opens one."""
 
 from __future__ import annotations
 
@@ -12,10 +12,28 @@ from urllib.parse import quote
 import click
 
 from actors import syscalls
+from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.output import Output, encode
 
 web_option: Final = click.option("--web", is_flag=True, help="Open it in the dashboard instead.")
+
+
+def link_to(data: Path, *path: str) -> str:
+    """Return the address of a page, or '' if the node names no dashboard.
+
+    It follows a write that has succeeded, so it never makes the command fail.
+    """
+    try:
+        (row,) = ask(data, "status")
+    except Failed:
+        return ""
+    dashboard: str = json.loads(row).get("dashboard", "")
+    return dashboard and f"{dashboard}/{_route(path)}"
+
+
+def _route(path: tuple[str, ...]) -> str:
+    return "#/" + "/".join(quote(step, safe="") for step in path)
 
 
 def open_page(data: Path, out: Output, *path: str) -> None:
@@ -24,8 +42,7 @@ def open_page(data: Path, out: Output, *path: str) -> None:
     The address has no login code, because other users can read a browser's arguments.
     """
     (row,) = ask(data, "dashboard", {"role": "viewer"})
-    route = "/".join(quote(step, safe="") for step in path)
-    url = f"{json.loads(row)['url'].partition('#')[0]}#/{route}"
+    url = json.loads(row)["url"].partition("#")[0] + _route(path)
     if out.format != "table":
         out.one(encode({"url": url}))
         return

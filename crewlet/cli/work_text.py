@@ -44,7 +44,6 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
     yield "budget", [f"{one['usd']:.2f} USD for {one['key']}" for one in item.get("budgets", ())]
     yield "opened", [f"{item['opened_at']} by {item['opened_by']}"]
     yield "changed", [f"{item['changed_at']} by {item['changed_by']}"]
-    yield "version", [str(item["version"])]
     for work in item.get("branches", ()):
         yield from branch_facts(item["key"], work)
 

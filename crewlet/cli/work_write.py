@@ -15,6 +15,7 @@ from crewlet.cli.output import Output, note
 from crewlet.cli.state import Callback, Json, StateCall, write_options
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
+from crewlet.cli.web import link_to
 from crewlet.text_files import decoded
 
 # Repeated from the tracker, which the command line does not import; a test keeps them equal.
@@ -24,9 +25,9 @@ PRIORITIES: Final = ("urgent", "high", "normal", "low")
 MAX_FILE_BYTES: Final = 512 * 1024
 """Stops the reading of an endless file. The node has the exact, lower limit."""
 
-WRITTEN: Final = columns_of("key state assignee version outcome position", spare="position")
-COMMENTED: Final = columns_of("key comment outcome position", spare="position")
-PURGED: Final = columns_of("key outcome position")
+WRITTEN: Final = columns_of("key state assignee outcome")
+COMMENTED: Final = columns_of("key comment outcome")
+PURGED: Final = columns_of("key outcome")
 
 _LISTS: Final = {
     "labels": ("label", "LABEL"),
@@ -105,7 +106,10 @@ _attach: Final = click.option(
     help="Attach a picture or file of up to 16 MiB; repeatable.",
 )
 _if_match: Final = click.option(
-    "--if-match", type=int, metavar="VERSION", help="Refuse if the item has another version."
+    "--if-match",
+    type=int,
+    metavar="VERSION",
+    help="Refuse unless it has this version, as in `show -o json`.",
 )
 
 
@@ -147,12 +151,16 @@ def _text(text: str | None, file: str | None) -> str | None:
 @_attach
 @write_options
 def new(call: StateCall, out: Output, body: str | None, file: str | None, **args: Any) -> None:
-    """File a new work item.
+    """File a new item, and print its key and link.
 
     It wakes its assignee; without one, the lead of its project or the top agent."""
     parts = [_text(body, file), *attached(call, args.pop("attach", ()))]
     item = {**given(args), "body": "\n\n".join(filter(None, parts))}
-    out.written(call("work.new", _with_unit(item)), WRITTEN)
+    reply = call("work.new", _with_unit(item))
+    if out.format == "table" and (key := reply.get("key")):  # a pending write has no key yet
+        click.echo(visible(f"{key}  {link_to(call.data, 'work', key)}".rstrip()))
+    else:
+        out.written(reply, WRITTEN)
 
 
 @click.command(
