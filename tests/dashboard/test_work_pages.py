@@ -84,8 +84,28 @@ def new_item(running, title, **fields):
     return write(running, "work.new", project="ENG", title=title, **fields)["key"]
 
 
-def test_every_page_says_how_it_was_served(open_tab, full):
+def as_in_a_fleet(tab):
+    def answer(route):
+        (status,) = route.fetch().json()["rows"]
+        route.fulfill(json={"rows": [{**status, "fleet": True}]})
+
+    tab.page.route(re.compile(r"\d/status\b"), answer)
+    tab.page.reload()
+    tab.page.locator(".menu a", has_text="Fleet").wait_for(state="attached")
+    return tab
+
+
+def test_a_single_node_shows_nothing_of_fleets(open_tab, full):
     tab = open_tab(full)
+    tab.page.locator(".menu a", has_text="Board").wait_for()
+    main = tab.go("/work")
+    shows(main, "Sign-up is blank")
+    assert "Up to date" not in main.inner_text()
+    assert tab.page.locator(".menu a", has_text=re.compile("Fleet|Replication")).count() == 0
+
+
+def test_every_page_says_how_it_was_served(open_tab, full):
+    tab = as_in_a_fleet(open_tab(full))
     for name, route in routes(full).items():
         main = tab.go(route)
         if name != "replication":
@@ -179,7 +199,7 @@ def test_pages_have_a_tree_links_revisions_and_diffs(open_tab, full):
 
 
 def test_the_reader_chooses_the_level(open_tab, full):
-    tab = open_tab(full, "viewer")
+    tab = as_in_a_fleet(open_tab(full, "viewer"))
     main = tab.go("/work")
     main.locator(".served summary").click()
     for level in ("linearizable", "consistent_prefix", "session"):
@@ -216,7 +236,7 @@ def test_a_company_without_the_domains_is_told_how_to_turn_them_on(open_tab, qui
         assert line in tab.go(route).inner_text()
     tab.shot("domains-off")
     assert "Nothing has this id" in tab.go("/find?id=ENG-1").inner_text()
-    with_domains = open_tab(full)
+    with_domains = as_in_a_fleet(open_tab(full))
     for name in ("Board", "Pages", "Replication"):
         with_domains.page.locator(".menu a", has_text=name).wait_for(state="attached")
         assert tab.page.locator(".menu a", has_text=name).count() == 0
@@ -236,7 +256,7 @@ def test_refusals_and_gaps_are_shown(open_tab, full):
         assert all(text in alert for text in ("no_quorum", refusal["hint"], refusal["detail"]))
         assert "Up to date" not in main.inner_text()
     tab.page.unroute(reads)
-    main.get_by_text("Up to date", exact=True).wait_for()
+    main.get_by_text("Not up to date").wait_for(state="detached")
 
     def with_gaps(answer):
         if "position" in answer:

@@ -15,6 +15,9 @@ export const LEVELS = ["stale", "session", "linearizable", "consistent_prefix"];
 /** The projects or spaces of each domain that the company uses: `{tracker: ["ENG"]}`. */
 export const domains = store({});
 
+/** Whether other nodes can join this one. If not, nothing about nodes and copies is shown. */
+export const isFleet = store(false);
+
 /** Keep `domains` current: a revision can turn a domain on or off. */
 export function useDomainsOfNode() {
   const status = useGet("/status", null, { every: DOMAINS_REFRESH_S }).data?.rows[0];
@@ -22,6 +25,9 @@ export function useDomainsOfNode() {
   useEffect(() => {
     if (used) domains.set(JSON.parse(used));
   }, [used]);
+  useEffect(() => {
+    if (status) isFleet.set(status.fleet ?? true);
+  }, [used, status?.fleet]);
 }
 
 function storedLevel() {

@@ -2,7 +2,7 @@
 
 import { logOut, session } from "./api.js";
 import { Avatar, Dialog, Icon, IconButton, notify } from "./components.js";
-import { domains } from "./domains.js";
+import { domains, isFleet } from "./domains.js";
 import { dropDrafts } from "./drafts.js";
 import { capped } from "./format.js";
 import { waiting } from "./inbox.js";
@@ -31,7 +31,8 @@ export function useEntries() {
   const [used, { role }] = [domains.use(), session.use()];
   const isUsed = (page) => page.needs?.some((domain) => used[domain]) ?? true;
   const isAllowed = (page) => role === "admin" || (page.role ?? role) === role;
-  return ROUTES.filter((page) => page.title && isUsed(page) && isAllowed(page));
+  const pages = isFleet.use() ? ROUTES : ROUTES.filter((page) => !page.fleet);
+  return pages.filter((page) => page.title && isUsed(page) && isAllowed(page));
 }
 
 function entryOf(page) {

@@ -5,9 +5,9 @@
  *  A page with a `title` and an `icon` is in the menu: at the top, `under` the path of another
  *  entry while that one is open, or under "system". A page without a title marks the entry `under`.
  *  `needs` lists domains, of which the company must use one. `role: "operator"` hides the entry
- *  from viewers. `css: true` loads pages/FILE.css first.
+ *  from viewers, and `fleet: true` on a single node. `css: true` loads pages/FILE.css first.
  *  @type {{ path: string, file: string, title?: string, icon?: string, under?: string,
- *    needs?: string[], role?: string, css?: boolean }[]} */
+ *    needs?: string[], role?: string, fleet?: boolean, css?: boolean }[]} */
 export const ROUTES = [
   { path: "/", file: "inbox", title: "Inbox", icon: "inbox" },
   { path: "/alarms", file: "alarms", under: "/" },
@@ -36,6 +36,9 @@ export const ROUTES = [
   { path: "/spend", file: "spend", title: "Spend", icon: "circle-dollar-sign" },
 
   { path: "/activity", file: "activity", title: "Activity", icon: "activity" },
+  { path: "/turns", file: "turns", title: "Turns", icon: "repeat", under: "/activity" },
+  { path: "/conversations", file: "conversations", title: "Conversations", icon: "list",
+    under: "/activity" },
   { path: "/turns/:id", file: "turn", under: "/activity" },
   { path: "/traces/:id", file: "trace", under: "/activity" },
 
@@ -44,11 +47,9 @@ export const ROUTES = [
     { path: "/asks", file: "asks", title: "Asks", icon: "circle-question-mark" },
     { path: "/integrations", file: "integrations", title: "Integrations", icon: "link" },
     { path: "/schedules", file: "schedules", title: "Schedules", icon: "clock" },
-    { path: "/turns", file: "turns", title: "Turns", icon: "repeat" },
-    { path: "/conversations", file: "conversations", title: "Conversations", icon: "list" },
     { path: "/events", file: "events", title: "Events", icon: "zap" },
-    { path: "/fleet", file: "fleet", title: "Fleet", icon: "server" },
-    { path: "/replication", file: "replication", title: "Replication", icon: "network",
+    { path: "/fleet", file: "fleet", title: "Fleet", icon: "server", fleet: true },
+    { path: "/replication", file: "replication", title: "Replication", icon: "network", fleet: true,
       needs: ["iam", "tracker", "pages", "artifacts"] },
   ].map((page) => ({ ...page, under: "system" })),
   { path: "/conversations/:id", file: "conversation", under: "/conversations" },

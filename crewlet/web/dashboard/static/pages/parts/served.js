@@ -1,7 +1,7 @@
 // The frame of a page that reads a state log: how it was served, what it lacks, and refusals.
 
 import { Empty, Failure, Field, Loading, Name, Page, Prose, Time } from "../../components.js";
-import { LEVELS, byPosition, chooseLevel, level, token } from "../../domains.js";
+import { LEVELS, byPosition, chooseLevel, isFleet, level, token } from "../../domains.js";
 import { counted, duration } from "../../format.js";
 import { html } from "../../lib.js";
 import { href } from "../../router.js";
@@ -49,6 +49,7 @@ function Source({ answers, failing }) {
 function Served({ answers, failing }) {
   const chosen = level.use();
   const [text, tone] = freshness(answers, failing);
+  if (!isFleet.use() && !tone) return null;
   const option = (name) => html`<option value=${name}>${word("level", name)}</option>`;
   return html`<details class="served">
     <summary class="status ${tone}">${text}</summary>
