@@ -19,6 +19,7 @@ from crewlet.cli.output import Output, encode
 from crewlet.cli.remote_command import DONE, Args, RemoteCommand, given_only, group, handle, node_id
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible, visible_lines
+from crewlet.cli.transcript import without_bookkeeping
 from crewlet.words import word
 
 EPILOG: Final = "`crewlet seats` lists all seats; `crewlet why HANDLE` explains an idle one."
@@ -82,7 +83,7 @@ class _LogCommand(RemoteCommand):
         if not args["conversation"] or out.format != "table":
             out.rows(rows, self.columns)
         else:
-            for line in map(json.loads, rows):
+            for line in without_bookkeeping([json.loads(row) for row in rows]):
                 text = visible_lines(line["text"]).replace("\n", "\n" + " " * 17)
                 sink.write_text(f"{line['position']:>4}  {visible(line['kind']):<9}  {text}\n")
         cursor = json.loads(rows[-1]).get("cursor", "") if rows else ""
@@ -101,7 +102,8 @@ ACTS: Final = (
         words="seat log",
         about="List a seat's conversation logs, or read one.",
         more="A log has the events, model messages and writing calls of its turns. A "
-        "`begun` row without a result is a call whose outcome is unknown.",
+        "`begun` row without a result is a call whose outcome is unknown. `-o json` also has "
+        "the rows that the node keeps for its own recovery.",
         params=(
             handle(),
             click.Argument(["conversation"], required=False, default=""),

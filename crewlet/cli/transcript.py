@@ -1,11 +1,12 @@
-"""Prints the steps of a turn for `crewlet turn show --follow`."""
+"""Prints the steps of a turn for `crewlet turn show --follow` and `crewlet seat log`."""
 
 from __future__ import annotations
 
 import json
+import re
 import textwrap
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,6 +14,9 @@ from crewlet.cli.node_client import ask
 from crewlet.cli.terminal import visible_lines
 
 POLL_S: Final = 0.3
+
+_OWN_NOTE: Final = re.compile(r"[a-z_]+: \{|draft: ")
+_RESULT: Final = re.compile(r"row (\d+): ")
 
 
 def steps_of(data: Path, turn_id: str) -> Iterator[Mapping[str, Any]]:
@@ -27,6 +31,28 @@ def steps_of(data: Path, turn_id: str) -> Iterator[Mapping[str, Any]]:
         request |= {"after": page["after"], "seat": page["seat"]}
         if not page["more"]:
             threading.Event().wait(POLL_S)
+
+
+def without_bookkeeping(lines: Sequence[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
+    """Leave out the node's notes to itself, and the second record of a write that succeeded.
+
+    A Python handler logs no `call` rows, so its writes stay.
+    """
+    shown = {one["text"].partition(" ")[0] for one in lines if one["kind"] == "call"}
+    shown.add("post_answer")  # the row `end` has the answer
+    repeats = {
+        one["position"]
+        for one in lines
+        if one["kind"] == "begun" and one["text"].partition(" ")[0] in shown
+    }
+    hidden: set[int] = set()
+    for line in lines:
+        result = _RESULT.match(line["text"])
+        if line["kind"] == "succeeded" and result and int(result[1]) in repeats:
+            hidden |= {line["position"], int(result[1])}
+        elif line["kind"] == "note" and _OWN_NOTE.match(line["text"]):
+            hidden.add(line["position"])
+    return (line for line in lines if line["position"] not in hidden)
 
 
 def step_text(step: Mapping[str, Any]) -> str:
