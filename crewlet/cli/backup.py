@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from crewlet.storage.statelog.retention.backup import Manifest
 
 _FOLDER: Final = click.Path(file_okay=False, path_type=Path)
-_COLUMNS: Final = columns_of("log position until bytes")
+_COLUMNS: Final = columns_of("log until bytes")
 
 NEXT_STEPS: Final = (
     "Start the node and run `crewlet retention status`. If it shows `wrong_stream` or "

@@ -15,7 +15,6 @@ from crewlet.cli.exits import REFUSED, USAGE, Failed
 from crewlet.cli.node_client import UnknownVerb, ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode, note
-from crewlet.cli.remote_command import DONE
 from crewlet.cli.state import StateCall
 from crewlet.cli.table import Column, Row
 from crewlet.cli.terminal import visible
@@ -25,6 +24,8 @@ from crewlet.features.approvals.code import publication_of
 from crewlet.wording import argument
 
 EXAMPLE: Final = "approval-3f9c2a71d0"
+
+_SETTLED: Final = (Column("target"), Column("changed", usual=("yes",)), Column("note"))
 
 _DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
 """The kinds of row that `approve` and `refuse` take."""
@@ -161,10 +162,10 @@ def _settle(row: Row, text: str, data: Path, out: Output) -> None:
             if row["kind"] == "approval":
                 _is_yes(text)  # the node would take "ok" for a refusal
             said = {"handle": row["handle"], "run_id": id, "text": text}
-            out.rows(ask(data, "run.answer", said), DONE)
+            out.rows(ask(data, "run.answer", said), _SETTLED)
         case "lesson":
             verb = "lesson.accept" if _is_yes(text) else "lesson.reject"
-            out.rows(ask(data, verb, {"id": id, "version": row["version"]}), DONE)
+            out.rows(ask(data, verb, {"id": id, "version": row["version"]}), _SETTLED)
         case "failed":
             verb, effect = ("dlq.replay", "replayed") if _is_yes(text) else ("dlq.drop", "dropped")
             (letter,) = map(json.loads, ask(data, verb, {"ids": [id]}))
@@ -184,7 +185,7 @@ def _settle(row: Row, text: str, data: Path, out: Output) -> None:
             write("work.comment", {"key": id, "text": text})
             _done(out, id, "commented")
         case "held" if row["code"] == "paused" and _is_yes(text):
-            out.rows(ask(data, "seat.resume", {"handle": id}), DONE)
+            out.rows(ask(data, "seat.resume", {"handle": id}), _SETTLED)
         case _:
             way = row.get("fix") or f"run `{row['command']}`"
             raise Failed(visible(f"{row['text']}; an answer cannot end that: {way}"), REFUSED)
@@ -218,7 +219,7 @@ def _choice(row: Row, text: str) -> str:
 
 
 def _done(out: Output, target: str, said: str) -> None:
-    out.rows([encode({"target": target, "node": "", "changed": True, "note": said})], DONE)
+    out.rows([encode({"target": target, "node": "", "changed": True, "note": said})], _SETTLED)
 
 
 def _review(key: str, text: str, data: Path, out: Output) -> None:

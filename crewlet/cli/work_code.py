@@ -70,7 +70,7 @@ def _with_rest(lines: list[str], count: int) -> list[str]:
 @click.argument("key")
 @remote_options
 def diff(key: str, data: Path, out: Output) -> None:
-    """Print the pushed changes of an item, or those of a request to push or merge.
+    """Print the changes of an item, or of a request to push or merge.
 
     A pipe gets a patch for `git apply`. The exit code is 4 if the diff is beyond its limit."""
     is_terminal = sys.stdout.isatty()

@@ -97,7 +97,7 @@ class Progress:
         if data != USUAL:
             line(f"commands     export CREWLET_DATA={shlex.quote(str(data.resolve()))}")
         first = company.agents()[0].handle if agents else "HANDLE"
-        line(f"try          crewlet chat {first} | crewlet todo | crewlet seats | crewlet shell")
+        line(f"try          crewlet chat {first} | crewlet report | crewlet --help")
         line("stop         Ctrl-C")
 
     async def old_questions(self) -> None:
@@ -190,7 +190,7 @@ class Progress:
         data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
         words, other = ["approve", run.run_id], " (or with refuse)"
         if kind == "question":
-            words, other = ["run", "answer", run.handle, run.run_id, "TEXT"], ""
+            words, other = ["answer", run.run_id, "TEXT"], ""
         self._console.line(f"          To answer, run this in another terminal{other}:")
         self._console.line(f"            {shlex.join([_program(), *words, *data])}")
 
