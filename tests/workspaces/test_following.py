@@ -80,7 +80,7 @@ def test_a_checkout_equals_a_clone(tmp_path, origin, make) -> None:
         assert node.work(STATE) == sh(tmp_path / "clone", STATE)
     node.work("git fsck --no-dangling")
     node.sweep(8)
-    assert not node.path.exists(), "it has no work of its own"
+    assert not list(node.path.parent.glob(f"{node.path.name}*")), "it has no work of its own"
 
 
 @needs_lfs
@@ -254,8 +254,10 @@ def test_a_submodule_follows_and_keeps_its_own_work(tmp_path, origin) -> None:
     assert node.work("cat vendor/lib/fix") == "x" and "vendor/lib was not updated" in node.notes
     node.work("git commit -qam bump; git push -q")
     node.work("true")
+    commits = node.work("git submodule status")
     node.sweep(8)
-    assert node.path.exists(), "the submodule's commit is not pushed"
+    assert node.path.with_suffix(".saved").exists(), "the submodule's commit is not pushed"
+    assert node.work("git submodule status") == commits
 
 
 @pytest.mark.long

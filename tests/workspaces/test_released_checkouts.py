@@ -44,4 +44,7 @@ for name, work in {WORK!r}.items():
         paths["submodule"] / "vendor/lib/draft"
     ).exists()
     node.sweep(8)
-    assert [name for name, path in paths.items() if not path.exists()] == ["clean", "pushed"]
+    assert [name for name, path in paths.items() if not path.with_suffix(".saved").exists()] == [
+        "clean",
+        "pushed",
+    ]
