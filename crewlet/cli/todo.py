@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import re
 import sys
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import click
 
@@ -16,12 +17,14 @@ from crewlet.cli.node_client import UnknownVerb, ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.state import StateCall
-from crewlet.cli.table import Column, Row
+from crewlet.cli.table import Column
 from crewlet.cli.terminal import visible
 from crewlet.cli.todo_items import item_rows
 from crewlet.cli.work_code import branches_of
-from crewlet.features.approvals.code import publication_of
+from crewlet.turns.runs.publication import publication_of
 from crewlet.wording import argument
+
+Row: TypeAlias = Mapping[str, Any]
 
 EXAMPLE: Final = "approval-3f9c2a71d0"
 
@@ -143,8 +146,8 @@ def _row_of(id: str, data: Path) -> Row:
     found = [row for row in requests if row["id"] == id]
     if not found:
         on_item = (row for row in requests if row["conversation"] == f"tracker:{key}")
-        found = [row for row in needs(data) if row["id"] in (id, key)][:1]
-        found = found or [row for row in on_item if row["kind"] == "question"]
+        found = [row for row in needs(data) if row["id"] in (id, key)]
+        found = found[:1] or [row for row in on_item if row["kind"] == "question"]
     if len(found) > 1:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
     if found:

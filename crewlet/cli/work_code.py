@@ -19,7 +19,7 @@ from crewlet.cli.output import Output, note
 from crewlet.cli.state import Json
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.work_write import examples
-from crewlet.features.approvals.code import publication_of
+from crewlet.turns.runs.publication import publication_of
 
 PASSED_LINES: Final = 5
 """Of the output of a check that has passed. `-o json` has all."""

@@ -20,10 +20,10 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.bodies import WorkChecked
 from crewlet.events.phases import Spend
-from crewlet.features.approvals.code import publication_of
 from crewlet.features.domains.verbs import READ, DomainCall
 from crewlet.node.node import Node
 from crewlet.sources import vendors
+from crewlet.turns.runs.publication import publication_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 from crewlet.wording import counted
 from crewlet.words import word

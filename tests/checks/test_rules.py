@@ -13,11 +13,11 @@ from crewlet.agents.workspaces.service import branches_of
 from crewlet.company import check_text, parse_company
 from crewlet.company.proposals import propose_check
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.approvals.code import MAX_FILES, Publication
 from crewlet.features.checks import diff
 from crewlet.features.checks.evidence import Work, with_work
 from crewlet.features.checks.protect import protected
 from crewlet.features.checks.verdict import Finding
+from crewlet.turns.runs.publication import MAX_FILES, Publication
 
 MERGING = {"repo": "./app", "check": "make test", "merge": "ask"}
 

@@ -8,8 +8,8 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from crewlet.features.approvals.code import MERGE, publication_of
 from crewlet.inbound.quotes import own_and_quoted
+from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Run, command_for
 from crewlet.wording import argument, counted

@@ -16,8 +16,8 @@ from msgspec import Struct
 
 from crewlet.agents.workspaces.branch import shown
 from crewlet.agents.workspaces.repository import Repository
-from crewlet.features.approvals.code import MAX_FILES
 from crewlet.redaction import redacted_for_storage
+from crewlet.turns.runs.publication import MAX_FILES
 
 FILE_BYTES: Final = 1024 * 1024
 ALL_BYTES: Final = 4 * 1024 * 1024

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.errors import StoreUnavailable
@@ -16,6 +16,7 @@ from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import Turn
 
 if TYPE_CHECKING:
+    from crewlet.features.tracker.arguments import State
     from crewlet.features.tracker.results import Detail
 
 NODE: Final = "crewlet"
@@ -84,8 +85,9 @@ class Items:
         for _ in range(TRIES):
             if (item := await self.own(key)) is None or item.state == state:
                 return
+            change = UpdateItem(key=key, state=cast("State", state), if_match=item.version)
             with suppress(Rejected):
-                await self._write(UPDATE, UpdateItem(key=key, state=state, if_match=item.version))
+                await self._write(UPDATE, change)
                 return
         raise StoreUnavailable(f"could not change {key}: too many concurrent changes")
 

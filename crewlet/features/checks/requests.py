@@ -10,12 +10,12 @@ from msgspec import Struct
 from crewlet.agents.models.reply import Call
 from crewlet.agents.session import agent_session
 from crewlet.events.ids import new_id
-from crewlet.features.approvals.code import MERGE, Publication, publication_of
 from crewlet.features.feature import Host
 from crewlet.turns.context import fence_of
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.events import ENDS
+from crewlet.turns.runs.publication import MERGE, Publication, publication_of
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput, Run, RunNotice, Withdrawn
 

@@ -16,7 +16,6 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.events.ids import derived_id
-from crewlet.features.approvals.code import Publication
 from crewlet.features.checks.evidence import Work, save_work, work_on
 from crewlet.features.checks.items import Items, item_of
 from crewlet.features.checks.judge import Bases, Judge, unchanged
@@ -29,6 +28,7 @@ from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.context import confirm
 from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.runs.publication import Publication
 from crewlet.wording import CHECK_FAILED
 
 QUESTION_CHARS: Final = 1500

@@ -9,7 +9,6 @@ from msgspec import Struct, structs
 from actors.admin import Caller, Refused
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.errors import SeatBlocked
-from crewlet.features.approvals.code import MERGE, publication_of
 from crewlet.features.checks.diff import Diff, diff_of
 from crewlet.features.checks.evidence import Work, read_work
 from crewlet.features.checks.items import read_item
@@ -18,6 +17,7 @@ from crewlet.features.feature import Host
 from crewlet.features.operation import SHOWN, Rows, Verbs, agent_of
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.turns.runs.events import ended
+from crewlet.turns.runs.publication import MERGE, publication_of
 
 VERBS: Final = Verbs[Host]()
 

@@ -8,11 +8,11 @@ from typing import Final
 from crewlet.agents.workspaces.branch import changes_in, shown
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
-from crewlet.features.approvals.code import Publication
 from crewlet.features.coding.commit import COMMIT_S
 from crewlet.features.coding.files import Refusal
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.workspace import Workspace
+from crewlet.turns.runs.publication import Publication
 
 # In the sandbox, so that git ignores the same files as at the commit.
 _SNAPSHOT: Final = """

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
 from crewlet.events.bodies import WorkChecked
-from crewlet.features.approvals.code import publication_of
 from crewlet.features.report.results import CompanyReport, Need
+from crewlet.turns.runs.publication import publication_of
 from crewlet.wording import counted
 
 MAX_NOTICE_BYTES: Final = 3000
