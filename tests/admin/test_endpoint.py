@@ -37,6 +37,7 @@ def test_another_user_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         assert raised.value.failure.exit == 3
 
 
+@pytest.mark.real
 def test_a_socket_of_another_user_gets_no_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     from actors.admin import unix_socket as peer
 

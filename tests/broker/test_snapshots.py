@@ -21,7 +21,7 @@ from crewlet.broker.settings import StreamSettings
 from crewlet.broker.snapshots import PLAN, STAGED, Plan
 from crewlet.errors import BrokerRefused
 
-pytestmark = pytest.mark.certifies(276)
+pytestmark = [pytest.mark.real, pytest.mark.certifies(276)]
 
 INBOX = topics.inbox_of("dev")
 SHARED = Mailbox("crewlet.jobs.new", "workers")
@@ -49,7 +49,6 @@ async def stage(broker, data, forget=()):
     (folder / PLAN).write_bytes(msgspec.json.encode(plan))
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_key_that_is_overwritten_during_the_snapshot_is_kept(tmp_path, monkeypatch):
     async with running(tmp_path / "old") as broker:
@@ -77,7 +76,6 @@ async def test_a_key_that_is_overwritten_during_the_snapshot_is_kept(tmp_path, m
         assert await broker.store.put(TOKENS, "new", b"") > spent["later"]
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_restore_that_was_cut_off_goes_on_and_has_the_waiting_mail(tmp_path, monkeypatch):
     async with running(tmp_path / "old") as broker:
@@ -105,7 +103,6 @@ async def test_a_restore_that_was_cut_off_goes_on_and_has_the_waiting_mail(tmp_p
     assert not (tmp_path / "new" / STAGED).exists()
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_restore_overwrites_no_broker(tmp_path):
     async with running(tmp_path / "old") as broker:
@@ -128,7 +125,6 @@ def restorer(broker, data):
     return one
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_broker_that_lacks_only_the_seats_stream_is_not_overwritten(tmp_path):
     async with running(tmp_path / "old") as broker:
@@ -140,7 +136,6 @@ async def test_a_broker_that_lacks_only_the_seats_stream_is_not_overwritten(tmp_
         assert (await broker.store.get(RUNS, "dev")).value == b"after the backup"
 
 
-@pytest.mark.real
 @in_loop
 async def test_of_two_restored_nodes_only_one_fills_the_broker(tmp_path, monkeypatch):
     whole, restored = restore.Restore._restore, []
@@ -159,7 +154,6 @@ async def test_of_two_restored_nodes_only_one_fills_the_broker(tmp_path, monkeyp
     assert len(set(restored)) == 1
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_mailbox_that_the_servers_snapshot_lacks_keeps_its_mail(tmp_path, monkeypatch):
     call = Api.call

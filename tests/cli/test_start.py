@@ -77,6 +77,7 @@ def test_a_hire_gets_the_repository_in_the_same_sandbox(crewlet, monkeypatch, ha
     assert lead is None or (lead.repo, lead.token) == ("", None)
 
 
+@pytest.mark.real
 def test_init_asks_four_questions_and_for_a_key_that_it_does_not_find(crewlet, monkeypatch):
     monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
     monkeypatch.setattr(init_team, "ask_for_key", {"OPENAI_API_KEY": KEY}.get)
@@ -132,6 +133,7 @@ def test_init_refuses_a_bad_choice_before_it_writes(crewlet, options):
     assert not Path("acme").exists()
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("host", "is_free"),
     [("127.0.0.1", True), ("[::1]", True), ("192.168.1.7", True), ("ollama", True)]
@@ -160,6 +162,7 @@ def test_an_endpoint_gets_the_same_questions_and_a_proposal_of_setup(crewlet, mo
     assert made.workspaces["dev"].setup == "npm ci" and made.seat("dev").max_concurrent == 2
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("name", "login", "handle"),
     [("Иван", "ivan", "ivan"), ("李", "root", "founder"), ("Zoë", "z", "zoe")],

@@ -11,6 +11,8 @@ from crewlet.events import types
 from tests.doubles import Answer, Vendor
 from tests.programs.company import COMMENT, ENV, STAND_IN, Company, running, until
 
+pytestmark = pytest.mark.real
+
 
 def counted(asked):
     """Count a stand-in's request as it says. One of 3,333 tokens is cut off."""
@@ -59,7 +61,6 @@ def after(run, flag):
     return run["argv"][run["argv"].index(flag) + 1] if flag in run["argv"] else None
 
 
-@pytest.mark.real
 @pytest.mark.certifies(350)
 @pytest.mark.field("G9")
 @in_loop
@@ -83,7 +84,6 @@ async def test_a_program_uses_the_seats_tools_and_gets_no_other_secret(company):
     assert ENV["DEV_KEY"] not in json.dumps(run)
 
 
-@pytest.mark.real
 @pytest.mark.certifies(351)
 @in_loop
 async def test_a_conversation_resumes_its_session_and_another_node_starts_from_a_summary(company):
@@ -103,7 +103,6 @@ async def test_a_conversation_resumes_its_session_and_another_node_starts_from_a
     assert all(text in moved["stdin"] for text in ("message one", "first answer", "message three"))
 
 
-@pytest.mark.real
 @pytest.mark.certifies(352)
 @in_loop
 async def test_an_approved_call_is_made_by_the_node_and_its_result_is_told(company):
@@ -122,7 +121,6 @@ async def test_an_approved_call_is_made_by_the_node_and_its_result_is_told(compa
     assert 'board__comment {"text":"Fixed in 1.2"}\n\ncomment 1 added' in resumed["stdin"]
 
 
-@pytest.mark.real
 @pytest.mark.certifies(352)
 @pytest.mark.parametrize(("answer", "board"), [("yes", ["Fixed in 1.2"]), ("no", [])])
 def test_a_command_gets_the_result_of_its_parked_call_as_an_event(company, answer, board):
@@ -144,7 +142,6 @@ def test_a_command_gets_the_result_of_its_parked_call_as_an_event(company, answe
     assert acme.board == board
 
 
-@pytest.mark.real
 @in_loop
 async def test_an_equal_call_that_is_approved_a_second_time_is_made_a_second_time(company):
     plan = [{"calls": [COMMENT]}] * 2
@@ -158,7 +155,6 @@ async def test_an_equal_call_that_is_approved_a_second_time_is_made_a_second_tim
     assert acme.board == ["Fixed in 1.2"] * 2
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_session_that_replaces_a_failed_one_does_not_repeat_its_write(company):
     first = {"calls": [["board__comment", {"text": "On it"}]]}
@@ -169,7 +165,6 @@ async def test_a_session_that_replaces_a_failed_one_does_not_repeat_its_write(co
     assert len(acme.runs) == 3 and acme.board == ["On it", "Fixed in 1.2"]
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_question_to_a_person_suspends_the_turn_until_the_answer(company):
     async with company({"calls": [["ask_person", {"question": "Which version?"}]]}) as acme:
@@ -182,7 +177,6 @@ async def test_a_question_to_a_person_suspends_the_turn_until_the_answer(company
     assert "Take 1.3" in acme.runs[1]["stdin"]
 
 
-@pytest.mark.real
 @in_loop
 async def test_an_empty_question_reaches_no_person(company):
     async with company(
@@ -194,7 +188,6 @@ async def test_an_empty_question_reaches_no_person(company):
     assert acme.runs[0]["results"] == ["a question is never empty"] * 2
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_rerun_is_told_of_its_writes_and_does_not_repeat_them(company):
     plan = {"calls": [COMMENT], "exit": 1}, {"calls": [COMMENT]}
@@ -205,7 +198,6 @@ async def test_a_rerun_is_told_of_its_writes_and_does_not_repeat_them(company):
     assert acme.board == ["Fixed in 1.2"]
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_session_that_cannot_be_resumed_is_replaced_in_the_same_turn(company):
     async with company({}, {"exit": 1}, board={"write": []}) as acme:
@@ -215,7 +207,6 @@ async def test_a_session_that_cannot_be_resumed_is_replaced_in_the_same_turn(com
     assert after(acme.runs[2], "--resume") is None and "message 1" in acme.runs[2]["stdin"]
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_program_that_wrote_nothing_where_it_was_addressed_is_told_once(company):
     async with company({}, {"result": {"result": "nothing to say"}}) as acme:
@@ -226,7 +217,6 @@ async def test_a_program_that_wrote_nothing_where_it_was_addressed_is_told_once(
     assert "written nothing there" in second["stdin"]
 
 
-@pytest.mark.real
 @in_loop
 async def test_the_rest_of_a_budget_is_passed_on_and_a_full_budget_starts_no_program(company):
     more = {"max_cost_usd": 0.4, "pass_env": ["STAND_IN", "CLAUDE_CODE_USE_VERTEX"]}
@@ -253,7 +243,6 @@ async def test_a_run_at_a_cloud_that_times_out_is_charged_by_its_time(company):
     assert budget["spent"] == made["cost_usd"] == pytest.approx(made["output_tokens"] * 50 / 1e6)
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_wrong_key_holds_the_seat_and_keeps_the_message(company):
     error = {"is_error": True, "result": "Failed to authenticate", "api_error_status": 401}
@@ -266,7 +255,6 @@ async def test_a_wrong_key_holds_the_seat_and_keeps_the_message(company):
     assert phase.value("failed", bool, False)
 
 
-@pytest.mark.real
 @in_loop
 async def test_a_program_reads_what_it_remembered_in_another_conversation(company):
     async with company({"calls": [["remember", {"key": "day", "text": "Ship Mondays"}]]}) as acme:

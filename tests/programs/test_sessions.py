@@ -12,6 +12,8 @@ from crewlet.events import Trace
 from tests.programs.test_program_turns import after, company  # noqa: F401
 from tests.workspaces.conftest import origin, person  # noqa: F401
 
+pytestmark = pytest.mark.real
+
 READS = {"write": []}
 ODD = {"result": {"is_error": True, "result": "API Error: 400 odd", "api_error_status": 400}}
 
@@ -32,7 +34,6 @@ def converse(started, count):
     return asyncio.run(main())
 
 
-@pytest.mark.real
 def test_standing_texts_are_told_once_and_again_after_the_program_has_summarised_them(company):
     plan = [{"requests": sizes} for sizes in ([1000], [2000, 300], [400], [500])]
     acme, _ = converse(company(*plan, board=READS), 4)
@@ -45,7 +46,6 @@ def test_standing_texts_are_told_once_and_again_after_the_program_has_summarised
     assert all("It is " in run["stdin"] for run in acme.runs)
 
 
-@pytest.mark.real
 @pytest.mark.certifies(580)
 @pytest.mark.parametrize(
     ("plan", "outcome", "runs"),
@@ -90,7 +90,6 @@ def test_a_request_that_is_cut_off_is_charged_its_input_and_not_again(company):
     assert budget["spent"] == pytest.approx(0.01 + sent + 0.04, abs=0.002)
 
 
-@pytest.mark.real
 @pytest.mark.certifies(581)
 def test_a_pull_request_continues_the_session_of_its_branch_also_on_another_node(company, origin):
     person(origin, "echo 'Use tabs.' > AGENTS.md; echo @AGENTS.md > CLAUDE.md; git add .")

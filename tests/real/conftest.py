@@ -7,6 +7,10 @@ import pytest
 collect_ignore_glob = ["test_*.py"]
 
 
+def pytest_itemcollected(item):
+    item.add_marker(pytest.mark.real)
+
+
 @pytest.fixture(scope="session", autouse=True)
 def _no_network():
     """Some of the parts call their makers at the start."""
