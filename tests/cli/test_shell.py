@@ -294,6 +294,8 @@ LINES = {
     "page import": f"page import {FILE.parents[2] / 'docs' / 'reference'} --dry-run",
     "page export": "page export wiki --dry-run",
     "work show": "work show ENG-1",
+    "work diff": "work diff ENG-1",
+    "answer": "answer none yes",
     "work new": "work new title",
     "work set": "work set ENG-1 --take",
     "work comment": "work comment ENG-1 text",
@@ -337,7 +339,7 @@ LINES = {
 ENDLESS = {"trace on": "trace on dev"}
 OF_A_RUN = {"run show", "run complete", "run fail", "run ask", "run take"}
 REFUSED = {
-    *("chat", "invite", "approve", "refuse", "turn stop"),
+    *("chat", "invite", "answer", "approve", "refuse", "turn stop"),
     "dashboard",
     "token revoke",
     "run answer",

@@ -8,7 +8,7 @@ from actors.delivery import HandBack, Partly
 from actors.machines import signals
 from crewlet import turn
 from tests.node.operated import Operated, on_nodes
-from tests.released.test_imports import FIRST
+from tests.released.test_imports import RELEASES
 
 
 def test_tree_prints_the_released_kinds():
@@ -31,7 +31,7 @@ def test_tree_prints_the_released_kinds():
 @pytest.mark.parametrize("module", [signals, turn])
 def test_signals_and_outcomes_keep_their_class_names(module):
     """`trace on` prints the names of signals; `agent_turn_completed` stores those of outcomes."""
-    released = [name for name in FIRST[module.__name__] if name != "Desk"]
+    released = [name for name in RELEASES[0][module.__name__] if name != "Desk"]
     classes = {name: one for name in released if isinstance(one := getattr(module, name), type)}
     assert len(classes) > 5
     assert [one.__name__ for one in classes.values()] == list(classes)

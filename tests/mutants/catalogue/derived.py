@@ -48,7 +48,7 @@ def purged_pages_keep_their_vectors(patch: Patches) -> None:
 def embeddings_are_free(patch: Patches) -> None:
     """An endpoint is called without a reservation."""
 
-    async def unreserved(self, *, tokens, usd, model, within_s):
+    async def unreserved(self, *, tokens, usd, model, within_s, quote=None):
         return Reservation("", Amount())
 
     patch.set(Budgets, "reserve_for_company", unreserved)
