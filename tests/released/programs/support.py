@@ -15,6 +15,13 @@ FILES = Path(__file__).parent / "files"
 RECORDED = Path(__file__).parents[1] / "recorded"
 DEADLINE_S = 60.0
 
+CORRECTED = {
+    # A schedule without `timeout_s` cut its handler's turn off after three minutes.
+    ".schedules.0.timeout_s = 180.0": ".schedules.0.timeout_s = 86400.0",
+    ".schedules.2.timeout_s = 180.0": ".schedules.2.timeout_s = 86400.0",
+}
+"""Wrong results of a release, each with the right one. The changelog names them."""
+
 
 async def until(condition, within_s=DEADLINE_S):
     """Poll `condition` on the running loop, in real or virtual time, and return its value."""
@@ -88,7 +95,7 @@ def missing(recorded, found):
         f"{subject}: {fact}"
         for subject, facts in recorded.items()
         for fact in facts
-        if fact not in found.get(subject, ())
+        if {fact, CORRECTED.get(fact)}.isdisjoint(found.get(subject, ()))
     ]
 
 
