@@ -81,7 +81,7 @@ wait longer should publish again, because the reply may have been lost."""
 
 PULL_LIFETIME_S: Final = 60.0
 """The longest life of a pull request at the server; the client then renews it. It bounds the time
-in which a shared mailbox may deliver to a dead process (docs/adr/0003)."""
+in which a shared mailbox may deliver to a dead process (docs/internals/adr/0003)."""
 
 
 class Broker(Protocol):

@@ -1,7 +1,7 @@
 """`python -m benchmarks.persist_mode`: the event stream with and without `persist_mode: async`.
 
 Prints one JSON row for each round of the `turns` load and for each kill of the server. The two
-modes alternate. docs/adr/0025-events-stay-synced.md has the results.
+modes alternate. docs/internals/adr/0025-events-stay-synced.md has the results.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# The demo's five seats in two units, led by a human. All keys: docs/guide/company.md
+# The demo's five seats in two units, led by a human. All keys: docs/reference/company.md
 #
 # CREWLET_GITHUB_SECRET is the secret that GitHub signs its webhooks with. Variables are expanded
 # only in values, not in comments.

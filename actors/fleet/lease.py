@@ -2,7 +2,7 @@
 
 A node's *session* (`node:ID`) is renewed while its process lives. The rows of seats (`seat:HANDLE`)
 and singletons (`worker:NAME`) are owned under a session, and are written only when their owner
-changes (docs/adr/0009).
+changes (docs/internals/adr/0009).
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from actors.delivery import MAX_DELIVERIES, Dead, Delivery, FreeRequeue, Requeue
 
 FIRST_BACKOFF_S: Final = 1.0
 LONGEST_BACKOFF_S: Final = 30.0
-"""1 s doubling to 30 s spreads 25 deliveries over about ten minutes (docs/contract.md 37)."""
+"""1 s doubling to 30 s spreads 25 deliveries over about ten minutes (contract 37)."""
 
 PROCESS_DIED: Final = "its last run ended with the process that ran it"
 """Dead-letter reason for a message beyond the delivery limit, which has no handler outcome."""

@@ -59,7 +59,7 @@ _EXTERNAL: Final = (
 _DOMAIN: Final = re.compile(r"[^\s.*>]*")
 
 EVENT_RETENTION_HOURS: Final = 720
-"""30 days (docs/contract.md 29)."""
+"""30 days (docs/internals/contract.md 29)."""
 
 LOG_RETENTION_HOURS: Final = 720
 """How long a finished turn stays in its conversation log."""
@@ -358,7 +358,7 @@ class StreamSettings(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
       nats-server's default: faster, but a power loss loses the writes since the last sync).
     - `url`: for `type: nats`, the servers, separated by commas. Credentials are percent-encoded.
     - `domain`, `user`, the `*_file` and the `tls_*` fields: for `type: nats`, see
-      docs/guide/broker.md.
+      docs/guide/fleet.md.
     - `replicas`: how many servers store each message.
     - `ack_window_s`: when a shared mailbox redelivers an unsettled message. It is applied to each
       mailbox that this client ensures. With None, a new one gets 1800 and others keep theirs.

@@ -144,7 +144,7 @@ event.listing = events
 
 
 def _table_row(row: bytes) -> bytes:
-    """Return the table columns of an event, including its summary (docs/contract.md 179)."""
+    """Return the table columns of an event, including its summary (contract 179)."""
     from crewlet.cli.event_text import describe
     from crewlet.errors import CorruptEvent
     from crewlet.events import decode

@@ -129,7 +129,7 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
     if is_local and not _git(folder / team.repo, "rev-parse", "--verify", "HEAD"):
         yield f"the repository {team.repo} needs a first commit before an agent can work on it"
     if team.handler != "agent" and not shutil.which(team.handler):
-        yield f"{team.handler} is not on the PATH; docs/guide/programs.md says how to install it"
+        yield f"{team.handler} is not on the PATH; docs/reference/programs.md has its package"
     if team.handler == "codex":
         yield "Codex needs an API key here; a ChatGPT plan does not work"
     if team.repo:

@@ -68,7 +68,7 @@ def send_test(file: Path) -> Finding:
     hook = NotifyHook(lambda: company, file.absolute().parent)
     errors = asyncio.run(hook.report("test", "", text))
     if not errors:
-        fix = "add `notify` to the file: docs/guide/overnight.md"
+        fix = "add `notify` to the file: docs/manual/10-overnight.md"
         return Finding("skipped", "notices", "no alarm or report will reach you", fix)
     if any(errors):
         fix = "correct `notify`; `crewlet secret set NAME` changes its URL"

@@ -41,7 +41,7 @@ class Schedule(Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def id(self) -> str:
-        """The schedule's identity, as 24 hex digits (docs/adr/0015).
+        """The schedule's identity, as 24 hex digits (docs/internals/adr/0015).
 
         Name and timeout are not part of it, so changing them does not make a new schedule.
         """

@@ -4,7 +4,7 @@
 name: Octo Works
 mission: Ship small things that people like, and answer everybody within a day.
 
-# The loop of `agent:` with a scripted model. For a real one see docs/guide/agents.md.
+# The loop of `agent:` with a scripted model. For a real one see docs/reference/agents.md.
 handler:
   python: crewlet.demo.agent:work
   timeout_s: 60

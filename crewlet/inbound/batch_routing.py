@@ -22,7 +22,7 @@ AT_ONCE: Final = 16
 answers many concurrent requests as fast as one."""
 
 BEGIN_WITHIN_S: Final = 10.0
-"""The broker redelivers after 20 s (docs/contract.md 278). A delivery that has waited this long
+"""The broker redelivers after 20 s (contract 278). A delivery that has waited this long
 behind lookups is requeued without being routed."""
 
 LATE: Final = "earlier deliveries in the batch took too long"

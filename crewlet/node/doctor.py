@@ -100,7 +100,9 @@ def _programs(company: Company, folder: Path) -> Iterator[Finding]:
         path = shutil.which(folder / program if "/" in program else program)
         missing = [key for key in default_keys(company, seat, os.environ) if not os.getenv(key)]
         if path is None:
-            one = Finding("failed", check, f"{program} is not installed", "docs/guide/programs.md")
+            one = Finding(
+                "failed", check, f"{program} is not installed", "docs/reference/programs.md"
+            )
         elif missing and not spec.pass_env:
             one = Finding(
                 "failed", check, "it has no key", f"crewlet secret set {argument(missing[0])}"

@@ -71,7 +71,7 @@ class Node(FeatureAttributes):
     not name. `web=False` opens no webhook port and `admin=False` no socket. `folder` is where
     handlers are imported from and commands run. `watchdog` exits the process with code 75 if the
     event loop is blocked for longer than the leases last. `apply` makes `company` the active
-    revision (docs/guide/revisions.md). `strategy` decides placement and must be the same on every
+    revision (docs/reference/revisions.md). `strategy` decides placement and must be equal on every
     node (docs/guide/fleet.md)."""
 
     def __init__(

@@ -2,7 +2,7 @@
 
 It changes nothing if the roster is unreadable or the node is behind the active revision. To retire
 a seat it acquires the seat lease, so that no node runs the seat, and marks the seat's record, so
-that a successor can finish an interrupted retirement (docs/adr/0016).
+that a successor can finish an interrupted retirement (docs/internals/adr/0016).
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from crewlet.turns.runs.runs import Runs
 from crewlet.wording import counted
 
 SWEEP_S: Final = 900.0
-"""Interval between sweeps: 15 minutes (docs/contract.md 152)."""
+"""Interval between sweeps: 15 minutes (docs/internals/contract.md 152)."""
 
 REMINDER: Final = timedelta(hours=1)
 """Each sweep in this time before a deletion of messages announces it again."""

@@ -1,4 +1,4 @@
-"""Tells a provider outage from one message that the provider rejects (docs/adr/0019).
+"""Tells a provider outage from one message that the provider rejects (docs/internals/adr/0019).
 
 Within one turn both look the same, for example a 5xx response. The difference is whether other
 turns with the same provider succeeded in the meantime.

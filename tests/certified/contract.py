@@ -1,11 +1,11 @@
-"""Reads the numbered lines of docs/contract.md."""
+"""Reads the numbered lines of docs/internals/contract.md."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-CONTRACT = Path(__file__).parents[2] / "docs" / "contract.md"
+CONTRACT = Path(__file__).parents[2] / "docs" / "internals" / "contract.md"
 
 _LINE = re.compile(r"(\d+)\. (\S.*)")
 

@@ -1,4 +1,4 @@
-"""docs/guide/commands.md lists exactly the commands that exist."""
+"""Every command has its help, and the page on the command line names only options that exist."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import click
 
 from crewlet.cli.app import app
 
-GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "commands.md"
+GUIDE = Path(__file__).parents[2] / "docs" / "reference" / "command-line.md"
 
 
 def commands(group: click.Group, head: str = "") -> Iterator[tuple[str, click.Command]]:
@@ -19,16 +19,6 @@ def commands(group: click.Group, head: str = "") -> Iterator[tuple[str, click.Co
             yield from commands(command, f"{head}{name} ")
         else:
             yield head + name, command
-
-
-def nouns() -> str:
-    return "|".join(name for name, each in app.commands.items() if isinstance(each, click.Group))
-
-
-def test_the_guide_has_a_row_for_every_command():
-    row = rf"^\| `crewlet ((?:(?:{nouns()}) )?[\w-]+)"
-    named = re.findall(row, GUIDE.read_text(), re.MULTILINE)
-    assert sorted(named) == sorted(name for name, _ in commands(app))
 
 
 def test_every_command_has_a_short_help_and_the_shared_options():

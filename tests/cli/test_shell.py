@@ -19,7 +19,7 @@ from tests.cli.conftest import COMMAND, Shell
 from tests.cli.operated import FILE, Running
 from tests.cli.test_guide import commands
 
-GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "shell.md"
+GUIDE = Path(__file__).parents[2] / "docs" / "reference" / "command-line.md"
 
 
 @pytest.fixture

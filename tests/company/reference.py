@@ -1,4 +1,4 @@
-"""Renders the key tables of docs/guide/company.md from the key specifications."""
+"""Renders the key tables of docs/reference/company.md from the key specifications."""
 
 from __future__ import annotations
 

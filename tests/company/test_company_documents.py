@@ -18,7 +18,7 @@ from crewlet.company.sections.program import PROGRAM
 from tests.company.reference import table
 
 ROOT = Path(__file__).parents[2]
-GUIDE = ROOT / "docs" / "guide" / "company.md"
+GUIDE = ROOT / "docs" / "reference" / "company.md"
 SECRET = {"CREWLET_GITHUB_SECRET": "s"}
 SECTIONS = {**COMPANY_SECTIONS, **NODE_SECTIONS}
 

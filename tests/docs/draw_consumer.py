@@ -1,4 +1,4 @@
-"""Generates docs/reference/consumer.md by exploring the consumer machine.
+"""Generates docs/internals/consumer.md by exploring the consumer machine.
 
 `python -m tests.docs.draw_consumer` writes the page, and a test checks that it is current. Every
 input is tried in every reachable situation with at most two conversations.
@@ -14,7 +14,7 @@ from actors.delivery import Ack, BatchOptions, Defer, Delivery, Mailbox, Nak, Re
 from actors.machines import signals
 from actors.machines.consumer import RESUME, RETRY_PULL, Consumer, IllegalInput, State
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference" / "consumer.md"
+PAGE = Path(__file__).parents[2] / "docs" / "internals" / "consumer.md"
 BOX = Mailbox("topic", "group")
 LINGER = BatchOptions(max_batch=3, linger_s=1.0)
 MOST_STEPS = 9

@@ -1,4 +1,4 @@
-"""Generates docs/reference/handoff.md by exploring the hand-off machine.
+"""Generates docs/internals/handoff.md by exploring the hand-off machine.
 
 `python -m tests.docs.draw_handoff` writes the page, and a test checks that it is current.
 """
@@ -16,7 +16,7 @@ from actors.machines.handoff import ALARM_BEATS, Handoff, State
 from actors.machines.signals import IllegalInput
 from tests.docs.states import Found, Walk, diagram, tables
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference" / "handoff.md"
+PAGE = Path(__file__).parents[2] / "docs" / "internals" / "handoff.md"
 ROW = Lease(resource="seat:s", owner="a:1", node="a", epoch=2, session=1, revision=7)
 
 INPUTS: list[tuple[str, h.Input]] = [
@@ -74,14 +74,14 @@ def page() -> str:
             "# Seat hand-off states",
             "",
             "A node runs one of these machines for each seat that it acquires, holds or releases",
-            "(`actors/machines/handoff.py`, [ADR 9](../adr/0009-sessions-and-leases.md)).",
+            "(`actors/machines/handoff.py`, [ADR 9](adr/0009-sessions-and-leases.md)).",
             "`python -m tests.docs.draw_handoff` generates this page; a test keeps it current.",
             "",
             "- An input that is missing from a state's table is refused and changes nothing.",
             "- `undead` is a stuck seat: its teardown failed and is retried at each renewal.",
             "- `gone(released)`: the seat was released. `gone(lost)`: fenced or never acquired.",
             "- A takeover has the same steps as a planned hand-off: the messages of a dead owner",
-            "  are still in the mailbox ([ADR 21](../adr/0021-the-stream-is-the-mailbox.md)).",
+            "  are still in the mailbox ([ADR 21](adr/0021-the-stream-is-the-mailbox.md)).",
             "",
             *diagram(found, State.FREE.value),
             "",

@@ -1,4 +1,4 @@
-"""Generates docs/reference/session.md by exploring the session machine.
+"""Generates docs/internals/session.md by exploring the session machine.
 
 `python -m tests.docs.draw_session` writes the page, and a test checks that it is current. Timers
 fire on time. Replies arrive at once, after `confirm_s` or after `valid_s`.
@@ -18,7 +18,7 @@ from actors.machines.lease_renewal import SessionMachine, State
 from actors.machines.timing import Timing
 from tests.docs.states import Found, Walk, diagram, tables
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference" / "session.md"
+PAGE = Path(__file__).parents[2] / "docs" / "internals" / "session.md"
 TIMING = Timing()
 OTHER = Lease(resource="node:n", owner="n:other", node="n", epoch=50, session=50, revision=500)
 LATER = {"": 0.0, " late": TIMING.confirm_s + 0.1, " too late": TIMING.valid_s + 0.1}
@@ -132,7 +132,7 @@ def page() -> str:
             "# Session states",
             "",
             "The state machine of a node's session (`actors/machines/lease_renewal.py`,",
-            "[ADR 9](../adr/0009-sessions-and-leases.md)).",
+            "[ADR 9](adr/0009-sessions-and-leases.md)).",
             "`python -m tests.docs.draw_session` generates this page; a test keeps it current.",
             "",
             "- Only one `look` (a read of the row) or `write` is outstanding at a time.",

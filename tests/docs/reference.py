@@ -1,6 +1,7 @@
 """Generates the reference of commands, routes and Python names: `make reference`."""
 
 import inspect
+import textwrap
 from importlib import import_module
 from pathlib import Path
 
@@ -32,6 +33,13 @@ def first_paragraph(text):
     return " ".join(inspect.cleandoc(text or "").split("\n\n")[0].split())
 
 
+def paragraphs(text):
+    """click keeps the lines of a paragraph that begins with a backspace."""
+    for one in inspect.cleandoc(text).split("\n\n"):
+        is_table = one.startswith("\b\n")
+        yield (textwrap.indent(one[2:], "    ") if is_table else " ".join(one.split())) + "\n"
+
+
 def table(head, rows):
     def line(cells):
         return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
@@ -42,13 +50,13 @@ def table(head, rows):
 def commands_page():
     lines = [
         "# Command reference\n",
-        f"{GENERATED} [Commands](../guide/commands.md) has the output",
+        f"{GENERATED} [The command line](command-line.md) has the output",
         "formats, the exit codes, and the shared options `-o`, `--data` and `--on`.\n",
     ]
     for name, command in sorted(commands(app)):
         context = click.Context(command)
         usage = " ".join(["crewlet", name, *command.collect_usage_pieces(context)[1:]])
-        lines += [f"## {name}\n", f"    {usage}\n", f"{first_paragraph(command.help)}\n"]
+        lines += [f"## {name}\n", f"    {usage}\n", *paragraphs(command.help)]
         options = [
             (f"`{record[0]}`", first_paragraph(record[1]))
             for option in command.params
@@ -64,7 +72,9 @@ def routes_page():
     paths = {}
 
     async def read(fleet):
-        node = await fleet.start(company=f"{USING}artifacts: true\n")
+        node = await fleet.start(
+            company=f"{USING}artifacts: true\niam: true\nskill_space: skills\n"
+        )
         paths.update((await node.http.get("/openapi.json")).json()["paths"])
 
     on_fleet(read)

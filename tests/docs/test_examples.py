@@ -25,14 +25,15 @@ def test_the_readme_shows_a_part_of_the_company_that_init_writes():
     assert parse_company(shown, env={"ANTHROPIC_API_KEY": "k"}).seat("dev")
 
 
-@pytest.mark.parametrize("page", ["security.md", "which-handler.md"])
+@pytest.mark.parametrize("page", ["security.md", "agents.md"])
 def test_the_company_of_a_page_loads(page):
-    text = first_block(f"docs/guide/{page}", "yaml")
+    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/reference" / page).read_text(), re.S)
+    (text,) = [block for block in blocks if "name: Fixer" in block]
     env = {name: f"value-of-{name}" for name in re.findall(r"\$\{(\w+)\}", text)}
     assert parse_company(text, env=env).seat("fixer") is not None
 
 
 @pytest.mark.real
 def test_the_example_of_the_queue_runs(capsys):
-    exec(first_block("docs/guide/queue.md", "python"), {})
+    exec(first_block("docs/internals/queue.md", "python"), {})
     assert "note" in capsys.readouterr().out.splitlines()

@@ -17,7 +17,7 @@ from tests.actors.fleet.fleet_bench import TIMING, Fleet
 
 pytestmark = pytest.mark.certifies(282)
 
-GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "placement.md"
+GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "fleet.md"
 
 
 def shown() -> dict[str, Any]:

@@ -10,7 +10,7 @@ from crewlet.events.phases import Round
 
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "agents.yaml"
-PAGE = (ROOT / "docs" / "start" / "github.md").read_text()
+PAGE = (ROOT / "docs" / "guide" / "github.md").read_text()
 ENV = {name: f"value-of-{name}" for name in re.findall(r"\$\{(\w+)\}", EXAMPLE.read_text())}
 
 

@@ -43,12 +43,13 @@ def test_every_link_has_its_target():
 
 def test_the_pages_that_the_code_names_exist():
     sources = [*ROOT.glob("actors/**/*.py"), *ROOT.glob("crewlet/**/*.py")]
-    named = r"docs/(?:start|guide|reference|adr)/[\w-]+\.md"
+    sources += [*ROOT.glob("crewlet/**/pages/**/*.js"), *ROOT.glob("examples/**/*.y*ml")]
+    named = r"docs/(?:[\w-]+/)+[\w-]+\.md"
     pages = {page for source in sources for page in re.findall(named, source.read_text())}
     assert pages and not {page for page in pages if not (ROOT / page).exists()}
 
 
 def test_the_index_lists_every_page():
-    indexes = [DOCS / "README.md", DOCS / "adr" / "README.md"]
+    indexes = [DOCS / "README.md", DOCS / "internals/adr/README.md", ROOT / "CONTRIBUTING.md"]
     listed = {file for index in indexes for file, _ in links(index)}
     assert set(DOCS.rglob("*.md")) - listed <= {DOCS / "README.md"}

@@ -9,7 +9,7 @@ from tests.docs import reference
     ("page", "entry"),
     [
         ("commands.md", "## work new"),
-        ("routes.md", "`POST /work` | operator"),
+        ("routes.md", "`GET /iam/trail`"),
         ("python.md", "`turn.work.take("),
     ],
 )

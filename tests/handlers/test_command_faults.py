@@ -175,7 +175,7 @@ def test_a_job_that_is_slow_to_reach_setsid_survives(tmp_path, monkeypatch):
 @pytest.mark.field("A5")
 def test_the_guides_long_run_starts_one_build_and_ends_with_its_result(tmp_path, monkeypatch):
     for name in ("work.sh", "build.sh"):
-        script(tmp_path / name, printed_script("runs.md", name))
+        script(tmp_path / name, printed_script("handlers.md", name))
     script(tmp_path / "make", "#!/bin/sh\n")
     script(tmp_path / "crewlet", '#!/bin/sh\necho "$@" > told.new; mv told.new told\n')
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
@@ -191,7 +191,7 @@ def test_the_guides_long_run_starts_one_build_and_ends_with_its_result(tmp_path,
 @needs_jq
 @pytest.mark.field("G1")
 def test_the_guides_script_posts_its_answer_to_the_issue(tmp_path, monkeypatch):
-    script(tmp_path / "reply.sh", printed_script("answers.md", "reply.sh"))
+    script(tmp_path / "reply.sh", printed_script("github.md", "reply.sh"))
     script(tmp_path / "agent", "#!/bin/sh\njq -r '.events[0].body'\n")
     script(tmp_path / "gh", "#!/bin/sh\nprintf '%s\\n' \"$@\" >> posted\n")
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")

@@ -27,7 +27,7 @@ SERVER = [sys.executable, "-S", str(ROOT / "tests/tools/tiny_server.py")]
 
 def companies():
     texts = {str(one.relative_to(ROOT)): one.read_text() for one in ROOT.glob("examples/**/*.yaml")}
-    for page in sorted(ROOT.glob("docs/guide/*.md")):
+    for page in [*ROOT.glob("docs/guide/*.md"), *ROOT.glob("docs/reference/*.md")]:
         blocks = re.findall(r"```yaml\n(.*?)```", page.read_text(), re.DOTALL)
         texts |= {f"{page.name}-{n}": block for n, block in enumerate(blocks)}
     starter = Starter(name="A", roles=("Dev",), handler="openai", model=CURRENT["openai"])

@@ -14,7 +14,7 @@ from tests.mutants.mutant import Mutant
 BASELINE: Final = Path(__file__).parent / "baseline.txt"
 
 _HEAD: Final = """\
-# The mutants: name, tier, broken lines of docs/contract.md, expected result. Below each are its
+# The mutants: name, tier, broken lines of the contract, expected result. Below each are its
 # measurements, in brackets, and the tests that must fail. Written by
 # `python -m tests.mutants --write`, compared by every run.
 """

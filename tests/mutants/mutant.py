@@ -112,7 +112,7 @@ Plant = Callable[[Patches], None]
 class Mutant(Struct, frozen=True):
     """A deliberate bug.
 
-    `lines` are the lines of docs/contract.md that it breaks, and `cases` the tests that must each
+    `lines` are the lines of the contract that it breaks, and `cases` the tests that must each
     fail. `tier` is the part of the product that it patches, and `note` holds measurements.
     """
 

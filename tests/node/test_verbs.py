@@ -159,7 +159,7 @@ def test_the_matrix_has_every_verb() -> None:
 
 
 def test_an_action_is_recorded_once_without_its_arguments() -> None:
-    """Queries are not recorded (docs/guide/shell.md)."""
+    """Queries are not recorded (docs/reference/command-line.md)."""
 
     async def test(node: Operated) -> None:
         operations = operations_of(node.node.parts)

@@ -1,13 +1,15 @@
-"""The examples of docs/guide/testing.md."""
+"""The examples of docs/guide/embedding.md."""
 
 import re
 from pathlib import Path
 
 import pytest
 
+from tests.docs.pages import section
+
 pytestmark = pytest.mark.real
 
-PAGE = (Path(__file__).parents[2] / "docs/guide/testing.md").read_text()
+PAGE = section("guide/embedding.md", "Testing your agent")
 
 
 def blocks(language):

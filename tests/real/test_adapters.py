@@ -6,7 +6,6 @@ import sys
 import threading
 from contextlib import asynccontextmanager
 from functools import partial
-from pathlib import Path
 
 import pytest
 
@@ -16,6 +15,7 @@ from crewlet.company import parse_company
 from crewlet.errors import SeatBlocked, TaskFailed
 from crewlet.features.feature import Parts
 from crewlet.testing.offline import FunctionTools, node_of, offline
+from tests.docs.pages import section
 from tests.doubles import Answer, Failure, Vendor
 from tests.real.parts import need
 
@@ -384,7 +384,7 @@ def test_structured_output_is_json_also_outside_a_node():
 
 
 def test_the_examples_of_the_guide(monkeypatch):
-    page = (Path(__file__).parents[2] / "docs/guide/frameworks.md").read_text()
+    page = section("guide/handlers.md", "Your framework as a seat")
     blocks = [part.partition("```")[0] for part in page.split("```python\n")[1:]]
     assert len(blocks) == 3
     with Vendor("Hello.").serving() as vendor:

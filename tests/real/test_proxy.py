@@ -5,7 +5,6 @@ import re
 import shutil
 import socket
 import subprocess
-from pathlib import Path
 from urllib.parse import quote
 
 import pytest
@@ -14,9 +13,10 @@ from tests.dashboard import site
 from tests.dashboard.browser import Tab, chromium, chromium_path
 from tests.dashboard.test_work_pages import button, link, shows, titled
 from tests.dashboard.work_company import COMPANY, read
+from tests.docs.pages import section
 from tests.end_to_end.harness import until
 
-GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "proxy.md"
+GUIDE = section("guide/identity.md", "The dashboard behind a proxy")
 
 NGINX = """
 daemon off; master_process off; pid nginx.pid; error_log stderr;
@@ -46,7 +46,7 @@ def rig():
     if not shutil.which("nginx") or chromium_path() is None:
         pytest.skip("it needs nginx and chromium on PATH")
     inner, outer = free_port(), free_port()
-    (location,) = re.findall(r"```nginx\n(.*?)```", GUIDE.read_text(), re.DOTALL)
+    (location,) = re.findall(r"```nginx\n(.*?)```", GUIDE, re.DOTALL)
     node = f"dashboard: {{port: {inner}, url: 'http://localhost:{outer}/crewlet'}}"
     with site.running(COMPANY, node) as running, chromium() as browser:
         yield browser, running, outer, location.replace("18400", str(inner))

@@ -24,10 +24,10 @@ from crewlet.testing.simulated.quiet import quiet
 from crewlet.testing.simulation import Promise, simulate
 from crewlet.turn import Turn
 from crewlet.turns.ledger import Ledger
+from tests.docs.pages import section
 from tests.simulation import planned
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "docs" / folder / "simulation.md" for folder in ("guide", "reference")]
 COMPANY = parse_company("""
 name: Company T
 roles:
@@ -166,7 +166,8 @@ def test_a_ledger_that_forgets_is_found(monkeypatch: pytest.MonkeyPatch):
 
 @pytest.mark.real
 def test_the_guide_s_examples_run():
-    text = "".join(page.read_text() for page in PAGES)
+    text = section("guide/embedding.md", "Testing a function under faults")
+    text += (ROOT / "docs/reference/simulation.md").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
     tests = re.findall(r"^def (test_\w+)\(", "\n".join(blocks), re.MULTILINE)
     assert len(tests) == 4

@@ -107,8 +107,8 @@ roles: [{name: Dev, tools: {a: {write: [merge]}}}]
 
 
 def test_the_company_in_the_guide_loads():
-    pages = (Path(__file__).parents[2] / "docs/guide").glob("tool*.md")
-    guide = "".join(page.read_text() for page in sorted(pages, reverse=True))
+    pages = ("docs/reference/tools.md", "docs/guide/tool-servers.md")
+    guide = "".join((Path(__file__).parents[2] / page).read_text() for page in pages)
     text, *servers = re.findall(r"```yaml\n(.*?)```", guide, re.DOTALL)
     for keys in servers:
         assert not check_text(f"name: A\nroles: [name: Dev]\n{keys}", env={"CRM_SECRET": "s"})

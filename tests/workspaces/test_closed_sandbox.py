@@ -28,7 +28,7 @@ from tests.workspaces.test_model_seat import Seat
 
 pytestmark = pytest.mark.real
 
-GUIDE = Path(__file__).parents[2] / "docs/guide/sandbox.md"
+GUIDE = Path(__file__).parents[2] / "docs/reference/sandbox.md"
 
 REACH = """
 import http.client, os, sys, urllib.parse

@@ -1,4 +1,4 @@
-"""Stores conversation logs so that a finished turn costs the broker little memory (docs/adr/0022).
+"""Stores conversation logs so that a finished turn costs the broker little memory (ADR 22).
 
 | bucket     | key                      | value                                              |
 |------------|--------------------------|----------------------------------------------------|

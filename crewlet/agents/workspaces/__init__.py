@@ -1,1 +1,1 @@
-"""Git checkouts for turns, and the sandbox (docs/guide/workspaces.md)."""
+"""Git checkouts for turns, and the sandbox (docs/reference/workspaces.md)."""

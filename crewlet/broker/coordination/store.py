@@ -62,7 +62,7 @@ class Bucket(Struct, frozen=True):
 OWNERSHIP: Final = "ownership"
 
 LEASES: Final = Bucket("leases", log=OWNERSHIP)
-"""Node sessions, and the seat and singleton leases held under them (docs/adr/0009)."""
+"""Node sessions, and the seat and singleton leases held under them (docs/internals/adr/0009)."""
 
 LEDGER: Final = Bucket("ledger", age_s=7 * 24 * 3600.0, log=OWNERSHIP)
 """The completion ledger. Rows outlast 25 deliveries of 30 minutes each. It shares the log of the
@@ -70,7 +70,7 @@ leases, so the server can refuse a completion from a node that has lost the seat
 
 CONVERSATIONS: Final = Bucket("conversations", age_s=30 * 24 * 3600.0, log=OWNERSHIP)
 """The seats' conversation logs. They share the log of the leases, so the server can refuse a row
-from a node that has lost the seat (docs/adr/0022)."""
+from a node that has lost the seat (docs/internals/adr/0022)."""
 
 CLAIMS: Final = Bucket("claims", age_s=300.0)
 """External deliveries that were routed, to recognise a vendor's retries."""

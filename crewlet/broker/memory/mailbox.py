@@ -1,6 +1,6 @@
 """One mailbox of the in-memory broker: its messages, their order and the waiting fetches.
 
-A shared mailbox has JetStream's measured order (docs/adr/0004-one-port-two-brokers.md): the
+A shared mailbox has JetStream's measured order (ADR 4): the
 redelivery queue, first in first out, precedes new messages. The owner of a leased mailbox keeps the
 order itself and only reads and removes messages here.
 """
@@ -24,10 +24,10 @@ from crewlet import topics
 from crewlet.broker.port import Waiting
 
 ACK_WINDOW_S: Final = 1800.0
-"""How long a delivered message is hidden from other readers (docs/contract.md 42)."""
+"""How long a delivered message is hidden from other readers (docs/internals/contract.md 42)."""
 
 ROUTER_ACK_WINDOW_S: Final = 20.0
-"""The ack window of the router's mailbox, which several nodes read (docs/contract.md 278)."""
+"""The ack window of the router's mailbox, which several nodes read (contract 278)."""
 
 MAX_DELIVER: Final = 30
 """The broker's own delivery limit. It is above the runtime's and only a safety net."""

@@ -1,7 +1,7 @@
 """The embedded nats-server: a supervised child process.
 
 By default it listens on a free port of 127.0.0.1 and requires credentials generated for this boot.
-It dies with its parent (docs/adr/0002).
+It dies with its parent (docs/internals/adr/0002).
 """
 
 from __future__ import annotations

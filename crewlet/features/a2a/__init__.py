@@ -1,1 +1,1 @@
-"""Questions between seats. A channel carries one question and one answer (docs/adr/0014)."""
+"""Questions between seats. A channel carries one question and one answer (ADR 14)."""

@@ -1,6 +1,6 @@
 """Builds the events of a channel: two inbox messages and the entries for the event log.
 
-Ids derive from the channel id, so a repeated publish is a duplicate (docs/adr/0006).
+Ids derive from the channel id, so a repeated publish is a duplicate (docs/internals/adr/0006).
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The budgets of the tracker's items (docs/guide/budgets.md)."""
+"""The budgets of the tracker's items (docs/reference/budgets.md)."""

@@ -1,7 +1,7 @@
 """The scheduler singleton: every 10 s it claims due fires and publishes their tasks.
 
 Each check starts where the last fully successful one ended, on whichever node. So no fire is lost,
-and claims prevent duplicates (docs/adr/0015).
+and claims prevent duplicates (docs/internals/adr/0015).
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The org chart, and changes to the company file from the browser (docs/guide/team.md)."""
+"""The org chart, and changes to the company file from the browser (docs/reference/dashboard.md)."""

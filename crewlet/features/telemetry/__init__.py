@@ -1,1 +1,1 @@
-"""Metrics and spans of a node (docs/guide/monitoring.md, docs/guide/tracing.md)."""
+"""Metrics and spans of a node (docs/guide/monitoring.md)."""

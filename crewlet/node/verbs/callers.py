@@ -1,7 +1,7 @@
 """Tells whether a process that calls the node's socket was started by a turn.
 
 This stops an agent that runs `crewlet run answer`. It is no security boundary: a process of the
-node's user can leave the node's process tree (docs/guide/approvals.md).
+node's user can leave the node's process tree (docs/reference/approvals.md).
 """
 
 from __future__ import annotations

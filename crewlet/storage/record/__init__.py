@@ -1,1 +1,1 @@
-"""The event store: what a node has published, in one SQLite file a day (docs/adr/0023)."""
+"""The event store: what a node has published, in one SQLite file a day (ADR 23)."""

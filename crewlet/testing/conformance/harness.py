@@ -153,7 +153,7 @@ Need: TypeAlias = Literal["restart", "virtual_time"]
 
 
 class Case(Struct, frozen=True):
-    """A case passes if `run` returns. `lines` are the lines of docs/contract.md that it checks."""
+    """A case passes if `run` returns. `lines` are the lines of the contract that it checks."""
 
     name: str
     lines: tuple[int, ...]

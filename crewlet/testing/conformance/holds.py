@@ -54,7 +54,7 @@ async def a_recall_without_a_fetch_is_nothing(harness: Harness) -> None:
 @CASES.case(35)
 async def a_recall_that_races_mail_returns_what_was_sent(harness: Harness) -> None:
     """Each message arrives once, by the recalled fetch or the next. JetStream may count one unseen
-    delivery for a message that it had just picked (docs/adr/0003)."""
+    delivery for a message that it had just picked (docs/internals/adr/0003)."""
     box = await seat(harness)
     wanted = [f"{n:02}" for n in range(ROUNDS)]
     seen: list[Delivery] = []
