@@ -30,7 +30,7 @@ def test_every_command_has_a_short_help_and_the_shared_options():
             continue
         assert "-o" in options, name
         assert ("--data" in options) is (
-            name not in ("init", "check", "schema", "simulate", "version")
+            name not in ("init", "check", "eval", "schema", "simulate", "version")
         ), name
 
 
