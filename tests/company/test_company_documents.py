@@ -63,6 +63,7 @@ def test_every_whole_company_in_the_guide_loads() -> None:
 
 POLLING = ["poll", "token", "every_s"]
 EXCLUDED = {"handler": ["command", *PROGRAM], "github": POLLING, "gitea": POLLING}
+EXCLUDED["role"] = ["kind"]  # a human has no `max_concurrent`; the role `boss` has that example
 
 
 def example(name: str) -> str:
@@ -74,7 +75,7 @@ def example(name: str) -> str:
 
 
 def _quoted(text: str) -> str:
-    return text if text[0] in "[{" else json.dumps(text)
+    return text if text[0] in '[{"' else json.dumps(text)
 
 
 EXAMPLES = {
