@@ -18,22 +18,24 @@ from crewlet.agents.builtin_tools import (
 )
 from crewlet.agents.services import agents_of
 from crewlet.errors import AskRefused
-from crewlet.turns.context import fence_of
+from crewlet.turns.context import fence_of, node_context
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn
 
 PERSON_ASKED: Final = "A person was asked; end your turn now. The answer will wake you."
+WAITING: Final = "Not called: a person was asked; end your turn now."
 
 REFUSED: Final = "refused: "
 
 
 class Questions:
     """A ToolSource for one turn. `asked` has the receipt of each question to a colleague, which
-    `suffix` follows in the result. `parked` is set once a person was asked."""
+    `suffix` follows in the result. Once a person was asked, `parked` or `on_item` is set."""
 
     def __init__(self, suffix: str = "") -> None:
         self.parked: Parked | None = None
+        self.on_item = False
         self.asked: dict[Ask, str] = {}
         self._suffix = suffix
 
@@ -63,6 +65,11 @@ class Questions:
     async def _ask_person(self, turn: Turn, asked: Question) -> ToolResult:
         if not (question := asked.question.strip()):
             return ToolResult("a question is never empty", failed=True)
+        if (context := node_context(turn)) and (person := await context.ask_on_item(question)):
+            self.on_item = True
+            # A receipt becomes the turn's answer, and one that repeats a comment is not posted.
+            self.asked[Ask(person, question)] = question
+            return ToolResult(PERSON_ASKED)
         agents = agents_of(turn)
         approvals = None if agents is None else agents.approvals
         if approvals is None:

@@ -12,7 +12,7 @@ from msgspec import Struct, structs
 
 from actors.fleet.lease import Fenced
 from crewlet.agents.models.reply import Call
-from crewlet.agents.questions import Questions
+from crewlet.agents.questions import WAITING, Questions
 from crewlet.agents.session import agent_session
 from crewlet.agents.tools.offer import LONGEST_NAME, within
 from crewlet.errors import StoreUnavailable, TurnStopped
@@ -25,7 +25,6 @@ ASKED: Final = (
     "A person was asked; end your turn now. The answer will wake you. Unless they refuse, "
     "crewlet completes this call for you and tells you its result."
 )
-WAITING: Final = "Not called: a person was asked; end your turn now."
 
 NOTE: Final = "parked_calls"
 """The log's note of the calls that wait for a person, by the id of their run."""
@@ -102,7 +101,7 @@ class TurnTools:
                 return await self._make(call, told)
             # A turn can wait for one answer only, and no write may overtake the parked call.
             async with self._in_order:
-                if self._parked:
+                if self._parked or self._questions.on_item:
                     return ToolResult(WAITING, failed=True)
                 return await self._make(call, told)
         except (Fenced, StoreUnavailable, ToolsUnavailable, TurnStopped) as error:

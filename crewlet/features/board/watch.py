@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 from itertools import groupby
 from typing import Final
 
@@ -15,6 +16,7 @@ from crewlet.agents.log_state import EXPOSED
 from crewlet.agents.session import AgentSession
 from crewlet.errors import CrewletError, StoreUnavailable, TurnStopped
 from crewlet.features.board import leftovers, wording
+from crewlet.features.board.asking import ask_on_item
 from crewlet.features.board.board import Board, note_id
 from crewlet.features.board.rules import Cause, Rules, sentence_of
 from crewlet.features.domains.calls import operator
@@ -78,9 +80,10 @@ class Watch:
     async def _watched(self, call: Call) -> Outcome | Stopped | None:
         """Return None if the turn was stopped outside its handler."""
         looking = asyncio.create_task(self._look_often(), name=f"watch {self._key}")
+        ask = None if self._is_help else partial(ask_on_item, self._host, self._turn, self._key)
         outcome = None
         try:
-            with self._context.watched_by(self.look), suppress(TurnStopped):
+            with self._context.watched_by(self.look, ask), suppress(TurnStopped):
                 self._turn.checkpoint()
                 outcome = await call(self._turn)
         finally:

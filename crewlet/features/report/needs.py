@@ -59,7 +59,7 @@ def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | No
         item=msgspec.to_builtins(item),
     )
     is_open = item.state in OPEN_STATES
-    for asked in item.questions:
+    for asked in () if item.state == "dropped" else item.questions:
         # The node asks what should become of an item, and closing it is an answer.
         if asked.ask in people and (is_open or asked.by != NODE):
             text, options = progress.questions[asked.comment]

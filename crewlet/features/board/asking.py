@@ -1,0 +1,37 @@
+"""Writes the question of `ask_person` as a comment, so that an item has one kind of question."""
+
+from __future__ import annotations
+
+from crewlet.agents.insiders import from_insiders
+from crewlet.errors import AskRefused, StoreUnavailable
+from crewlet.features.board.board import Board
+from crewlet.features.feature import Host
+from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.redaction import redacted_for_storage
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import SEAT, Author
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.turns.contract.turn import Turn
+
+
+async def ask_on_item(host: Host, turn: Turn, key: str, question: str) -> str:
+    """Ask the seat's first approver and tell the others. Return who was asked, or ''."""
+    handle = turn.seat.handle
+    if not (people := host.company().approvers_of(handle)):
+        return ""
+    outsider = not from_insiders(turn.events, host.company())
+    by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
+    try:
+        text = redacted_for_storage(question)
+        new = AddComment(key=key, text=text, ask=people[0], mentions=people[1:])
+        for one in (await Board(host).detail(key)).comments:
+            if (one.by, one.ask, one.text) == (handle, new.ask, new.text) and not one.answered_in:
+                return people[0]  # a rerun, or the model repeats itself
+        written = await host.state_logs.write(ADD_COMMENT, new, by=by)
+    except LogRefusal as error:
+        raise StoreUnavailable(f"cannot ask on {key}: {error}") from error
+    except (Rejected, ValueError) as error:
+        raise AskRefused(str(error)) from error
+    if written.outcome == "unknown":
+        raise StoreUnavailable(f"the broker did not confirm the question on {key}")
+    return people[0]

@@ -1,0 +1,74 @@
+"""On an item, `ask_person` asks as a comment does."""
+
+import pytest
+
+from crewlet.agents.mcp_server.turn_tools import WAITING, TurnTools
+from crewlet.agents.models.scripted import Step
+from tests.board.team import COMPANY, in_team
+from tests.wakes.scene import ADA, in_scene
+
+QUESTION = {"question": "MIT or Apache-2.0?"}
+
+
+def asks(team, request):
+    return "Done." if "Take MIT" in request.text else Step("ask_person", QUESTION)
+
+
+async def kinds(team):
+    return [row["kind"] for row in (await team.first.one("report"))["needs_you"]]
+
+
+def test_the_question_is_one_comment_that_never_expires():
+    async def test(team):
+        await team.new(assignee="dev", wait_s=100)
+        assert await team.said() == [("dev", QUESTION["question"])]
+        assert (await kinds(team), len(team.asked())) == (["asked"], 1)
+        await team.comment("Take MIT", by=ADA)
+        assert (await kinds(team), (await team.said())[-1]) == ([], ("dev", "Done."))
+
+    in_team(test, asks, company=COMPANY + "approvals: {expire_s: 60}\n")
+
+
+def test_an_open_question_is_not_asked_twice_and_goes_with_its_item():
+    async def test(team):
+        await team.new(assignee="dev")
+        await team.set(body="More")
+        assert (len((await team.item()).questions), len(team.asked())) == (1, 2)
+        await team.set(state="dropped")
+        assert await kinds(team) == []
+
+    in_team(test, asks)
+
+
+def test_a_program_writes_nothing_after_its_question():
+    async def test(team):
+        results = []
+
+        async def as_program(turn, name, arguments):
+            tools = TurnTools(turn)
+            await tools.call("ask_person", QUESTION)
+            results.append(await tools.call("deploy", {}))
+            return results[0]
+
+        team.call = as_program
+        await team.new(assignee="dev", wait_s=20)
+        assert (await kinds(team), results[0].text) == (["asked"], WAITING)
+
+    in_team(test, lambda team, request: "I wait." if request.results else Step("write", {}))
+
+
+@pytest.mark.parametrize("case", ["python handler", "no human seat"])
+def test_other_questions_stay_runs(case):
+    async def handler(scene, turn):
+        tools = TurnTools(turn)
+        await tools.call("ask_person", QUESTION)
+        return tools.outcome()
+
+    async def test(team):
+        await team.new(assignee="dev")
+        assert await kinds(team) == ["question"]
+
+    if case == "python handler":
+        in_scene(test, handler)
+    else:
+        in_team(test, asks, company=COMPANY.replace("kind: human, ", ""))
