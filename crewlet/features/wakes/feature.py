@@ -25,10 +25,12 @@ async def setup(host: Host) -> Parts:
                 host.state_logs.raise_floor(Position.parse(event.trigger_position))
         return turn
 
-    notices = PeopleNotices(host.company, host.use(Notifier))
-    host.closers.push_async_callback(notices.stop)
+    notices = PeopleNotices(host.company, host.use(Notifier), host.store)
     leave = partial(host.fleet.hand_off, SINGLETON)
-    wakes = WakeSingleton(host.state_logs, host.company, host.queue, host.store, notices.add, leave)
+    wakes = WakeSingleton(
+        host.state_logs, host.company, host.queue, host.store, notices.keep, leave
+    )
+    wakes.tasks.append(notices.run)
     return Parts(
         hooks=TurnHooks(prepare=(raise_floors,)),
         singletons=(Singleton("wakes", wakes.run, reads_logs=True),),

@@ -7,7 +7,7 @@ successor publishes a record again, the ledger therefore gives it no second turn
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
@@ -66,7 +66,7 @@ class WakeFeed:
         queue: Publisher,
         store: Store,
         clock: Clock,
-        published: Callable[[Delivery], None],
+        published: Callable[[Delivery], Awaitable[None] | None],
     ) -> None:
         self.name = name
         self.replica: Replica | None = None
@@ -130,7 +130,8 @@ class WakeFeed:
             delivery = delivery_of(self.name, row.position, row.by, row.wakes, company)
             if concerns_a_seat(self.name, delivery, company):
                 await self._publish(delivery, moment(row.at_us))
-                self._published(delivery)
+                if isinstance(keeping := self._published(delivery), Awaitable):
+                    await keeping
                 sent = True
             self._through = row.position.mark
         if len(ready) == BATCH:

@@ -4,13 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Final, TypeVar
 
+import msgspec
 import structlog
 
+from actors.fleet.lease import SeatLease
 from actors.tasks import Tasks, cancel_and_wait
+from crewlet.broker.coordination.store import FIRES, Conflict, Store
 from crewlet.company import Company
+from crewlet.errors import StoreUnavailable
+from crewlet.events.ids import derived_id
 from crewlet.features.approvals.notify import Notifier
 from crewlet.sources.native import FOLLOWED, UNBLOCKED, Change, Delivery
 
@@ -20,35 +27,76 @@ RESEND_S: Final = 60.0
 RESENDS: Final = 600
 """A notice that no way has taken is tried for a night."""
 
+PREFIX: Final = "notice."
+SENT: Final = b"null"
+"""It replaces a notice's row, so that a wake which is published again tells no person twice."""
+
+T = TypeVar("T")
+
 log = structlog.get_logger(__name__)
 
 
 class PeopleNotices:
     """Sends one notice at a time, apart from the feed, so that a slow command delays no wake."""
 
-    def __init__(self, company: Callable[[], Company], notifier: Notifier) -> None:
+    def __init__(
+        self, company: Callable[[], Company], notifier: Notifier, store: Store | None = None
+    ) -> None:
+        self._store = store
+        self._unsent: set[str] = set()
         self._company = company
         self._notifier = notifier
         self._waiting: deque[tuple[Delivery, Change, str]] = deque()
         self._task: asyncio.Task[None] | None = None
         self._resending = Tasks()
 
+    async def keep(self, delivery: Delivery) -> None:
+        """Like `add`, but the notices outlast this node. Raises StoreUnavailable."""
+        assert self._store is not None
+        for change, handle in self._addressed(delivery):
+            key = _key(delivery, change, handle)
+            row = (msgspec.structs.replace(delivery, changes=()), change, handle)
+            with suppress(Conflict):
+                await self._store.create(FIRES, key, msgspec.json.encode(row))
+        self.add(delivery)
+
+    async def run(self, lease: SeatLease) -> None:
+        """Send what earlier holders of the singleton have left, and leave the rest to the next."""
+        assert self._store is not None
+        try:
+            for entry in await _retried(partial(self._store.list, FIRES, PREFIX)):
+                if entry.value != SENT:
+                    self._queue(
+                        *msgspec.json.decode(entry.value, type=tuple[Delivery, Change, str])
+                    )
+            await asyncio.Event().wait()
+        finally:
+            await self.stop()
+
     def add(self, delivery: Delivery) -> None:
+        for change, handle in self._addressed(delivery):
+            self._queue(delivery, change, handle)
+
+    def _addressed(self, delivery: Delivery) -> Iterator[tuple[Change, str]]:
         for change in delivery.changes:
             for handle, reason in change.to.items():
                 seat = self._company().seat(handle)
                 is_own = handle == delivery.sender and reason != UNBLOCKED
-                if seat is None or seat.is_agent or is_own or reason == FOLLOWED:
-                    continue
-                if len(self._waiting) < MAX_WAITING:
-                    self._waiting.append((delivery, change, handle))
-                else:
-                    _warn(handle, change, f"{MAX_WAITING} notices are waiting")
+                if not (seat is None or seat.is_agent or is_own or reason == FOLLOWED):
+                    yield change, handle
+
+    def _queue(self, delivery: Delivery, change: Change, handle: str) -> None:
+        if len(self._unsent) >= MAX_WAITING:
+            _warn(handle, change, f"{MAX_WAITING} notices are waiting")
+        elif (key := _key(delivery, change, handle)) not in self._unsent:
+            self._unsent.add(key)
+            self._waiting.append((delivery, change, handle))
         if self._waiting and (self._task is None or self._task.done()):
             self._task = asyncio.create_task(self._send_all(), name="notices")
 
     async def stop(self) -> None:
         await cancel_and_wait(self._task, *self._resending)
+        self._unsent.clear()
         while self._waiting:
             _, change, handle = self._waiting.popleft()
             _warn(handle, change, "the node stopped")
@@ -60,7 +108,7 @@ class PeopleNotices:
             self._waiting.popleft()
             if any(errors):
                 _warn(handle, change, "; ".join(filter(None, errors)))
-            if errors and all(errors) and len(self._resending) < MAX_WAITING:
+            if errors and all(errors):
                 self._resending.start(self._resend(delivery, change, handle), name="notice")
 
     async def _resend(self, delivery: Delivery, change: Change, handle: str) -> None:
@@ -68,12 +116,33 @@ class PeopleNotices:
             await asyncio.sleep(RESEND_S)
             if not all(await self._send(delivery, change, handle) or [""]):
                 return
+        self._unsent.discard(_key(delivery, change, handle))
 
     async def _send(self, delivery: Delivery, change: Change, handle: str) -> list[str]:
+        """Send first and record afterwards: after a crash between them a person is told twice."""
+        key = _key(delivery, change, handle)
         try:
-            return await self._notifier.tell(handle, change, delivery)
+            entry = None if self._store is None else await self._store.get(FIRES, key)
+            is_sent = entry is not None and entry.value == SENT
+            errors = [] if is_sent else await self._notifier.tell(handle, change, delivery)
         except Exception as error:
             return [repr(error)]
+        if not errors or not all(errors):
+            if self._store is not None:
+                await _retried(partial(self._store.put, FIRES, key, SENT))
+            self._unsent.discard(key)
+        return errors
+
+
+def _key(delivery: Delivery, change: Change, handle: str) -> str:
+    return f"{PREFIX}{derived_id(delivery.position, change.conversation, handle)}"
+
+
+async def _retried(call: Callable[[], Awaitable[T]]) -> T:
+    while True:
+        with suppress(StoreUnavailable):
+            return await call()
+        await asyncio.sleep(1)
 
 
 def _warn(handle: str, change: Change, error: str) -> None:

@@ -40,7 +40,7 @@ class WakeSingleton:
         company: Callable[[], Company],
         queue: Publisher,
         store: Store,
-        published: Callable[[Delivery], None],
+        published: Callable[[Delivery], Awaitable[None] | None],
         hand_off: Callable[[], Awaitable[None]],
     ) -> None:
         self._hand_off = hand_off
