@@ -281,6 +281,9 @@ def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
 def _turn(tables: Tables, args: TurnCost, deciding: Deciding) -> Draft:
     item, spent = by_key(tables, args.key), structs.asdict(args)
     del spent["key"]
+    if args.outcome == "interrupted":  # a later attempt of that turn may have ended already
+        sql = "SELECT outcome FROM cost WHERE item = ? AND turn = ?"
+        (spent["outcome"],) = tables.one(sql, (item.id, args.turn)) or (args.outcome,)
     return _draft(TURN, item.id, TurnRecord(item=item.id, **spent), item.paths, [])
 
 

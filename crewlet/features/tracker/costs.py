@@ -77,28 +77,34 @@ class ItemCosts:
         """Append the cost of a chargeable turn. Return why it must be tried again, or ''.
 
         All tries, on any node, have one operation id, so the cost counts once."""
-        from crewlet.features.tracker import arguments, commands
-
         ended = event.read(AgentTurnCompleted)
         assert ended.work_item
-        spend, seat = ended.spend or Spend(), ended.agent_role
-        by = Author(name=seat, role=SEAT, seat=seat, turn=ended.turn_id)
+        return await self.charge(ended.work_item.id, event, ended.outcome)
+
+    async def charge(self, key: str, event: Event, outcome: str) -> str:
+        """Like `append`, for any event of a turn that has a `spend`."""
+        from crewlet.features.tracker import arguments, commands
+
+        spend = event.value("spend", Spend, Spend())
+        seat = event.value("agent_role", str, "")
+        turn_id = event.value("turn_id", str, "")
+        by = Author(name=seat, role=SEAT, seat=seat, turn=turn_id)
         op_id = derived_op_id(event.timestamp, event.id, step="turn")
         try:
             args = arguments.TurnCost(
-                key=ended.work_item.id,
-                turn=ended.turn_id,
+                key=key,
+                turn=turn_id,
                 seat=seat,
-                outcome=ended.outcome,
+                outcome=outcome,
                 tokens=spend.tokens,
-                seconds=max(0.0, round(ended.duration_s, 3)),
+                seconds=max(0.0, round(event.value("duration_s", float, 0.0), 3)),
                 cost_usd=spend.cost_usd,
             )
             written = await self._service.write(commands.RECORD_TURN, args, by=by, op_id=op_id)
         except (CrewletError, ValueError) as error:
             if isinstance(error, LogRefusal) and error.code not in _FINAL:
                 return str(error)
-            log.warning("cost_not_recorded", turn=ended.turn_id, error=str(error))
+            log.warning("cost_not_recorded", turn=turn_id, error=str(error))
             return ""
         return "the broker did not confirm the record" if written.outcome == "unknown" else ""
 

@@ -7,6 +7,7 @@ log already is answered from the ledger and appends nothing.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
@@ -21,9 +22,10 @@ from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.retained import Retaining
 from crewlet.errors import CorruptEvent, CrewletError, StoreUnavailable
-from crewlet.events import types
+from crewlet.events import Event, types
 from crewlet.events.envelope import decode
 from crewlet.features.tracker.costs import ItemCosts, chargeable
+from crewlet.features.tracker.killed_attempts import INTERRUPTED, TYPES, is_interrupted, uncounted
 
 SWEEP_S: Final = 60.0
 GRACE: Final = timedelta(seconds=30)
@@ -54,14 +56,20 @@ class LostCosts:
     async def _sweep(self, broker: Retaining) -> None:
         until, found = self._clock.now() - GRACE, False
         since = await self._swept() or until - FIRST_WINDOW
-        async for page in broker.retained(topics.event(types.AGENT_TURN_COMPLETED), since):
-            for body in page:
+        async for event in _events(broker, since, types.AGENT_TURN_COMPLETED):
+            if since <= event.timestamp < until:
+                found = True
                 with suppress(CorruptEvent):
-                    event = decode(body)
-                    if since <= event.timestamp < until:
-                        found = True
-                        if chargeable(event) and (error := await self._costs.append(event)):
-                            raise StoreUnavailable(error)
+                    if chargeable(event) and (error := await self._costs.append(event)):
+                        raise StoreUnavailable(error)
+        # A whole day is read only after a sign of a crash.
+        signs = _events(broker, since, types.AGENT_TURN_STARTED, types.AUXILIARY_SPEND)
+        if any([one.value("attempt", int, 1) > 1 or is_interrupted(one) async for one in signs]):
+            found = True
+            day = [one async for one in _events(broker, since - FIRST_WINDOW, *TYPES)]
+            for key, event in uncounted(day):
+                if error := await self._costs.charge(key, event, INTERRUPTED):
+                    raise StoreUnavailable(error)
         if found:  # an idle company writes nothing
             await self._broker.store.put(CONFIG, KEY, msgspec.json.encode(until))
 
@@ -71,3 +79,12 @@ class LostCosts:
             return None if entry is None else msgspec.json.decode(entry.value, type=datetime)
         except msgspec.MsgspecError:
             return None
+
+
+async def _events(broker: Retaining, since: datetime, *kinds: str) -> AsyncIterator[Event]:
+    # Starts are read before ends, so that an attempt which ends meanwhile does not look killed.
+    for kind in reversed(kinds):
+        async for page in broker.retained(topics.event(kind), since):
+            for body in page:
+                with suppress(CorruptEvent):
+                    yield decode(body)

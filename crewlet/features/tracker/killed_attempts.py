@@ -1,0 +1,56 @@
+"""Finds the spend on items that no `agent_turn_completed` includes. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from crewlet.events import Event, types
+from crewlet.events.bodies import AgentTurnStarted
+from crewlet.sources.native import TRACKER
+
+INTERRUPTED: Final = "interrupted"
+"""The purpose of what the budgets publish for a dead node, and the outcome of its turn."""
+
+TYPES: Final = (
+    types.AUXILIARY_SPEND,
+    types.AGENT_PHASE_COMPLETED,
+    types.AGENT_TURN_COMPLETED,
+    types.AGENT_TURN_STARTED,
+)
+"""Events of the same moment happen in this order."""
+
+
+def is_interrupted(event: Event) -> bool:
+    return event.value("purpose", str, "") == INTERRUPTED
+
+
+def uncounted(events: Iterable[Event]) -> Iterator[tuple[str, Event]]:
+    """Yield each such event with the key of its item.
+
+    An attempt was killed if it has no end, and its seat has begun one of its triggers again."""
+    keys: dict[str, str] = {}
+    unended: dict[str, tuple[AgentTurnStarted, list[Event]]] = {}
+    repeated: set[str] = set()
+    lost: list[Event] = []
+    for event in sorted(events, key=lambda one: (one.timestamp, TYPES.index(one.type))):
+        turn_id = event.value("turn_id", str, "")
+        if event.type == types.AGENT_TURN_STARTED:
+            new = event.read(AgentTurnStarted)
+            for old, _ in unended.values():
+                if old.agent_role == new.agent_role and set(old.triggers) & set(new.triggers):
+                    repeated.add(old.turn_id)
+            if turn_id in unended:  # a resumed or adopted turn keeps its id
+                lost += unended[turn_id][1]
+                repeated.discard(turn_id)
+            if new.work_item and new.work_item.backend == TRACKER:
+                keys[turn_id] = new.work_item.id
+                unended[turn_id] = (new, [])
+        elif event.type == types.AGENT_TURN_COMPLETED:
+            unended.pop(turn_id, None)
+        elif is_interrupted(event):
+            lost.append(event)
+        elif turn_id in unended:
+            unended[turn_id][1].append(event)
+    lost += [event for id, (_, spent) in unended.items() if id in repeated for event in spent]
+    return ((key, one) for one in lost if (key := keys.get(one.value("turn_id", str, ""))))
