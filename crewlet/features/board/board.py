@@ -7,11 +7,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from actors.delivery import ReceivedMessage
 from crewlet.broker.queue.decode import event_of
 from crewlet.events import Event, types
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.board.rules import PURGED, ROUTE, Cause, Rules, sentence_of
 from crewlet.features.feature import Host
+from crewlet.features.learning.in_turn import TurnLessons
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.tracker.answers import ItemComments
 from crewlet.features.tracker.queries import Show
 from crewlet.features.tracker.questions import SHOW
 from crewlet.features.tracker.results import Detail
@@ -26,6 +30,8 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import BadParams
+from crewlet.turns.build import build_turn
+from crewlet.turns.coalesce import coalesce
 from crewlet.turns.constituent import Constituent, whatever_of
 from crewlet.turns.contract.turn import TurnEvent
 from crewlet.turns.guard_events import trigger_skipped
@@ -121,11 +127,26 @@ class Board:
             else:
                 why = rules.why_needless(self._with_route(cause, event, seat))
             if why:
+                if rules.item.state != PURGED:
+                    await self._learn(work, message, key)
                 now = self._host.clock.now()
                 await self._host.queue.record(
                     trigger_skipped(event, seat, reason=why, turn_id="", completed_at=now, at=now)
                 )
                 work.finish([message.id])
+
+    async def _learn(self, work: PendingTurn, message: ReceivedMessage, key: str) -> None:
+        """A lesson is for all of the seat's work, so it counts whatever became of its item."""
+        trigger = coalesce([event_of(message)])
+        lessons = self._host.find(TurnLessons)
+        if lessons is None or "remember:" not in trigger.constituents[0].body.lower():
+            return
+        turn = build_turn(
+            (message,), trigger, seat=work.seat, company="", trace=trigger.trace, deadline=None
+        )
+        for text in await lessons.learn_without_turn(replace(turn, turn_id="")):
+            with suppress(PostFailed):
+                await self._host.use(ItemComments).notice(work.seat.handle, key, text, message.id)
 
     def _with_route(self, cause: Cause, event: Event, seat: str) -> Cause:
         """A seat that follows the item must get no less than its routes ask for."""

@@ -32,5 +32,5 @@ async def setup(host: Host) -> Parts:
         hooks=TurnHooks(prepare=(in_turn.learn_from_people,)),
         todo=(partial(verbs.waiting, subject),),
         retire=(partial(erase_memory, host.store),),
-        provides=(lessons, opening, auxiliary),
+        provides=(lessons, opening, auxiliary, in_turn),
     )

@@ -75,6 +75,7 @@ NOT_KEPT: Final = (
     "leads into a code block or a quotation, its comment is very long, it was "
     "undone, or you have too many lessons. Tell them so; `crewlet lesson add` gives the reason."
 )
+LOST: Final = "@{by} your line `remember:` was not kept. Add it with `crewlet lesson add`."
 PROPOSED: Final = "Proposed. It takes effect only if a person accepts it."
 
 _TAKEN_BACK: Final = "lessons_taken_back"
@@ -100,6 +101,15 @@ class TurnLessons:
                 key = key_for(checked("text", one.text, MAX_TEXT))
                 await self._lessons.change(handle, key, new.written_to, one.by, turn)
         return turn
+
+    async def learn_without_turn(self, turn: Turn) -> list[str]:
+        """Learn from a turn that will not run. Return a notice for each author of a lost line."""
+        await self.learn_from_people(turn)
+        if turn.seat.handle not in self._host.company().remembering:
+            return []
+        kept = {row.active.text for row in await self._lessons.of_turn(turn) if row.active}
+        lost = {one.by for one in teachings(turn, self._host.company()) if one.text not in kept}
+        return [LOST.format(by=by) for by in sorted(lost)]
 
     async def part(self, turn: Turn) -> Part:
         """The lessons for the start of a turn."""
