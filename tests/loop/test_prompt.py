@@ -215,6 +215,18 @@ def test_a_server_that_refuses_a_hint_after_a_result_gets_an_answer_between(monk
     assert rig.outcomes == [Ack("Ok.")]
 
 
+def test_the_refusal_of_an_invented_value_says_that_it_may_be_left_out():
+    script = [
+        Step("work_create", {"title": "Renew it", "parent": "security"}),
+        Step("work_create", {"title": "Renew it", "blocked_by": ["ENG-7"]}),
+        Step("page_write", {"title": "README", "body": "New", "page": "calc.py", "version": 1}),
+    ]
+    parent, blocker, page = map(json.loads, played(sends("Go"), script=script)[-1].results)
+    assert parent["fix"].endswith("do not need: parent")
+    assert blocker["fix"].endswith("do not need: blocked_by")
+    assert "To create a page, leave out `page`" in page["message"]
+
+
 def test_refusals_of_the_built_in_tools_say_what_would_work():
     script = [Step("close"), Step("reply", {"answer": "x"}), Step("a2a_ask", {"to": "lead"})]
     request = played(sends("Go"), script=script)[-1]

@@ -103,6 +103,7 @@ async def _call(
     turn: Turn | None = None,
 ) -> ToolResult:
     given, service, company = dict(arguments), domains.service, domains.company()
+    is_model = turn is not None and not arguments.get(EXACT) and company.has_model(by.seat)
     if not (given.pop(EXACT, False) and surface == "seat"):
         required = described(tool).parameters.get("required", ())
         given = without_placeholders(given, required, writes=tool.writes)
@@ -120,15 +121,25 @@ async def _call(
         )
         outcome = await tool.run(access, decoded(given, tool.args))
     except (LogRefusal, Rejected, BadParams) as error:
-        return ToolResult(tool_text(refusal_of(error)), failed=True)
+        refusal = refusal_of(error)
+        if is_model and refusal["refused"] in ("bad_params", "not_found"):
+            refusal |= _optional_in(given, tool)
+        return ToolResult(tool_text(refusal), failed=True)
     unknown = isinstance(outcome, Written) and outcome.outcome == "unknown"
     reply = reply_of(outcome, tokens=True)
     images = tuple(Image(**image) for image in reply.pop("images", ()))
-    if turn is not None and not arguments.get(EXACT) and company.has_model(turn.seat.handle):
+    if is_model:
         reply = for_model(reply)
     if ignored := [name for name in tool.clears if name in arguments and name not in given]:
         reply["ignored"] = f"empty: {', '.join(ignored)}; to erase a field, name it in `{CLEAR}`"
     return ToolResult(tool_text(reply), failed=unknown, unknown=unknown, images=images)
+
+
+def _optional_in(given: Mapping[str, Any], tool: DomainTool) -> dict[str, str]:
+    """Small models invent a value for each argument, and after a refusal invent another."""
+    required = described(tool).parameters.get("required", ())
+    optional = ", ".join(name for name in tool.offers if name in given and name not in required)
+    return {"fix": f"leave out those that you do not need: {optional}"} if optional else {}
 
 
 @cache

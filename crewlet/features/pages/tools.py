@@ -145,7 +145,8 @@ async def _write(access: Access, args: PageWrite) -> Written:
     try:
         return await operations.change(access, change)
     except Rejected as error:
-        if error.reason != "not_found" or args.body is None or args.version is not None:
+        may_be_new = args.body is not None and (args.title or args.version is None)
+        if error.reason != "not_found" or not may_be_new:
             raise
         hint = "To create a page, leave out `page` and give `title`"
         raise Rejected(error.reason, f"{error}. {hint}") from None
