@@ -223,7 +223,8 @@ class Workspaces:
     async def commit_edits(self, turn: Turn, message: str) -> None:
         """Commit what a turn has left in its conversation's checkout, which it must have closed."""
         for path, record in (await asyncio.to_thread(self.records, turn.seat.handle)).items():
-            if record.conversation != conversation_of(turn) or not path.exists():
+            is_its = conversation_of(turn) in (record.conversation, *record.pull_requests)
+            if not is_its or not path.exists():
                 continue
             try:
                 async with self._lock(path):

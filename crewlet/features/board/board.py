@@ -21,6 +21,7 @@ from crewlet.features.tracker.questions import SHOW
 from crewlet.features.tracker.results import Detail
 from crewlet.features.tracker.schema import STREAM, packed
 from crewlet.features.tracker.standing import STANDING, Act, OfSeat, Standing
+from crewlet.inbound.acts import act_in
 from crewlet.inbound.recipients import matches
 from crewlet.sources import Notification
 from crewlet.sources.mentions import mentions
@@ -94,8 +95,19 @@ class Board:
         if event.type == types.A2A_MESSAGE:
             asked = await ChannelStore(self._host.store).get(str(facts.get("channel_id")))
             return Cause(at=event.timestamp if asked is None else asked.channel.opened_at)
-        if event.type != types.EXTERNAL_NOTIFICATION or event.source != TRACKER:
+        if event.type != types.EXTERNAL_NOTIFICATION:
             return Cause(at=event.timestamp)
+        if event.source != TRACKER:
+            found = Notification(
+                source=event.source,
+                event_type=event.event_type,
+                verdict="wake",
+                sender=event.sender,
+                metadata=facts,
+            )
+            act = act_in(found, self._host.company())
+            by_person = act.person and act.is_talk
+            return Cause(at=event.timestamp, reason=FOLLOWED, is_automatic=not by_person)
         position = Position.parse(facts[POSITION])
         self._host.state_logs.raise_floor(position)
         return Cause(

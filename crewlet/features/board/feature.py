@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -12,6 +13,9 @@ from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Defer, FreeDefer
 from actors.ports import BrokerError
 from actors.tasks import cancel_and_wait
+from crewlet.agents.services import agents_of
+from crewlet.agents.workspaces.pull_requests import ITEM_NAME
+from crewlet.agents.workspaces.service import branches_of
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import CrewletError
 from crewlet.features.domains.seats import is_agent_or_program
@@ -20,7 +24,7 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.build import charge_of
 from crewlet.turns.constituent import whatever_of
-from crewlet.turns.context import node_context
+from crewlet.turns.context import conversation_in, node_context
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call, TurnHooks
 from crewlet.turns.pending import PendingTurn
@@ -48,13 +52,30 @@ def _governs(host: Host, handle: str, runs_model: bool = True) -> bool:
 async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
     item = turn.work_item
     context = node_context(turn)
-    if item is None or item.backend != TRACKER or context is None:
+    if item is None or context is None:
         return await call(turn)
     if not _governs(host, turn.seat.handle, context.runs_model):
         return await call(turn)
     from crewlet.features.board.watch import Watch
 
-    return await Watch(host, turn, context, item.id).run(call)
+    key = item.id if item.backend == TRACKER else await _item_of_branch(turn)
+    return await (Watch(host, turn, context, key).run(call) if key else call(turn))
+
+
+async def _item_of_branch(turn: Turn) -> str:
+    """The key of the item for which the seat made the branch of this pull request, or ''."""
+    handle = turn.seat.handle
+    names = [one.metadata.get(fact) for one in turn.events for fact in ("head", "branch")]
+    if (agents := agents_of(turn)) and agents.workspaces:  # a plain comment names no branch
+        records = (await asyncio.to_thread(agents.workspaces.records, handle)).values()
+        names += [
+            one.origin.branch for one in records if conversation_in(turn) in one.pull_requests
+        ]
+    for name in map(str, names):
+        found = re.search(rf"/(?:{TRACKER}-)?({ITEM_NAME})(?:-\w{{10}})?$", name)
+        if found and name in branches_of(handle, f"{TRACKER}:{found[1].upper()}"):
+            return found[1].upper()
+    return ""
 
 
 async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:

@@ -26,7 +26,7 @@ class Cause(Struct, frozen=True, kw_only=True):
     """Why a seat would work: a change at `position`, or else something that it asked for `at`.
 
     `mentions`: the change's text names the seat. `to_others`: it addresses another seat.
-    `is_notice`: it is a comment of the node."""
+    `is_notice`: it is a comment of the node. `is_automatic`: a forge sent it, and no person."""
 
     at: datetime
     position: int = 0
@@ -34,6 +34,7 @@ class Cause(Struct, frozen=True, kw_only=True):
     mentions: bool = False
     to_others: bool = False
     is_notice: bool = False
+    is_automatic: bool = False
 
     def precedes(self, act: Act) -> bool:
         return self.position < act.position if self.position else self.at <= act.at
@@ -78,6 +79,9 @@ class Rules:
         """Return the later act because of which `cause` no longer asks for work, if any."""
         if (act := self.ending) and (act.field == PURGED or cause.precedes(act)):
             return act
+        # The pull request of an accepted item must still pass its CI.
+        if act and cause.is_automatic and self.item.state != "done":
+            return act if self._still_bars(act, cause) else None
         if cause.reason != UNCLAIMED or self.item.assignee in ("", self.item.seat):
             return None
         assigned = [act for act in self.item.acts if act.field == "assignee"]

@@ -23,7 +23,7 @@ from crewlet.features.domains.calls import operator
 from crewlet.features.feature import Host
 from crewlet.features.tracker.commands import UPDATE, UpdateItem
 from crewlet.features.tracker.standing import STOPPED, Act
-from crewlet.sources.native import UNBLOCKED, UNCLAIMED
+from crewlet.sources.native import TRACKER, UNBLOCKED, UNCLAIMED
 from crewlet.storage.statelog.answers import Level
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
@@ -53,6 +53,9 @@ class Watch:
         # A colleague who was asked for help works for the seat that asked.
         self._is_help = not conversation_in(turn) and bool(turn.delegation_chain)
         self._for_seat = turn.delegation_chain[0] if self._is_help else self._handle
+        # Help and pull requests end with the item, but take no part in its thread.
+        is_on_item = turn.work_item is not None and turn.work_item.backend == TRACKER
+        self._is_aside = self._is_help or not is_on_item
         self._causes: list[Cause] = []
         self._began = 0  # the position of the item's last change before the turn
         self._passed = 0  # that of the last change which needs no further note
@@ -80,7 +83,7 @@ class Watch:
     async def _watched(self, call: Call) -> Outcome | Stopped | None:
         """Return None if the turn was stopped outside its handler."""
         looking = asyncio.create_task(self._look_often(), name=f"watch {self._key}")
-        ask = None if self._is_help else partial(ask_on_item, self._host, self._turn, self._key)
+        ask = None if self._is_aside else partial(ask_on_item, self._host, self._turn, self._key)
         outcome = None
         try:
             with self._context.watched_by(self.look, ask), suppress(TurnStopped):
@@ -101,7 +104,7 @@ class Watch:
         self._passed = self._known_position(rules)
         if rules.ending and not self._is_help:
             await leftovers.end_earlier_turn(turn, self._context, rules.ending.at)
-        if self._stop_if_ended(rules) or self._is_help:
+        if self._stop_if_ended(rules) or self._is_aside:
             return
         events = [
             replace(event, addressed=event.addressed or rules.addresses(cause))
@@ -145,7 +148,7 @@ class Watch:
                 await self._record_stop()
                 level: Level = "linearizable" if exact else "stale"
                 rules = await self._board.rules(self._key, self._for_seat, level)
-                if not self._stop_if_ended(rules) and not self._is_help:
+                if not self._stop_if_ended(rules) and not self._is_aside:
                     await self._record_read()
                     await self._pass_news(rules)
             except (LogRefusal, Rejected) as error:
@@ -155,7 +158,7 @@ class Watch:
         turn_id = self._turn.turn_id
         # This includes what the seat itself does meanwhile in another turn, as in a chat.
         since = [act for act in rules.item.acts if act.position > self._began]
-        others = [] if self._is_help else [act for act in since if act.turn != turn_id]
+        others = [] if self._is_aside else [act for act in since if act.turn != turn_id]
         self._ending = next(filter(rules.ends_work, others), None)
         overruling = [rules.overruling(cause) for cause in self._causes]
         if self._ending is None and all(act and act.turn != turn_id for act in overruling):
@@ -167,7 +170,7 @@ class Watch:
     async def _record_stop(self) -> None:
         """Write a person's Stop on the item, where it outlasts the node and bars waiting mail."""
         turn_id = self._turn.turn_id
-        if self._is_help or not (by := self._host.turns.stopped_by(turn_id)):
+        if self._is_aside or not (by := self._host.turns.stopped_by(turn_id)):
             return
         stop = UpdateItem(key=self._key, stopped=f"{self._handle} {turn_id}")
         author = operator(self._host.company(), by)
