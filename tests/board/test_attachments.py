@@ -8,7 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
+from crewlet.features.artifacts.arguments import ListArtifacts
+from crewlet.features.artifacts.operations import list_artifacts
 from tests.board.team import COMPANY, in_team
 
 PICTURE = (Path(__file__).parents[2] / "docs/dashboard.png").read_bytes()
@@ -19,9 +22,11 @@ def looks(team, request):
     return "Done." if request.results else Step("work_get", {"key": "ENG-1"})
 
 
-async def attach(team, data, note="attachment"):
+async def attach(team, data, note="attachment", item=""):
     args = {"note": note, "files": [{"path": "file", "base64": b64encode(data).decode()}]}
-    stored = await team.first.one("state.write", verb="artifact.publish", args=args)
+    stored = await team.first.one(
+        "state.write", verb="artifact.publish", args={**args, "item": item}
+    )
     return f"[file](#/artifacts/{stored['id']})"
 
 
@@ -56,3 +61,30 @@ def test_any_other_file_is_text_or_says_why_it_is_not_shown(data, note, field, e
         assert expected in shown[field]
 
     in_team(test, looks, company=WITH_FILES)
+
+
+def test_a_purge_deletes_the_attachments_that_no_other_item_links() -> None:
+    async def test(team) -> None:
+        async def purge(**args):
+            return await team.first.one(
+                "state.write", verb="work.purge", args={"key": "ENG-1", **args}
+            )
+
+        async def left(**args):
+            found = await team.write(list_artifacts, ListArtifacts(**args))
+            return {f"[file](#/artifacts/{one.id})" for one in found.value.artifacts}
+
+        edited, body, comment, shared = [await attach(team, bytes([n])) for n in range(4)]
+        other = await attach(team, b"report", note="")
+        await team.new(assignee="ada", body=edited)
+        await team.set(body=body + shared + other)
+        await team.comment(comment)
+        await team.new(assignee="ada", body=shared)
+        await attach(team, b"pasted, and never posted", item="ENG-1")
+        with pytest.raises(Refused, match="not 99"):
+            await purge(if_match=99)
+        assert len(await left()) == 6
+        await purge()
+        assert (await left(), await left(trashed=True)) == ({shared, other}, set())
+
+    in_team(test, company=WITH_FILES)

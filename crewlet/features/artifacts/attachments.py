@@ -1,4 +1,4 @@
-"""Shows a model the files that people have attached to an item.
+"""Shows a model the files that people have attached to an item, and deletes them with it.
 
 An attachment is an artifact of one file with the note `attachment`, which a text links. It is part
 of its item, so a seat that may read the item needs no tool for artifacts.
@@ -6,15 +6,24 @@ of its item, so a seat that may read the item needs no tool for artifacts.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from crewlet.agents.tools.images import MAX_IMAGES, image_of
-from crewlet.features.artifacts import operations, questions
-from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
+from crewlet.features.artifacts import commands, operations, questions
+from crewlet.features.artifacts.arguments import (
+    ListArtifacts,
+    OfArtifact,
+    OfFile,
+    SetTrashed,
+    ShowArtifact,
+)
 from crewlet.features.artifacts.names import ATTACHMENT, MIB
 from crewlet.features.domains.parts import Access
+from crewlet.features.tracker.arguments import Purge
+from crewlet.features.tracker.attachments import UNSHARED, Purging
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.text_files import decoded
 from crewlet.turns.contract.tool import Image
@@ -26,12 +35,19 @@ PIECE_CHARS: Final = 4000
 
 ALONE: Final = "give its id as `attachment` to see it"
 
-_LINK: Final = re.compile(r"\]\(#/artifacts/([0-9a-f]{16})\)")
 
-
-def linked_in(texts: Iterable[str]) -> list[str]:
-    """Return the ids of the artifacts that the texts link, the last one first."""
-    return list(dict.fromkeys(id for text in texts for id in _LINK.findall(text)))[::-1]
+async def purge(access: Access, item: Purge) -> None:
+    """Delete the item's attachments, except those that another item links."""
+    listed = await operations.list_artifacts(access, ListArtifacts(item=item.key, limit=500))
+    uploaded = tuple(one.id for one in listed.value.artifacts)
+    asked = Purging(key=item.key, if_match=item.if_match, uploaded=uploaded)
+    write = partial(access.service.write, by=access.by)
+    for id in (await access.read(UNSHARED, asked)).value:
+        with suppress(Rejected):  # the link is dead
+            found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
+            if found.note == ATTACHMENT and not found.turn:
+                await write(commands.TRASH, SetTrashed(artifact=id, trashed=True))
+                await write(commands.PURGE, OfArtifact(artifact=id))
 
 
 async def shown(access: Access, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from collections.abc import Sequence
+from typing import Any, Final
 
 import structlog
 
@@ -11,7 +12,7 @@ from actors.fleet.lease import SeatLease
 from crewlet.broker.blobs import HasBlobs
 from crewlet.errors import CrewletError
 from crewlet.features.artifacts.hosting import Hosting
-from crewlet.features.domains.parts import DomainParts
+from crewlet.features.domains.parts import Access, DomainParts
 from crewlet.features.domains.register import StateLog, log_spec
 from crewlet.features.feature import Host, Parts, Singleton, with_log
 
@@ -38,6 +39,20 @@ LOG: Final = StateLog(
 )
 
 
+class _Attachments:
+    """The tracker's `Attachments`, imported on first use."""
+
+    async def shown(self, access: Access, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:
+        from crewlet.features.artifacts import attachments
+
+        return await attachments.shown(access, ids, offset)
+
+    async def purge(self, access: Access, item: Any) -> None:
+        from crewlet.features.artifacts import attachments
+
+        await attachments.purge(access, item)
+
+
 @with_log(LOG)
 async def setup(host: Host) -> Parts:
     blobs = host.broker.blobs if isinstance(host.broker, HasBlobs) else None
@@ -56,4 +71,4 @@ async def setup(host: Host) -> Parts:
 
     collector = Singleton("artifacts", collect_hourly, reads_logs=True, when=LOG.areas)
     hosting = Hosting(blobs, host.settings.artifacts.max_bytes)
-    return Parts(singletons=(collector,), provides=(hosting,))
+    return Parts(singletons=(collector,), provides=(hosting, _Attachments()))

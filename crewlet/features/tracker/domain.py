@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from crewlet.features.tracker.apply import apply
+from crewlet.features.tracker.attachments import UNSHARED
 from crewlet.features.tracker.commands import COMMANDS
 from crewlet.features.tracker.progress import CLOSED, OPEN
 from crewlet.features.tracker.questions import QUESTIONS
@@ -19,6 +20,6 @@ TRACKER: Final = Domain(
     schema=SCHEMA,
     apply=apply,
     commands=COMMANDS,
-    questions=(*QUESTIONS, OPEN, CLOSED),
+    questions=(*QUESTIONS, OPEN, CLOSED, UNSHARED),
     corpus=CORPUS,
 )

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.features.tracker import operations
 from crewlet.features.tracker.arguments import Comment, Create, Update
+from crewlet.features.tracker.attachments import attachments_of, linked_in
 from crewlet.features.tracker.queries import ListItems, OneItem, Show
 from crewlet.storage.statelog.answers import Answer
 from crewlet.storage.statelog.domain import Rejected
@@ -48,14 +49,12 @@ async def get(access: Access, args: Get) -> Answer[Any]:
     show = Show(key=args.key, comments=LATEST_COMMENTS, comments_before=args.comments_before)
     answer = await operations.show(access, show)
     item = replace(answer.value, turns=answer.value.turns[-LATEST_TURNS:])
-    if not access.company.artifacts:
+    if (attachments := attachments_of(access)) is None:
         return replace(answer, value=item)
-    from crewlet.features.artifacts import attachments  # only with `artifacts: true`
-
     if args.attachment:
         shown = await attachments.shown(access, [args.attachment], args.offset)
         return replace(answer, value={"key": item.key, **shown})
-    ids = attachments.linked_in([item.body, *(comment.text for comment in item.comments)])
+    ids = linked_in([item.body, *(comment.text for comment in item.comments)])
     shown = await attachments.shown(access, ids) if ids else {}
     return replace(answer, value=msgspec.to_builtins(item) | shown)
 
