@@ -20,7 +20,7 @@ from crewlet.cli.remote_command import DONE, Args, RemoteCommand, given_only, gr
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.transcript import without_bookkeeping
-from crewlet.words import word
+from crewlet.display_names import word
 
 EPILOG: Final = "`crewlet seats` lists all seats; `crewlet why HANDLE` explains an idle one."
 LIST_EPILOG = """\b

@@ -20,8 +20,8 @@ from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.waiting import may_ask_again, seconds_until
+from crewlet.display_names import word
 from crewlet.wording import CHECK_FAILED, argument
-from crewlet.words import word
 
 EPILOG = """\b
 Examples:

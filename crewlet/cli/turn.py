@@ -18,7 +18,7 @@ from crewlet.cli.remote_command import DONE
 from crewlet.cli.table import Column
 from crewlet.cli.transcript import step_text, steps_of
 from crewlet.cli.turn_tree import drawn
-from crewlet.words import word
+from crewlet.display_names import word
 
 EXAMPLE: Final = "5f0c1e2a-7b1d-4c55-9a0e-3d6f8b2c4e71"
 

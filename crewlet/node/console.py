@@ -16,6 +16,7 @@ from typing import Any, Final
 from actors.admin import Caller, Refused
 from actors.tasks import Tasks
 from crewlet.company import Company
+from crewlet.display_names import word
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.bodies import WorkChecked
@@ -26,7 +27,6 @@ from crewlet.sources import vendors
 from crewlet.turns.runs.publication import publication_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 from crewlet.wording import counted
-from crewlet.words import word
 
 USUAL: Final = Path(".crewlet")
 """The default data folder, where commands look for a node."""

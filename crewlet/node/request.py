@@ -6,10 +6,10 @@ import asyncio
 from contextlib import aclosing
 
 from actors.tasks import cancel_and_wait
+from crewlet.display_names import word
 from crewlet.errors import NodeRefused, TaskFailed
 from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.answer import Awaited, Progress, progress_of
-from crewlet.words import word
 
 
 async def answer_to(

@@ -11,8 +11,8 @@ from urllib.parse import quote, urlsplit
 
 import pytest
 
+from crewlet.display_names import WORDS
 from crewlet.web.api import static
-from crewlet.words import WORDS
 from tests.dashboard import busy_company, site
 from tests.dashboard.browser import HOSTILE, PHONE
 from tests.dashboard.busy_company import ROUNDS, asking

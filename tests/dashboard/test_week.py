@@ -6,9 +6,9 @@ import re
 
 import pytest
 
+from crewlet.display_names import WORDS
 from crewlet.events import types
 from crewlet.features.alarms.alarm import CODES
-from crewlet.words import WORDS
 from tests.dashboard import week_company
 from tests.dashboard.test_work_pages import button, shows
 from tests.dashboard.work_company import read, write

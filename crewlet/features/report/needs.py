@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import asdict, replace
 
+from crewlet.display_names import word
 from crewlet.features.alarms import Alarm
 from crewlet.features.report.results import Need
 from crewlet.features.stalls import rules
@@ -16,7 +17,6 @@ from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import NODE, Progress
 from crewlet.sources.native import TRACKER
 from crewlet.wording import argument
-from crewlet.words import word
 
 _COMMANDS: Final = {"question": "crewlet answer {} TEXT", "failed": "crewlet dlq show {}"}
 

@@ -14,11 +14,11 @@ from zoneinfo import ZoneInfo
 from msgspec import Struct
 
 from crewlet.company import Company
+from crewlet.display_names import word
 from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.stalls.seats import SeatState
 from crewlet.features.tracker.progress import NODE, Progress
 from crewlet.sources.native import TRACKER
-from crewlet.words import word
 
 BUSY: Final = ("working", "slot", "retry")
 """The states of a seat that gets to its messages by itself."""

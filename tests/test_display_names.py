@@ -4,13 +4,13 @@ import re
 
 import pytest
 
+from crewlet.display_names import WORDS, word
 from crewlet.events import types
 from crewlet.features.alarms.alarm import CODES
 from crewlet.remedies import remedies_in
 from crewlet.turns import attempt
 from crewlet.web.live.frames import LiveSeat
 from crewlet.web.live.seat_states import HELD, with_state
-from crewlet.words import WORDS, word
 
 
 def test_every_outcome_and_hold_has_words():
