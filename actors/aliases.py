@@ -72,7 +72,8 @@ class AliasFinder:
         if self._had_submodules(module.__name__):  # a package that is now one file
             space.setdefault("__path__", [])
         if "__all__" in space:
-            listed, released = space["__all__"], self.names.get(module.__name__, {})
+            listed = space["__all__"]
+            released = self.names.get(module.__name__, {})
             more = [old for old, new in released.items() if new in listed or ":" in new]
             space["__all__"] = list(dict.fromkeys([*listed, *more]))
         for name in [*space, *self.names.get(module.__name__, {})]:

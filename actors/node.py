@@ -206,7 +206,8 @@ class NodeActor(Actor):
     @handles(InitialSeatsReady)
     def on_settled(self, settled: InitialSeatsReady, sender: Address) -> None:
         assert self._fleet is not None
-        self._fleet.settled, self._fleet.held = True, settled.seats
+        self._fleet.settled = True
+        self._fleet.held = settled.seats
         self._establish_more()
 
     @handles(NodeIdTaken)
@@ -242,7 +243,9 @@ class NodeActor(Actor):
 
     @handles(DrainNode)
     def on_drain(self, wanted: DrainNode, sender: Address) -> None:
-        self._drainer, self._leaving, self._flushed = sender, True, None
+        self._drainer = sender
+        self._leaving = True
+        self._flushed = None
         self._to_establish.clear()
         self._draining = dict.fromkeys(self._children)
         if self._fleet is not None:

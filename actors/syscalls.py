@@ -25,7 +25,9 @@ CREDENTIALS: Final = "3i"
 
 BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
 
-_SOL_LOCAL, _LOCAL_PEERCRED, _LOCAL_PEERPID = 0, 1, 2
+_SOL_LOCAL = 0
+_LOCAL_PEERCRED = 1
+_LOCAL_PEERPID = 2
 _XUCRED_BYTES: Final = 76
 _NO_PROCESS: Final = 2**31 - 1
 _F_FULLFSYNC: Final = 51

@@ -246,7 +246,8 @@ def proxy_for(url: str, env: Mapping[str, str]) -> tuple[str, str] | None:
     httpx builds no client if one entry of NO_PROXY is an IPv6 network, so it must not read them.
     """
     target = urlsplit(url)
-    host, port = target.hostname or "", target.port or (443 if target.scheme == "https" else 80)
+    host = target.hostname or ""
+    port = target.port or (443 if target.scheme == "https" else 80)
     excluded = _variable("no", env)[1].lower().replace(",", " ").split()
     if any(_excludes(entry, host, port) for entry in excluded):
         return None

@@ -118,10 +118,12 @@ class AdminClient:
 def _send(connection: socket.socket, request: bytes) -> None:
     """Send the request without hanging if a stopped node lets the socket buffer fill up."""
     connection.settimeout(LOOK_S)
-    rest, silent_s = memoryview(request), 0.0
+    rest = memoryview(request)
+    silent_s = 0.0
     while rest:
         try:
-            rest, silent_s = rest[connection.send(rest) :], 0.0
+            rest = rest[connection.send(rest) :]
+            silent_s = 0.0
         except TimeoutError:
             silent_s += LOOK_S
             _check_silence(connection, silent_s, SILENCE_S)
@@ -154,7 +156,8 @@ def _lines(connection: socket.socket, wait_s: float | None, output: int | None) 
     poll.register(connection, select.POLLIN)
     if output is not None and can_poll(output):
         poll.register(output, 0)  # errors only: they are always reported
-    pending, silent_s = bytearray(), 0.0
+    pending = bytearray()
+    silent_s = 0.0
     while True:
         ready = poll.poll(LOOK_S * 1000)
         silent_s = 0.0 if ready else silent_s + LOOK_S

@@ -230,7 +230,8 @@ class Endpoint:
 
     async def stop(self) -> None:
         """Close all connections: following verbs at once, others after FINISH_S. Idempotent."""
-        server, self._server = self._server, None
+        server = self._server
+        self._server = None
         if server is None:
             return
         server.close()
@@ -246,7 +247,8 @@ class Endpoint:
             await asyncio.wait(tuple(self._running), timeout=FINISH_S)
 
     def _remove(self) -> None:
-        path, self._path = self._path, None
+        path = self._path
+        self._path = None
         if path is not None and binding.identity(path) == self._identity:
             path.unlink(missing_ok=True)
 

@@ -357,7 +357,8 @@ class Gateway(Actor):
         """Requeue the deliveries that have no verdict, in the order of their arrival."""
         for entry in clearing.stale:
             self._drop(entry)
-        owner, life = clearing.owner, clearing.life
+        owner = clearing.owner
+        life = clearing.life
         mine = (h for h in self._in_flight.values() if h.owner == owner and h.life < life)
         clearing.held.extend(mine)
         back = [

@@ -42,7 +42,8 @@ class PlacementView:
 
     def protocol_conflict(self, now: float) -> str:
         """Why this node may claim nothing; empty if it may. Logs each change of the answer."""
-        node, protocol = self._spec.node, self._spec.protocol
+        node = self._spec.node
+        protocol = self._spec.protocol
         least = least_peer(protocol, upgraded=self._spec.upgraded())
         older = self._view.older_peers(node, least, now)
         conflict = describe_conflict(older, protocol) if older else ""
@@ -123,7 +124,8 @@ class PlacementView:
     ) -> list[str]:
         """Return the seats whose rows name this node but that it does not run: the reply was
         lost."""
-        mine, view = self._spec.node, self._view
+        mine = self._spec.node
+        view = self._view
         return [
             handle
             for placeable in placeables
@@ -137,14 +139,16 @@ class PlacementView:
     ) -> Moved:
         """Decide whether a seat may be moved. For a seat in `letting_go`, any node may still be
         named, including this one."""
-        handle, mine = wanted.handle, self._spec.node
+        handle = wanted.handle
+        mine = self._spec.node
         stays = handle in working and handle not in letting_go
         if wanted.to == mine == self._view.holder(lease_resource(handle), now) and stays:
             return Moved(f"{handle} is worked on {mine} already", already=True)
         return Moved(self._refused(wanted, working, now))
 
     def _refused(self, wanted: MoveSeat, working: Collection[str], now: float) -> str:
-        view, mine = self._view, self._spec.node
+        view = self._view
+        mine = self._spec.node
         holder = view.holder(lease_resource(wanted.handle), now)
         if holder != mine:
             return f"{wanted.handle} is not worked here, but on {holder or 'no node'}"

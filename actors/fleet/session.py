@@ -129,7 +129,8 @@ class SessionKeeper(Actor):
     @handles(EffectEnded, urgent=True)
     def on_ended(self, ended: EffectEnded, sender: Address) -> None:
         """Pass the store's reply to the machine. An unexpected exception counts as no reply."""
-        error, value = ended.error, ended.value
+        error = ended.error
+        value = ended.value
         if isinstance(error, LeaseConflict):
             self._step(machine.Refused())
         elif error is not None:

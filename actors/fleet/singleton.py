@@ -109,6 +109,7 @@ class SingletonActor(Actor):
         """Ignored: the task checks its lease itself."""
 
     def _report(self) -> None:
-        asker, self._plan.drainer = self._plan.drainer, None
+        asker = self._plan.drainer
+        self._plan.drainer = None
         if asker is not None:
             self.tell(asker, Drained(self._plan.spec.name, ()))

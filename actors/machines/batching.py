@@ -84,8 +84,10 @@ class BatchCollector:
 
         A full first pull may have left messages behind: it asked for one, or used an older cap.
         """
-        probing, self._probing = self._probing, False
-        full, self._full = self._full, False
+        probing = self._probing
+        self._probing = False
+        full = self._full
+        self._full = False
         if probing and any((message.delivery.count or 1) > SUSPECT for message in self._messages):
             self._probing = True
             return None
@@ -96,10 +98,12 @@ class BatchCollector:
 
     def take(self) -> Sequence[Partition]:
         """Remove up to the cap of messages and return them as partitions."""
-        taken, self._messages = self._messages[: self._cap], self._messages[self._cap :]
+        taken = self._messages[: self._cap]
+        self._messages = self._messages[self._cap :]
         return partitions(taken)
 
     def take_all(self) -> Sequence[Partition]:
         """Remove all messages and return them as partitions, for requeueing."""
-        taken, self._messages = self._messages, []
+        taken = self._messages
+        self._messages = []
         return partitions(taken)

@@ -201,14 +201,17 @@ class Handoff:
                 return []
             raise IllegalInput(f"{type(given).__name__} while {self.state.value}")
         handler(self, given)
-        effects, self._effects = self._effects, []
+        effects = self._effects
+        self._effects = []
         return effects
 
     # -- acquiring ------------------------------------------------------------------------
 
     def _take(self, given: Take) -> None:
-        self.state, self._reclaim = State.CLAIMING, given.died
-        self.was_held, self.beats = False, 0
+        self.state = State.CLAIMING
+        self._reclaim = given.died
+        self.was_held = False
+        self.beats = 0
         self._do(WriteClaim(given.row))
 
     def _give_up_claim(self, given: GiveUp) -> None:
@@ -231,26 +234,33 @@ class Handoff:
         self._forget(self.reason, voluntary=False)
 
     def _fence_claim(self, given: Fence) -> None:
-        self.state, self.reason = State.FENCING, given.reason
+        self.state = State.FENCING
+        self.reason = given.reason
 
     def _established(self, _: Established) -> None:
-        self.state, self.was_held = State.HELD, True
+        self.state = State.HELD
+        self.was_held = True
 
     def _not_established(self, _: NotEstablished) -> None:
-        self.state, self.reason, self._unprepared = State.LEAVING, UNPREPARED, True
+        self.state = State.LEAVING
+        self.reason = UNPREPARED
+        self._unprepared = True
         self._do(Drain())
 
     # -- voluntary release ----------------------------------------------------------------
 
     def _give_up(self, given: GiveUp) -> None:
-        self.state, self.reason = State.LEAVING, given.reason
-        self._to, self._ordered = given.to, given.ordered
+        self.state = State.LEAVING
+        self.reason = given.reason
+        self._to = given.to
+        self._ordered = given.ordered
         self._do(Drain())
 
     def _redirect(self, given: GiveUp) -> None:
         """Let an operator change the next owner until the release is written."""
         if given.ordered:
-            self._to, self._ordered = given.to, True
+            self._to = given.to
+            self._ordered = True
 
     def _empty(self, _: Empty) -> None:
         self.state = State.RELEASING
@@ -263,7 +273,8 @@ class Handoff:
         self._do(WriteRelease(self.row, self._to, self._ordered, mail_out, self._unprepared))
 
     def _not_empty(self, _: NotEmpty) -> None:
-        self.state, self.beats = State.UNDEAD, 0
+        self.state = State.UNDEAD
+        self.beats = 0
 
     def _try_again(self, _: Beat) -> None:
         self.beats += 1
@@ -287,7 +298,8 @@ class Handoff:
     # -- fencing --------------------------------------------------------------------------
 
     def _fence(self, given: Fence) -> None:
-        self.state, self.reason = State.FENCING, given.reason
+        self.state = State.FENCING
+        self.reason = given.reason
         self._do(Forsake())
 
     def _fence_released(self, given: Fence) -> None:
@@ -298,9 +310,15 @@ class Handoff:
         self._forget(self.reason, voluntary=False)
 
     def _forget(self, reason: str, *, voluntary: bool) -> None:
-        self.state, self.row, self.reason = State.FREE, None, ""
-        self._to, self._ordered, self._reclaim = "", False, False
-        self._given_up, self._writing, self._unprepared = None, False, False
+        self.state = State.FREE
+        self.row = None
+        self.reason = ""
+        self._to = ""
+        self._ordered = False
+        self._reclaim = False
+        self._given_up = None
+        self._writing = False
+        self._unprepared = False
         self._do(Gone(voluntary, reason))
 
     def _do(self, effect: Effect) -> None:

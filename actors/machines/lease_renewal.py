@@ -200,7 +200,8 @@ class SessionMachine:
             case Woken():
                 pass
         self._advance(now)
-        effects, self._effects = self._effects, []
+        effects = self._effects
+        self._effects = []
         return effects
 
     # -- store replies --------------------------------------------------------------------
@@ -258,7 +259,8 @@ class SessionMachine:
 
     def _take(self, lease: Lease | None) -> None:
         epoch = max(lease.epoch if lease else 0, self.epoch) + 1
-        self.state, self._stale_about = State.TAKING, False
+        self.state = State.TAKING
+        self._stale_about = False
         self._write(
             Lease(
                 resource=self._resource,
@@ -279,15 +281,19 @@ class SessionMachine:
         elif self.state is State.HELD and lease.epoch == self.epoch:
             self._lease = lease
             self._extend(sent)
-            again, self.doubted = self.doubted, now >= self.start_until
+            again = self.doubted
+            self.doubted = now >= self.start_until
             if not self.doubted:
                 self._do(Renewed(sent, again))
 
     def _on_taken(self, lease: Lease, sent: float, now: float) -> None:
         if now >= sent + self._timing.valid_s:  # already expired: acquire again with a new epoch
-            self.state, self._next = State.OUT, now
+            self.state = State.OUT
+            self._next = now
             return
-        self.state, self.epoch, self._lease = State.HELD, lease.epoch, lease
+        self.state = State.HELD
+        self.epoch = lease.epoch
+        self._lease = lease
         self._extend(sent)
         if not self._leaving:
             self._do(Began(lease.epoch, sent))
@@ -314,7 +320,8 @@ class SessionMachine:
         self.state = State.OUT
         self.doubted = False
         self.valid_until = self.start_until = float("-inf")
-        self._lease, self._seen = None, None
+        self._lease = None
+        self._seen = None
         self._next = now
         self._do(Ended(reason))
 
@@ -347,8 +354,10 @@ class SessionMachine:
         """Release the session. It is invalid from the moment the write is sent, because other nodes
         may acquire its seats before the reply arrives."""
         if self.state is State.HELD:
-            self._tries_until, self._next = self.valid_until, now
-            self.state, self.doubted = State.LEAVING, False
+            self._tries_until = self.valid_until
+            self._next = now
+            self.state = State.LEAVING
+            self.doubted = False
             self.valid_until = self.start_until = float("-inf")
         if self.state is not State.LEAVING:
             self._left()

@@ -175,7 +175,8 @@ class FaultInjector:
         self.workload.broker_answers = True
         for host in self.fleet.hosts:
             host.line.mute = host.line.old = False
-            parked, host.line.parked = host.line.parked, []
+            parked = host.line.parked
+            host.line.parked = []
             for act in parked:
                 self.world.call_soon(act)
             mend = partial(self.fleet.mend, host)
@@ -251,7 +252,8 @@ class FaultInjector:
 
     def _move(self, decision: Decision) -> None:
         seat = self._seat(decision)
-        host, to = self.fleet.holder(seat), self._host(decision)
+        host = self.fleet.holder(seat)
+        to = self._host(decision)
         if host is not None and host is not to and to.works:
             self._note(decision)
             host.run(partial(self._moved, host, seat, to.name))
@@ -284,8 +286,11 @@ class FaultInjector:
     def _heal_host(self, host: Host) -> None:
         line = host.line
         line.up = line.down = True
-        line.slow, line.ack_delay_s = 1.0, 0.0
-        host.watch.gap, host.watch.late_s, host.watch.twice = False, 0.0, False
+        line.slow = 1.0
+        line.ack_delay_s = 0.0
+        host.watch.gap = False
+        host.watch.late_s = 0.0
+        host.watch.twice = False
         host.points.clear()
         if host.process is not None and host.process.alive:
             self.fleet.resume(host, host.process)

@@ -97,7 +97,8 @@ class Fleet:
         if host.up:
             return
         host.inc += 1
-        knobs, chance = self.plan.knobs, self.chance
+        knobs = self.plan.knobs
+        chance = self.chance
         rate = 1.0 + chance.uniform(-knobs.drift_ppm, knobs.drift_ppm) * 1e-6
         process = Process(  # type: ignore[abstract] # no sockets or threads
             self.world,
@@ -107,7 +108,9 @@ class Fleet:
             seed=chance.getrandbits(32),
         )
         process.shuffle = knobs.shuffle
-        host.process, host.runtime, host.leaving = process, None, False
+        host.process = process
+        host.runtime = None
+        host.leaving = False
         host.clock = ProcessClock(process, chance.uniform(-knobs.skew_s, knobs.skew_s))
         host.connection = SimulatedConnection(self.world, process, host.line)
         host.office = self.site.join(host)
@@ -140,7 +143,8 @@ class Fleet:
         process.kill()
         host.runtime = None
         host.points.clear()
-        office, connection = host.office, host.connection
+        office = host.office
+        connection = host.connection
         reached = host.line.up and not host.line.mute
         notices_s = host.line.latency() if reached else BROKER_NOTICES_S * self.chance.random()
         self.world.call_later(notices_s, office.gone)
@@ -185,7 +189,8 @@ class Fleet:
         host.run(lambda: self._leave(host, restart_s))
 
     async def _leave(self, host: Host, restart_s: float | None) -> None:
-        runtime, process = host.runtime, host.process
+        runtime = host.runtime
+        process = host.process
         assert runtime is not None and process is not None
         try:
             await runtime.drain(self._rules.drain_s)

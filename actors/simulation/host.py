@@ -106,7 +106,10 @@ class Host:
 
     def noter(self) -> Note:
         """Returns a function that records events of the current process while it lives."""
-        process, inc, history, name = self.process, self.inc, self.history, self.name
+        process = self.process
+        inc = self.inc
+        history = self.history
+        name = self.name
 
         def note(kind: str, **fields: object) -> None:
             if process is not None and process.alive:

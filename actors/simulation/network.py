@@ -208,13 +208,15 @@ class SimulatedConnection:
         *,
         read: bool = False,
     ) -> None:
-        landing.lost, landing.read = lost, read
+        landing.lost = lost
+        landing.read = read
         self.world.due(at, self, landing)
 
     def take(self, landing: Call) -> None:
         """Deliver a message that has reached the process's end."""
         assert isinstance(landing, Arrival)
-        process, lost = self.process, landing.lost
+        process = self.process
+        lost = landing.lost
         if self.open and process.alive and self.line.brings(landing.read):
             process.came_in(landing)
             if lost is not None and process.stopped:
@@ -239,7 +241,8 @@ class SimulatedConnection:
 
     def let_go(self) -> None:
         """Send what was held back."""
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         for act in held:
             self.send(act)
 

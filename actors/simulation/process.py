@@ -179,7 +179,8 @@ class Process(SimulatedLoop):
         if not self.stopped:
             return
         self.stopped = False
-        mail, timers = self._late_mail, self._late_timers
+        mail = self._late_mail
+        timers = self._late_timers
         while mail or timers:
             both = bool(mail) and bool(timers)
             first = self.world.random.random() < 0.5 if both else bool(mail)

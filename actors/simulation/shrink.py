@@ -29,11 +29,13 @@ def shrink(
         runs[0] -= 1
         return fails(plan.only(decisions))
 
-    decisions, parts = list(plan.decisions), 2
+    decisions = list(plan.decisions)
+    parts = 2
     while decisions and runs[0] > 0:
         smaller = _without_a_part(decisions, min(parts, len(decisions)), still)
         if smaller is not None:
-            decisions, parts = smaller, max(2, parts - 1)
+            decisions = smaller
+            parts = max(2, parts - 1)
             progress(len(decisions))
         elif parts >= len(decisions):
             break

@@ -27,7 +27,8 @@ class _RecordedMailboxes(LeasedMailboxes):
         self._note = host.noter()
         self._seat_of = storage.seat_of
         self._settlements = 0
-        log.on_message, log.is_open = self.on_message, self._is_open
+        log.on_message = self.on_message
+        log.is_open = self._is_open
         log.on_published = self.on_published
 
     def _is_open(self, mailbox: Mailbox) -> bool:
@@ -41,7 +42,8 @@ class _RecordedMailboxes(LeasedMailboxes):
     def _apply(self, verdicts: Verdicts) -> dict[LeasedMailbox, bool]:
         self._settlements += 1
         for one, verdict in verdicts:
-            seat, kind = self._seat_of(one.mailbox), _kind_of(verdict)
+            seat = self._seat_of(one.mailbox)
+            kind = _kind_of(verdict)
             if seat and kind and self.is_in_flight(one):
                 self._note(
                     kind, seat=seat, msg=one.message_id, seq=one.position, dc=one.count or 0,

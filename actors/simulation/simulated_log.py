@@ -91,7 +91,8 @@ class SimulatedLog:
         news = False
         for topic, position in positions.items():
             if position > self._latest.get(topic, 0):
-                self._latest[topic], news = position, True
+                self._latest[topic] = position
+                news = True
                 self.on_message(topic)
         return news
 

@@ -110,7 +110,8 @@ class Storage:
 
     async def remove(self, mailbox: Mailbox, removal: Removal, node: str, inc: int) -> None:
         """Records what has disappeared from the broker, whatever the request says."""
-        seat, before = self.seat_of(mailbox), set(self.positions(mailbox))
+        seat = self.seat_of(mailbox)
+        before = set(self.positions(mailbox))
         if seat in self.loses_purge:
             self.loses_purge.remove(seat)
             for position in sorted(before):

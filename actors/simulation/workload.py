@@ -34,7 +34,8 @@ class Workload:
 
     async def run(self) -> None:
         """Publish messages until `end` is called."""
-        knobs, chance = self.fleet.plan.knobs, self.chance
+        knobs = self.fleet.plan.knobs
+        chance = self.chance
         while True:
             await asyncio.sleep(chance.expovariate(knobs.publish_rate * knobs.seats / 6))
             if self.ended:
@@ -49,7 +50,8 @@ class Workload:
         self.ended = True
 
     def _flavour(self) -> str:
-        knobs, chance = self.fleet.plan.knobs, self.chance.random()
+        knobs = self.fleet.plan.knobs
+        chance = self.chance.random()
         if chance < knobs.corrupt_chance:
             return CORRUPT
         return "poison" if chance < knobs.corrupt_chance + knobs.poison_chance else ""
@@ -101,7 +103,8 @@ class Workload:
 
     async def run_commands(self) -> None:
         """Send commands to random seats at the plan's rate, until `end` is called."""
-        chance, rate = self._of_commands, self.fleet.plan.knobs.command_rate
+        chance = self._of_commands
+        rate = self.fleet.plan.knobs.command_rate
         while not self.ended:
             await asyncio.sleep(chance.expovariate(rate))
             await self.command(chance.choice(self.fleet.site.seats))

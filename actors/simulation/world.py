@@ -93,7 +93,8 @@ class World(SimulatedLoop):
         self._ready.append(runner)
 
     def round(self) -> None:
-        calls, self._calls = self._calls, deque()
+        calls = self._calls
+        self._calls = deque()
         for call in calls:
             call.run()
 
@@ -129,7 +130,8 @@ class World(SimulatedLoop):
         self._over = True
 
     def _run(self) -> None:
-        heap, ready = self._heap, self._ready
+        heap = self._heap
+        ready = self._ready
         while not self._over:
             if ready:
                 ready.popleft().round()

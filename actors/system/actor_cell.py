@@ -83,7 +83,8 @@ class ActorCell(RunningCell):
             if self.intensity is None:
                 self.intensity = Intensity()
             if not self.intensity.admit(rule, self.base.loop.time()):
-                action, reason = rule.when_exceeded, f"restarted too often: {reason}"
+                action = rule.when_exceeded
+                reason = f"restarted too often: {reason}"
         elif action == "resume" and not started:
             action = "stop"
         parent = self.parent

@@ -172,7 +172,8 @@ class Cell:
     def finish_stop(self) -> None:
         """Finish the stop: turn messages into dead letters, and notify watchers and the parent."""
         self.state = ActorState.GONE
-        base, address = self.base, self.address
+        base = self.base
+        address = self.address
         stopped = StoppedActor(base, address, self.reason)
         address.endpoint = stopped
         while (envelope := self.next_envelope()) is not None:

@@ -137,7 +137,10 @@ class Dispatcher:
                 self.arm()
 
     def _run(self) -> None:
-        ready, signals, now, until = self.ready, self.signals, self.time, self.until
+        ready = self.ready
+        signals = self.signals
+        now = self.time
+        until = self.until
         for _ in range(self.turns):
             if signals:
                 signals.popleft()()
@@ -150,7 +153,9 @@ class Dispatcher:
 
     def _run_shuffled(self) -> None:
         """The simulation's order: any ready actor may be next, chosen by the seed."""
-        ready, signals, chance = self.ready, self.signals, self.chance
+        ready = self.ready
+        signals = self.signals
+        chance = self.chance
         for _ in range(self.turns):
             if signals:
                 signals.popleft()()

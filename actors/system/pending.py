@@ -62,7 +62,8 @@ class Timer(PendingMessage):
         super().__init__(cell)
         self.name = name
         self.message = message
-        base, wait_s = cell.base, max(0.0, after_s)
+        base = cell.base
+        wait_s = max(0.0, after_s)
         self.handle = base.loop.call_later(wait_s, self._due, context=base.context)
 
     def _due(self) -> None:

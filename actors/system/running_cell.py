@@ -99,7 +99,8 @@ class RunningCell(Cell):
         if message.__class__ in self.urgent:
             self._push_urgent(message, sender)
             return
-        inbox, base = self.inbox, self.base
+        inbox = self.inbox
+        base = self.base
         if len(inbox) + len(self.batch) >= base.mailbox_bound:
             base.dead_letter(self.address, message, sender, "full")
             return
@@ -147,7 +148,10 @@ class RunningCell(Cell):
             self.scheduled = False
             return
         base = self.base
-        outbox, find, batch, actor = base.outbox, self.table.get, self.batch, self.actor
+        outbox = base.outbox
+        find = self.table.get
+        batch = self.batch
+        actor = self.actor
         base.current = self
         for _ in A_TURN:
             if not batch:
@@ -210,7 +214,8 @@ class RunningCell(Cell):
         if base.current is self:
             work()
             return True
-        previous, base.current = base.current, self
+        previous = base.current
+        base.current = self
         held = base.outbox.copy()
         base.outbox.clear()
         try:

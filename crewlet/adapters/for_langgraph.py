@@ -43,7 +43,9 @@ class LangGraph(Adapter):
             "callbacks": [*self._config.get("callbacks", ()), _Reporter(run)],
             "configurable": {**self._config.get("configurable", {}), "turn": run.turn},
         }
-        seen, state, answer = {one.id for one in messages}, {}, ""
+        seen = {one.id for one in messages}
+        state = {}
+        answer = ""
         steps = self._graph(run).astream({"messages": messages}, config, stream_mode="values")
         async with aclosing(steps):
             async for state in steps:
@@ -84,9 +86,11 @@ class _Reporter(BaseCallbackHandler):
     def on_chat_model_start(
         self, serialized: Any, messages: Any, *, run_id: Any, metadata: Any = None, **more: Any
     ) -> None:
-        about, params = metadata or {}, more.get("invocation_params") or {}
+        about = metadata or {}
+        params = more.get("invocation_params") or {}
         sent = [*((one.content, getattr(one, "tool_calls", "")) for one in messages[0]), params]
-        model, limit = about.get("ls_model_name") or "", about.get("ls_max_tokens")
+        model = about.get("ls_model_name") or ""
+        limit = about.get("ls_max_tokens")
         _from_thread(self._loop, self._run.before_request(run_id, model, sent, limit))
 
     def on_llm_end(self, response: Any, *, run_id: Any, **_: Any) -> None:

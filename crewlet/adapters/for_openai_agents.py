@@ -80,7 +80,8 @@ class _Reporter(RunHooks[Any]):
         await self._run.before_request(self, name, sent, agent.model_settings.max_tokens)
 
     async def on_llm_end(self, context: Any, agent: Any, response: Any) -> None:
-        used, output = response.usage, response.output
+        used = response.usage
+        output = response.output
         cached = used.input_tokens_details.cached_tokens or 0
         calls = [
             Call(one.call_id, one.name, one.arguments)

@@ -37,7 +37,8 @@ class PydanticAi(Adapter):
         self._options = options
 
     async def drive(self, run: FrameworkRun) -> object:
-        options, reporter = dict(self._options), _Reporter(run)
+        options = dict(self._options)
+        reporter = _Reporter(run)
         own = options.pop("instructions", None) or []
         tools = FunctionToolset([_tool(run, tool) for tool in run.tools])
         # With a history, pydantic-ai leaves out the agent's `system_prompt`.
@@ -64,7 +65,8 @@ class _Reporter(AbstractCapability[Any]):
         self.usage: Any = None
 
     async def prepare_model_request(self, ctx: Any, request_context: Any) -> Any:
-        self.usage, model = ctx.usage, request_context.model
+        self.usage = ctx.usage
+        model = request_context.model
         await _log_results(self._run, ctx.messages)
         settings = {**(model.settings or {}), **(request_context.model_settings or {})}
         sent = [*(one.parts for one in request_context.messages)]

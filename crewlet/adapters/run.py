@@ -109,7 +109,8 @@ class FrameworkRun:
             for one in logged[self._log.turn_index :]
             if one.get("tool_calls")
         }
-        found, known = [], dict[str, Call]()
+        found = []
+        known = dict[str, Call]()
         for one in alternating(request_messages("", logged))[1:]:
             calls = tuple(map(_readable, calls_of(one)))
             known |= {call.id: call for call in calls}

@@ -32,7 +32,8 @@ def build_handler(
     the company's, for an `agent`.
     """
     # These two are not in the released protocol.
-    agent, program = getattr(spec, "agent", None), getattr(spec, "program", None)
+    agent = getattr(spec, "agent", None)
+    program = getattr(spec, "program", None)
     if sum(map(bool, (spec.python, spec.command, spec.openai, agent, program))) != 1:
         raise ConfigError(
             "a handler needs exactly one of 'python', 'command', 'openai', 'agent' and 'program'"

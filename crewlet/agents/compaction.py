@@ -201,7 +201,8 @@ class Compactor:
     async def _compact(self, kept: int, progress: Progress, context: float) -> ModelError | None:
         messages = self._log.messages
         cut = cut_before(messages, kept)
-        old, rest = messages[:cut], messages[cut:]
+        old = messages[:cut]
+        rest = messages[cut:]
         short = with_short_results(old)
         is_enough = self._request_bytes([*short, *rest]) <= ENOUGH * context
         pinned = pinned_of(messages, cut, self._log.turn_index, PINNED * context)
@@ -236,7 +237,8 @@ class Compactor:
         turn = self._turn
         if (agents := agents_of(turn)) is not None:
             body = kind(agent_role=turn.seat.handle, turn_id=turn.turn_id, **fields)
-            now, trace = agents.clock.now(), Trace.joined(turn.traceparent)
+            now = agents.clock.now()
+            trace = Trace.joined(turn.traceparent)
             agents.queue.record_soon(Event.new(body.TYPE, at=now, trace=trace, body=body))
 
     async def _summary(self, messages: Sequence[Json], max_bytes: int) -> str | ModelError:
@@ -292,7 +294,8 @@ def cut_for_images(messages: Sequence[Json]) -> int:
         if not (images := images_of(messages[index])):
             continue
         is_newest = not count
-        count, chars = count + len(images), chars + sum(len(one["data"]) for one in images)
+        count = count + len(images)
+        chars = chars + sum(len(one["data"]) for one in images)
         if not (cut or is_newest) and (count > MAX_IMAGES / 2 or chars > MAX_IMAGE_CHARS / 2):
             cut = index + 1
     return cut if count > MAX_IMAGES or chars > MAX_IMAGE_CHARS else 0

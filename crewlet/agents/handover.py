@@ -25,7 +25,8 @@ PROGRAM_HAS_READ: Final = "program_has_read"
 
 async def first_row(logs: Transcripts, turn: Turn, conversation: str, now: datetime) -> Start:
     """Return the row that starts a conversation's new log. Raises StoreUnavailable."""
-    handle, workspace = turn.seat.handle, state_of(turn).workspace
+    handle = turn.seat.handle
+    workspace = state_of(turn).workspace
     branch = "" if workspace is None else workspace.branch
     if not is_branch_of(handle, branch) or branch in branches_of(handle, conversation):
         return Start(at=now)

@@ -43,7 +43,8 @@ class LongResults:
         return self._page(name, 0)
 
     def read_more(self, arguments: Mapping[str, Any]) -> ToolResult:
-        name, start = str(arguments.get("result")), arguments.get("start")
+        name = str(arguments.get("result"))
+        start = arguments.get("start")
         if name not in self._texts:
             return ToolResult("That result is not available. Read it again with its tool.", True)
         size = len(self._texts[name])
@@ -52,7 +53,8 @@ class LongResults:
         return ToolResult(self._page(name, start))
 
     def _page(self, name: str, start: int) -> str:
-        text, end = self._texts[name], start + PAGE_CHARS
+        text = self._texts[name]
+        end = start + PAGE_CHARS
         if end >= len(text):
             return text[start:]
         more = f'[{len(text) - end} more: read_more(result="{name}", start={end})]'

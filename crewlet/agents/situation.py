@@ -29,7 +29,8 @@ def news(
 
     `resumed`: calls that had waited, such as an approved push, ran after `situation` was read.
     """
-    told, found = latest_by_topic(messages), []
+    told = latest_by_topic(messages)
+    found = []
     if told and not _is_due(messages[max(told.values()) :], now):
         return []
     leads = bool(messages) and is_mail(messages[-1])

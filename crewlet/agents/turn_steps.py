@@ -56,11 +56,13 @@ def steps_of(rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[s
     """The steps of all attempts. A replay has the `events` of the turn that it continues."""
     steps: list[Step] = []
     own_calls: set[str] = set()
-    calls, is_own = _Calls(), False
+    calls = _Calls()
+    is_own = False
     for position, row in rows:
         match row:
             case Start():
-                calls, is_own = _Calls(), False
+                calls = _Calls()
+                is_own = False
             case Events():
                 is_own = row.turn_id == turn_id or any(id in events for id in row.ids)
         found = list(calls.steps(position, row))

@@ -12,7 +12,8 @@ from crewlet import topics
 
 def matches(pattern: str, topic: str) -> bool:
     """Whether the topic lies in the pattern. `>` stands for at least one segment."""
-    wanted, have = pattern.split("."), topic.split(".")
+    wanted = pattern.split(".")
+    have = topic.split(".")
     if wanted[-1] == ">":
         wanted = wanted[:-1]
         if len(have) <= len(wanted):

@@ -82,7 +82,8 @@ def _read(file: Path) -> str:
 
 def _wait_for_nodes(data: Path, number: int, within_s: float) -> Nodes:
     """Poll until every live node has applied or refused the revision, or the time is up."""
-    until, pause = time.monotonic() + within_s, threading.Event()
+    until = time.monotonic() + within_s
+    pause = threading.Event()
     while True:
         rows = [json.loads(row) for row in ask(data, "node.ls")]
         nodes = [_node_state(row, number) for row in rows if row["state"] in LIVE]

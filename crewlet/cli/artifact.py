@@ -72,8 +72,8 @@ def show(call: StateCall, out: Output, **args: Any) -> None:
     if out.format != "table":
         out.one(encode(found))
         return
-    state = " (in the trash)" * found["trashed"]
-    links = f", {counted(len(found['shares']), 'link')}" * bool(found["shares"])
+    state = " (in the trash)" if found["trashed"] else ""
+    links = f", {counted(len(found['shares']), 'link')}" if found["shares"] else ""
     heading = f"{found['title']}{state}  id {found['id']}, version {found['version']}{links}"
     sink.write_text(f"{visible(heading)}\n\n")
     out.rows(map(encode, found["files"]), FILES)
@@ -108,7 +108,8 @@ def get(
     chosen = [files[path]] if path else list(files.values())
     try:
         for file in _to_save(chosen, to, force=force):
-            data, target = _fetched(call, found, file), to / file["path"]
+            data = _fetched(call, found, file)
+            target = to / file["path"]
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_bytes(data)
     except OSError as error:

@@ -102,7 +102,8 @@ def _back_up(data: Path, folder: Path, *, events: bool) -> Manifest:
     try:
         for row in _collect(data, folder, events=events):
             step = json.loads(row)
-            scratch, faults[step["part"]] = Path(step["dir"]), step["fault"]
+            scratch = Path(step["dir"])
+            faults[step["part"]] = step["fault"]
             if sys.stderr.isatty():
                 click.echo(f"copied {step['part']}, {size_text(step['bytes'])}", err=True)
         if scratch is None:
@@ -206,7 +207,8 @@ def _print(manifest: Manifest, out: Output) -> None:
         return
     rows = [{**msgspec.to_builtins(one), "position": str(one.position)} for one in manifest.logs]
     if streams := manifest.streams:
-        size, until = sum(one.bytes for one in streams), max(one.at for one in streams)
+        size = sum(one.bytes for one in streams)
+        until = max(one.at for one in streams)
         rows.append({"log": f"{len(streams)} streams", "until": until, "bytes": size})
     out.rows(map(encode, rows), _COLUMNS)
 

@@ -89,13 +89,15 @@ def check(
     if node is not None:
         reports.append(Report(str(node), skip_unset=file_only))
         env = env_file.variables(Path(file).parent)
-        settings, company = read_node_settings(node, reports[-1], env), read.company
+        settings = read_node_settings(node, reports[-1], env)
+        company = read.company
         if settings and company and (fault := storage_fault(company, settings.stream, _logs)):
             reports[-1].add(Mark(), "stream", fault)
     errors = [problem for report in reports for problem in report.problems]
     warnings = [problem for report in reports for problem in report.warnings]
     if strict:
-        errors, warnings = errors + warnings, []
+        errors = errors + warnings
+        warnings = []
     if out.format != "table":
         # Scripts take an empty list for a valid file, so warnings are not among its rows.
         for warning in warnings:

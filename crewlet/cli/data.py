@@ -110,7 +110,8 @@ def get(call: StateCall, out: Output, limit: int | None, **args: Any) -> None:
     if args["count_by"]:
         out.rows(map(encode, reply["counts"]), columns_of("value count", free="value"))
         return
-    rows, names = reply["rows"], list(reply["columns"])
+    rows = reply["rows"]
+    names = list(reply["columns"])
     columns = [Column("id", "id"), *(Column(f"c{n}", visible(one)) for n, one in enumerate(names))]
     if any("claimed_by" in row for row in rows):
         columns += columns_of("claimed_by")
@@ -134,7 +135,8 @@ def get(call: StateCall, out: Output, limit: int | None, **args: Any) -> None:
 @write_options
 def put(call: StateCall, out: Output, store: str, id: str | None, **args: Any) -> None:
     """Add or change a row. An empty value clears its cell; --type creates the store."""
-    values, ops = _pairs(args["values"]), list[Json]()
+    values = _pairs(args["values"])
+    ops = list[Json]()
     if args["release"]:
         if not id:
             raise Failed("--release needs --id", USAGE)
@@ -239,7 +241,8 @@ def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
     from crewlet.storage.statelog.operation_id import new_op_id
 
     op_id = str(call.options.get("op_id") or new_op_id(datetime.now(UTC), SystemRandom()))
-    done, reply = 0, {}
+    done = 0
+    reply = {}
     for number, ops in enumerate(_batches(sheet)):
         step = replace(call, options={"op_id": f"{op_id.partition('.')[0]}.{number}"})
         try:
@@ -266,7 +269,8 @@ def _batches(sheet: Sheet) -> Iterator[list[Json]]:
         op: Json = {"set": row.id, "values": row.values} if row.id else {"append": row.values}
         if len(batch) == MAX_OPS or size > MAX_WRITE_BYTES * 3 // 4:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(op)
         size += len(encode(op))
     yield batch

@@ -80,7 +80,8 @@ def _crash(folder: Path, out: Output) -> int:
     with _node(folder, {}) as (node, wait_for):
         model_until("reply")
         item = StateCall(data, False, {})("work.show", {"key": crash.KEY})
-    state, comments = item["state"], [one["text"] for one in item["comments"]]
+    state = item["state"]
+    comments = [one["text"] for one in item["comments"]]
     say("result", f"{crash.KEY} is {state}, with {len(comments)} comment: {' | '.join(comments)}")
     if out.format != "table":
         out.one(encode({"key": crash.KEY, "state": state, "comments": comments}))

@@ -56,7 +56,8 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
         found.append(one)
         if out.format == "table":
             lines = [f"{one.state:<8} {one.check}: {one.detail}"]
-            lines += [f"{'':<8} fix: {one.fix}"] * bool(one.fix)
+            if one.fix:
+                lines.append(f"{'':<8} fix: {one.fix}")
             sink.write_text("".join(f"{visible(line)}\n" for line in lines))
 
     async def run() -> None:
@@ -96,7 +97,8 @@ def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
 
     folders = Folders(file.absolute().parent, data)
     for seat in (seat for seat in load_company(file).agents() if seat.tools):
-        check, fix = f"tools of {seat.handle}", f"`crewlet tools ls {seat.handle}` has the details"
+        check = f"tools of {seat.handle}"
+        fix = f"`crewlet tools ls {seat.handle}` has the details"
         try:
             rows = [*map(json.loads, ask(data, "tools.ls", {"handle": seat.handle}, follow=True))]
         except NoNode:

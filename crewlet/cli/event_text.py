@@ -26,7 +26,8 @@ def describe(event: Event) -> str:
             summary = f"{event.summary} [{work}]" if work else event.summary
             return f"{summary}: {line[:ANSWER_SHOWN]}{more}"
         case types.AGENT_TURN_STARTED if woken_as := event.value("woken_as", str, ""):
-            sender, attempt = event.value("woken_by", str, ""), event.value("attempt", int, 1)
+            sender = event.value("woken_by", str, "")
+            attempt = event.value("attempt", int, 1)
             text = f"{event.actor}: turn started by {woken_as}"
             text += f" from {sender}" if sender else ""
             return text + (f", attempt {attempt}" if attempt > 1 else "")

@@ -49,7 +49,8 @@ def _wait(data: Path, args: Args) -> None:
     """With --wait, poll until the node runs no turn except the caller's own."""
     if not args["_wait"]:
         return
-    own, pause = os.environ.get(TURN, ""), threading.Event()
+    own = os.environ.get(TURN, "")
+    pause = threading.Event()
     if args["node"]:
         click.get_current_context().meta[ON] = args["node"]
     while any(json.loads(row).get("turn_id") != own for row in ask(data, "ps")):

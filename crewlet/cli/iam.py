@@ -104,7 +104,8 @@ def trail(call: StateCall, out: Output, login: str | None, last: int) -> None:
     """List who changed which person, newest first."""
 
     def entries() -> Iterator[Json]:
-        left, before = last, None
+        left = last
+        before = None
         while left:
             args = given_only({"login": login, "before": before, "limit": min(left, 1000)})
             reply = call("iam.trail", args)

@@ -97,7 +97,8 @@ def init(yes: bool, out: Output, **given: Any) -> int:
     what the options leave open. Keys go to .env, which git is told to ignore. It never overwrites a
     file. The handlers python, command and openai get only roles.
     """
-    options, ask = _Options(**given), _Questions(silent=yes or not _on_terminal())
+    options = _Options(**given)
+    ask = _Questions(silent=yes or not _on_terminal())
     _refuse_existing(options.folder / COMPANY_FILE)
     if options.handler is None and not options.wants_team:
         if options.model is not None or options.base_url is not None:
@@ -124,7 +125,8 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     from crewlet.company.templates import NOTIFY_URL, TEMPLATES, Team
 
     logs.configure()
-    folder, template = options.folder, TEMPLATES[options.template or "software"]
+    folder = options.folder
+    template = TEMPLATES[options.template or "software"]
     variables = env_file.variables(folder)
     mission = ask(options.mission, "What should the company do?", template.mission)
     handler, provider = _worker(options, ask, variables)
@@ -173,7 +175,8 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     written = _write(folder, {str(COMPANY_FILE): team.text()})
     notes = list(here.finish(folder, team, keys, new_repo=repo == here.NEW))
     written += [folder / env_file.NAME, folder / ".gitignore"]
-    written += [folder / here.NEW_REPO] * (repo == here.NEW)
+    if repo == here.NEW:
+        written.append(folder / here.NEW_REPO)
     stored = env_file.read(folder)
     steps = [f"crewlet secret set {name}" for name in keys if not stored.get(name)]
     task = f"send {company.seats[2].handle} {argument(template.first_task)} --wait"
@@ -189,7 +192,8 @@ def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) ->
     from crewlet.cli.init_team import workers_found
 
     found = workers_found(variables)
-    handler, provider = options.handler, options.provider
+    handler = options.handler
+    provider = options.provider
     if provider and handler not in (None, "agent"):
         raise Failed("--provider needs --handler agent", USAGE)
     if handler is None and provider is None:
@@ -210,7 +214,9 @@ def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
     from crewlet.company.sections.endpoint import BASE_URL
     from crewlet.company.starter import KEY_VARIABLE, Starter
 
-    handler, model, base_url = options.handler or "python", options.model, options.base_url
+    handler = options.handler or "python"
+    model = options.model
+    base_url = options.base_url
     if handler != "openai" and (model is not None or base_url is not None):
         raise Failed("--model and --base-url need a handler that has a model", USAGE)
     name = ask(options.name, "Name of the company", _folders_name(options.folder))
@@ -231,7 +237,7 @@ def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
     )
     files = starter.files()
     company = _parsed(files[str(COMPANY_FILE)], [KEY_VARIABLE])
-    steps = [f"export {KEY_VARIABLE}=..."] * starter.needs_key + ["crewlet up"]
+    steps = ([f"export {KEY_VARIABLE}=..."] if starter.needs_key else []) + ["crewlet up"]
     steps += [f'crewlet send {company.seats[0].handle} "Say hello"    # in a second terminal']
     _report(out, company, _write(options.folder, files), steps, [])
 
@@ -303,12 +309,13 @@ def _write(folder: Path, files: Mapping[str, str]) -> list[Path]:
 def _report(
     out: Output, company: Company, written: list[Path], steps: list[str], keys: list[str]
 ) -> None:
-    files, folder = [*map(str, written)], written[0].parent
+    files = [*map(str, written)]
+    folder = written[0].parent
     if out.format != "table":
         handles = [seat.handle for seat in company.seats]
         out.one(encode({"company": company.name, "seats": handles, "files": files}))
         return
     lines = [f"wrote {', '.join(files)}", *(f"{name} is in .env" for name in keys)]
-    steps = [f"cd {argument(str(folder))}"] * (folder != Path()) + steps
+    steps = ([f"cd {argument(str(folder))}"] if folder != Path() else []) + steps
     lines += ["", "To run the company:", *(f"  {step}" for step in steps)]
     sink.write_text("".join(f"{visible(line)}\n" for line in lines))

@@ -111,7 +111,7 @@ def ask_for_key(name: str) -> str:
 def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool) -> Iterator[str]:
     """Write `.gitignore`, `.env` and a new repository. Yield what the user still has to do."""
     try:
-        env_file.ignore(folder, *(["/app/"] * new_repo))
+        env_file.ignore(folder, *(["/app/"] if new_repo else []))
         if not os.path.lexists(folder / env_file.NAME):
             (folder / env_file.NAME).touch(0o600)
         if any(keys.values()) and _git(folder, "ls-files", env_file.NAME):

@@ -36,7 +36,8 @@ class Relay:
         self._request: Iterator[bytes] | None = None
         self._handshake: dict[str, bytes] = {}
         self._open: dict[str, dict[str, Any]] = {}
-        self._from_client, self._from_node = bytearray(), bytearray()
+        self._from_client = bytearray()
+        self._from_node = bytearray()
 
     def run(self) -> None:
         """Relay until the client closes its end. Raises Failed if there is no node at first."""

@@ -82,7 +82,9 @@ def _wait_for_start(data: Path) -> bool:
     """Wait while a process holds the folder without serving its socket. True once it serves."""
     from actors.admin import AdminClient, NotRunning
 
-    until, pause, told = time.monotonic() + START_S, threading.Event(), False
+    until = time.monotonic() + START_S
+    pause = threading.Event()
+    told = False
     while (pid := _holder(data)) is not None:
         state = f"the node on {data} (pid {pid}) is starting or stopping"
         if time.monotonic() >= until:

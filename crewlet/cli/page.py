@@ -103,7 +103,7 @@ def show(call: StateCall, out: Output, web: bool, **args: Any) -> None:
 
 
 def _heading(page: Json) -> Iterator[str]:
-    yield f"{page['space']}/{page['title']}{' (in the trash)' * page['trashed']}  id {page['id']}"
+    yield f"{page['space']}/{page['title']}{' (in the trash)' if page['trashed'] else ''}  id {page['id']}"
     turn = f" in turn {page['turn']}" if page["turn"] else ""
     yield (
         f"version {page['version']} of {page['latest_version']}, "
@@ -116,7 +116,7 @@ def _heading(page: Json) -> Iterator[str]:
         yield f"followers: {', '.join(page['followers'])}"
     for key in ("above", "children", "links", "backlinks"):
         if pages := [one["page"] or f"{one['text']} (no such page)" for one in page[key]]:
-            yield f"{key}: {', '.join(pages)}{', ...' * (key in page['shortened'])}"
+            yield f"{key}: {', '.join(pages)}{', ...' if key in page['shortened'] else ''}"
 
 
 @click.command("search", epilog=examples("search roll back release", "search '\"on call\"' -n 3"))
@@ -133,7 +133,7 @@ def search(call: StateCall, out: Output, text: tuple[str, ...], **args: Any) -> 
     if reply["indexing"]:
         note("the index is behind the pages, so recent changes may be missing")
     if reply["matched"] == "some":
-        like = " or a similar meaning" * (reply.get("ranking") == "hybrid")
+        like = " or a similar meaning" if reply.get("ranking") == "hybrid" else ""
         note(f"no page has all the words; these have some of them{like}")
     if reply.get("unembedded"):
         note(f"{counted(reply['unembedded'], 'page')} can be found only by words so far")

@@ -44,7 +44,8 @@ class _Draft:
     """`again` is the command that saves the text later; `--file` is added to it."""
 
     def __init__(self, text: str, again: str) -> None:
-        self.text, self.again = text, again
+        self.text = text
+        self.again = again
 
 
 @contextmanager
@@ -54,7 +55,9 @@ def _edited(text: str, again: str) -> Iterator[_Draft]:
     if not editor and not sys.stdin.isatty():
         raise Failed("no terminal and no $EDITOR; give the text with --file", USAGE)
     descriptor, name = tempfile.mkstemp(prefix="crewlet-page-", suffix=".md")
-    path, before, draft = Path(name), text.encode(), _Draft(text, again)
+    path = Path(name)
+    before = text.encode()
+    draft = _Draft(text, again)
     with os.fdopen(descriptor, "wb") as file:
         file.write(before)
     try:
@@ -171,7 +174,8 @@ def edit(
 def _save(call: StateCall, base: Json, draft: _Draft, note: Json) -> Json:
     from crewlet.features.pages.edits import merged
 
-    id, merges = base["id"], 0
+    id = base["id"]
+    merges = 0
     latest = call.read("page.show", {"page": id})
     while (text := merged(base["body"], draft.text, latest["body"])) is not None:
         tried = latest["version"]
@@ -180,7 +184,8 @@ def _save(call: StateCall, base: Json, draft: _Draft, note: Json) -> Json:
         except Failed as error:
             if error.code != REFUSED or merges == MERGES:
                 raise
-            latest, merges = call.read("page.show", {"page": id}), merges + 1
+            latest = call.read("page.show", {"page": id})
+            merges = merges + 1
             if latest["version"] == tried:
                 raise
             continue

@@ -51,12 +51,13 @@ class Terminal:
         """Rewrite one line on a terminal; elsewhere print a line every two seconds."""
         is_terminal = sys.stderr.isatty()
         if time.monotonic() - self._shown >= (0.1 if is_terminal else 2.0):
-            self._shown, self._open_line = time.monotonic(), is_terminal
+            self._shown = time.monotonic()
+            self._open_line = is_terminal
             line = f"crewlet: {doing} {done} of {total}"
             click.echo(f"\r\x1b[K{line}" if is_terminal else line, err=True, nl=not is_terminal)
 
     def say(self, text: str) -> None:
-        click.echo("\r\x1b[K" * self._open_line + visible(text), err=True)
+        click.echo(("\r\x1b[K" if self._open_line else "") + visible(text), err=True)
         self._open_line = False
 
 
@@ -93,7 +94,7 @@ def _finish(
     ]
     counts = sorted(Counter(row["action"] for row in rows).items())
     summary = ", ".join(f"{action} {count}" for action, count in counts) or "nothing to do"
-    terminal.say(f"crewlet: {summary}{' (dry run: nothing was changed)' * (run is None)}")
+    terminal.say(f"crewlet: {summary}{' (dry run: nothing was changed)' if run is None else ''}")
     if retitled := sum(row.get("retitled", False) for row in rows):
         terminal.say(f"crewlet: {counted(retitled, 'title')} changed to be unique; see the notes")
     if dead := sum(len(row.get("dead_links", ())) for row in rows):

@@ -68,7 +68,8 @@ class _MemoryCommand(RemoteCommand):
     """`--forget` calls a verb of its own, which is recorded and refused to turns."""
 
     def run(self, data: Path, out: Output, args: Args) -> None:
-        handle, key = args["handle"], args["forget"]
+        handle = args["handle"]
+        key = args["forget"]
         if key is None:
             super().run(data, out, {"handle": handle})
         else:

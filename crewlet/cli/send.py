@@ -152,7 +152,9 @@ def _say_what_it_waits_for(handle: str, event_id: str, data: Path) -> None:
 
 def _result(handle: str, event_id: str, timeout_s: float | None, data: Path) -> dict[str, Any]:
     """A program's run outlives its node, so the wait does too. It also moves the default limit."""
-    until, deadline, told = time.monotonic() + (timeout_s or TIMEOUT_S), None, set[bytes]()
+    until = time.monotonic() + (timeout_s or TIMEOUT_S)
+    deadline = None
+    told = set[bytes]()
     while True:
         request = {"event_id": event_id, "timeout_s": max(0.01, until - time.monotonic())}
         try:

@@ -171,7 +171,8 @@ def install(company: Path, node: Path | None, dry_run: bool, data: Path, out: Ou
     The service belongs to your user. It gets this shell's PATH, locale, proxy and certificates.
     Its keys come from .env.
     """
-    service, company = Service(data.resolve()), company.absolute()
+    service = Service(data.resolve())
+    company = company.absolute()
     argv = [sys.executable, "-m", "crewlet", "up", str(company), "--data", str(service.data)]
     argv += ["--quiet", *(("--node", str(node.absolute())) if node else ())]
     text = service.text(argv, company.parent)

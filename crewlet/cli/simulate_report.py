@@ -120,7 +120,8 @@ def totals(summary: Summary) -> str:
 
 def _coverage(summary: Summary) -> str:
     """Report which rare events occurred. A run says nothing about the others."""
-    every, unseen = len(summary.sometimes), len(summary.unseen)
+    every = len(summary.sometimes)
+    unseen = len(summary.unseen)
     met = f"{every - unseen} of {every} rare events were met"
     if not unseen:
         return met if every else "nothing was met"

@@ -118,7 +118,8 @@ def export_skills(data: Path, out: Output, folder: Path, force: bool) -> int:
     """Write each skill to FOLDER/NAME, in the Agent Skills format.
 
     An export never removes a file."""
-    terminal, rows = Terminal(data), []
+    terminal = Terminal(data)
+    rows = []
     for number, skill in enumerate(skills := _rows(data, "skill.ls")):
         terminal.progress("exporting", number, len(skills))
         try:

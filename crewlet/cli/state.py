@@ -125,7 +125,9 @@ def _write_notes(reply: Json) -> list[str]:
 
 
 def _read_notes(reply: Json) -> list[str]:
-    notes, level, lag = [], reply["level"], reply["lag"]
+    notes = []
+    level = reply["level"]
+    lag = reply["lag"]
     if level == "stale" and lag is None:
         notes.append(f"read at {level}; {reply['node']} could not measure its lag")
     elif level != "linearizable" and lag and lag["records"]:

@@ -80,7 +80,8 @@ def _text(title: str, text: str, *, last: bool = False) -> str:
 
 
 def _tree(answer: Json) -> Step:
-    turn, spans = answer["summary"], {phase["span_id"] for phase in answer["phases"]}
+    turn = answer["summary"]
+    spans = {phase["span_id"] for phase in answer["phases"]}
     inside: dict[str, list[Step]] = {}
     for row in answer["events"]:
         if row["type"] not in _DRAWN_AS_STEPS:

@@ -77,7 +77,7 @@ def up(
             raise click.UsageError("--reload needs a company file; `crewlet init` writes one")
         given = {"node": node, "data": data, "port": port, "mode": mode, "output": out.format}
         words = [f"--{name}={value}" for name, value in given.items() if value is not None]
-        words += ["--apply"] * apply + ["--quiet"] * quiet
+        words += (["--apply"] if apply else []) + (["--quiet"] if quiet else [])
         files = [company or COMPANY_FILE, *filter(None, [node])]
         return Reloader(["up", *words, "--", str(files[0])], files, data).run()
     if out.format != "table":

@@ -80,11 +80,13 @@ def ls(call: StateCall, out: Output, limit: int, web: bool, **filters: Any) -> N
 
 
 def _items(call: StateCall, args: Json, limit: int) -> Iterator[Json]:
-    count, after = 0, ""
+    count = 0
+    after = ""
     while after is not None and (not limit or count < limit):
         size = min(BATCH, limit - count) if limit else BATCH
         reply = call("work.ls", {**args, "after": after, "limit": size})
-        count, after = count + len(reply["items"]), reply["next"]
+        count = count + len(reply["items"])
+        after = reply["next"]
         yield from reply["items"]
     if reply.get("indexing"):
         note("the search index is behind, so recent items may be missing")

@@ -78,7 +78,9 @@ def _indented(text: str) -> list[str]:
 
 
 def change_text(change: Json) -> str:
-    name, old, new = change["field"], change["old"], change["new"]
+    name = change["field"]
+    old = change["old"]
+    new = change["new"]
     if name in _LISTS:
         parts = (f"added {new}" if new else "", f"removed {old}" if old else "")
         return f"{name}: {'; '.join(filter(None, parts))}"

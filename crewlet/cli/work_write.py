@@ -192,7 +192,8 @@ def set_(call: StateCall, out: Output, key: str, clear: tuple[str, ...], **args:
     args["body"] = _text(args["body"], args.pop("file"))
     args["take"] = args["take"] or None
     for name in _LISTS:
-        add, remove = args.pop(f"add_{name}"), args.pop(f"remove_{name}")
+        add = args.pop(f"add_{name}")
+        remove = args.pop(f"remove_{name}")
         if name in clear:
             args[name] = {"set": add}
         elif add or remove:

@@ -113,7 +113,8 @@ def _interval(cron: str, zone: ZoneInfo, after: datetime) -> Iterator[datetime]:
     for wall in CronSim(cron, _wall(after, zone) - _turned_back(after, zone)):
         if not _exists(wall, zone):
             continue
-        first, again = _first(wall, zone), _instant(wall.replace(fold=1), zone)
+        first = _first(wall, zone)
+        again = _instant(wall.replace(fold=1), zone)
         while second and second[0] < first:
             yield second.popleft()
         yield first
@@ -124,7 +125,8 @@ def _interval(cron: str, zone: ZoneInfo, after: datetime) -> Iterator[datetime]:
 
 def _turned_back(after: datetime, zone: ZoneInfo) -> timedelta:
     """How far the clocks go back shortly after `after`; zero if they do not."""
-    now, soon = _offset(after, zone), _offset(after + _FOLD, zone)
+    now = _offset(after, zone)
+    soon = _offset(after + _FOLD, zone)
     return max(timedelta(0), now - soon)
 
 

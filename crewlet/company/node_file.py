@@ -413,12 +413,14 @@ def read_node_settings(
 
 
 def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> NodeSettings:
-    api, node = record.block("api"), record.record("node") or SectionValues(Mark(), "")
+    api = record.block("api")
+    node = record.record("node") or SectionValues(Mark(), "")
     broker = _stream(record, node.lines("roles"), env, report)
     name = _node_id(node, env, report)
     if why := _default_id_fault(broker, name):
         report.add(node.at("id")[0], "node.id", why)
-    dashboard, artifacts = _dashboard(record.record("dashboard"), report), record.block("artifacts")
+    dashboard = _dashboard(record.record("dashboard"), report)
+    artifacts = record.block("artifacts")
     if why := _artifacts_url_fault(artifacts.line("url"), dashboard):
         report.add(*artifacts.at("url"), why)
     return record.onto(
@@ -478,7 +480,9 @@ def _stream(
 
 def _stream_values(block: SectionValues, env: Mapping[str, str]) -> dict[str, Any]:
     """Return the values of `stream`, plus the secrets from the environment."""
-    values, cluster, leaf = dict(block.values), block.record("cluster"), block.record("leaf")
+    values = dict(block.values)
+    cluster = block.record("cluster")
+    leaf = block.record("leaf")
     leaves = env.get(LEAF_SECRET_VARIABLE, "")
     if cluster is not None:
         values["cluster"] = {

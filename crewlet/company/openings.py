@@ -16,7 +16,8 @@ def openings(company: Company) -> list[str]:
     """Return one line for each group of seats that leave the same things open."""
     seats: dict[str, list[str]] = {}
     for seat in company.agents():
-        handler, spec = company.handler_of(seat), company.workspaces.get(seat.handle)
+        handler = company.handler_of(seat)
+        spec = company.workspaces.get(seat.handle)
         if handler is not None and (found := ", ".join(_open(handler, spec or WorkspaceSpec()))):
             seats.setdefault(found, []).append(seat.handle)
     return [f"open for {_named(handles)}: {found}" for found, handles in seats.items()]

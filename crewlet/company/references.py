@@ -48,7 +48,8 @@ def references(company: SectionValues, directory: Directory) -> tuple[Reference,
 def _handlers(company: SectionValues, directory: Directory) -> Iterator[Reference]:
     inheriting = []
     for placed in directory.placed:
-        role, seat = placed.record, placed.seat
+        role = placed.record
+        seat = placed.seat
         if seat is None or not seat.is_agent:
             continue
         if role.record("handler") is not None:

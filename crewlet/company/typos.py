@@ -114,9 +114,11 @@ def _in_brackets(line: str, at: Mark, context: Mark) -> tuple[Mark, str]:
 def _misaligned(lines: dict[int, str], at: Mark) -> str:
     indent = at.column - 1
     if lines[at.line].lstrip().startswith("- "):
-        kind, levels = "list entries", {_indent(each) for each in lines.values() if _is_item(each)}
+        kind = "list entries"
+        levels = {_indent(each) for each in lines.values() if _is_item(each)}
     else:
-        kind, levels = "keys", {_content(each) for each in lines.values()}
+        kind = "keys"
+        levels = {_content(each) for each in lines.values()}
     near = sorted(levels - {indent}, key=lambda level: (abs(level - indent), -level))[:1]
     hint = f"; the nearest {kind} above start in column {near[0] + 1}" if near else ""
     return f"the indentation of this line fits no block above it{hint}"
@@ -151,7 +153,8 @@ def _open_quote(lines: dict[int, str], at: Mark) -> tuple[Mark, str] | None:
 
 def _bad_value(line: str, problem: str, at: Mark) -> tuple[Mark, str]:
     start = _value_start(line)
-    first, mark = line[start : start + 1], Mark(at.line, start + 1)
+    first = line[start : start + 1]
+    mark = Mark(at.line, start + 1)
     if "alphabetic or numeric" in problem and "*" in line[: at.column]:
         return Mark(at.line, line.rindex("*", 0, at.column) + 1), (
             "a value that starts with '*' needs quotes, as in `cron: \"*/5 * * * *\"`"

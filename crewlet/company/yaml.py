@@ -256,7 +256,8 @@ class _Builder:
     def _value(self, event: yaml.ScalarEvent) -> Text:
         if event.style:
             return Text(event.value, False, _position(event), block=event.style in ">|")
-        text, end = event.value, _span(event)[1]
+        text = event.value
+        end = _span(event)[1]
         typed = self._source[end - len(text) : end] if self._had_tabs else ""
         text = typed if typed and typed.replace("\t", " ") == text else text
         cut = _TIGHT_COMMENT.match(self._source, end) is not None

@@ -78,7 +78,8 @@ def items_after(actions: Iterable[Json]) -> list[Json]:
 
 
 def _apply(items: dict[int, Json], action: Json) -> None:
-    name, by = action["action"], action["by"]
+    name = action["action"]
+    by = action["by"]
     if name in ("open_issue", "open_pull_request"):
         number = FIRST_NUMBER + len(items)
         new = {"number": number, "title": action["title"], "author": by, "state": "open"}
@@ -111,7 +112,8 @@ def _apply_to_pull(items: dict[int, Json], pull: Json, action: Json) -> None:
     elif pull["review"] != "approved":
         raise Refused(f"#{pull['number']} has no approving review")
     else:
-        pull["state"], items[pull["closes"]]["state"] = "merged", "closed"
+        pull["state"] = "merged"
+        items[pull["closes"]]["state"] = "closed"
 
 
 def _item(items: dict[int, Json], number: int, kind: str = "") -> Json:

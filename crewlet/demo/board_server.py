@@ -79,7 +79,8 @@ def answer(board: Board, user: str, method: str, params: Json) -> Json:
         try:
             text = json.dumps(call(board, user, params["name"], params.get("arguments") or {}))
         except Refused as refusal:
-            text, result = str(refusal), {"isError": True}
+            text = str(refusal)
+            result = {"isError": True}
         result["content"] = [{"type": "text", "text": text}]
     elif method != "ping":
         return {"error": {"code": METHOD_NOT_FOUND, "message": "Method not found"}}
@@ -87,7 +88,8 @@ def answer(board: Board, user: str, method: str, params: Json) -> Json:
 
 
 def main() -> None:
-    board, user = Board(Path(sys.argv[1])), os.environ["BOARD_USER"]
+    board = Board(Path(sys.argv[1]))
+    user = os.environ["BOARD_USER"]
     for line in sys.stdin:
         request = json.loads(line)
         if "id" in request and "method" in request:

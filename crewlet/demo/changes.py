@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 
 async def show_changes(replica: Replica, show: Callable[[str, str], None]) -> None:
     """Call `show(who, sentence)` for each change from now on, until cancelled."""
-    committed, after = asyncio.Event(), replica.checkpoint.position.mark
+    committed = asyncio.Event()
+    after = replica.checkpoint.position.mark
     replica.add_listener(committed.set)
     while True:
         committed.clear()

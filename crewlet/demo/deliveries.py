@@ -11,9 +11,11 @@ from crewlet.demo.webhooks import REPOSITORY
 
 def describe(actions: Sequence[Json]) -> tuple[str, list[tuple[str, Json]]]:
     """Return a sentence about the last action, and its webhooks as (event, payload)."""
-    action, items = actions[-1], {item["number"]: item for item in items_after(actions)}
+    action = actions[-1]
+    items = {item["number"]: item for item in items_after(actions)}
     item = items[action.get("number", max(items))]
-    number, sender = f"#{item['number']}", {"login": action["by"]}
+    number = f"#{item['number']}"
+    sender = {"login": action["by"]}
 
     def hook(event: str, name: str, about: Json = item, **rest: Any) -> tuple[str, Json]:
         key = "pull_request" if event.startswith("pull_request") else "issue"

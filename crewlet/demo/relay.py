@@ -48,14 +48,16 @@ class Relay:
         if self.board.actions():
             return False
         self._posted.unlink(missing_ok=True)
-        title, body = "The sign-up page is blank on small screens", "The form does not show."
+        title = "The sign-up page is blank on small screens"
+        body = "The form does not show."
         self.board.add("open_issue", "visitor", title=title, body=body)
         return True
 
     async def run(self) -> None:
         """Relay actions until cancelled, or until the board cannot be read."""
         try:
-            posted, size = self._count(), 0
+            posted = self._count()
+            size = 0
             while True:
                 if size != (size := self._size()):
                     actions = self.board.actions()

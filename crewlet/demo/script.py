@@ -41,7 +41,8 @@ def next_step(messages: Sequence[Json], offered: Sequence[str]) -> Step:
     pairs = pairwise(messages)
     messages = [one for before, one in pairs if (before["role"], one["role"]) != ("tool", "user")]
     mail = next(one["content"] for one in reversed(messages) if one["role"] == "user")
-    result, tool = _result_in(messages[-1]), _latest_tool(messages)
+    result = _result_in(messages[-1])
+    tool = _latest_tool(messages)
     if key := _found(r"^Conversation tracker:(\S+)$", mail):
         facts = dict(re.findall(r"^(reason|assignee|state): (\S+)$", mail, re.MULTILINE))
         addressed = "All of them are" in mail or "Addressed to you is" in mail
@@ -62,7 +63,8 @@ def next_step(messages: Sequence[Json], offered: Sequence[str]) -> Step:
 
 
 def _triage(seen: Seen) -> Step:
-    issue, number = seen.issue, seen.issue["number"]
+    issue = seen.issue
+    number = seen.issue["number"]
     said = [one for one in issue["comments"] if one["by"] == "octo-triage"]
     if issue["state"] == "closed":
         if len(said) < 2:

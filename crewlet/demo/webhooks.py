@@ -40,7 +40,8 @@ def deliveries() -> Sequence[tuple[str, dict[str, Any]]]:
         "user": {"login": "visitor"},
         "html_url": "https://github.example/octo/site/issues/12#issuecomment-1",
     }
-    visitor, lead = {"login": "visitor"}, {"login": "octo-boss"}
+    visitor = {"login": "visitor"}
+    lead = {"login": "octo-boss"}
     return (
         ("issues", _payload("opened", visitor, issue=issue)),
         ("issues", _payload("assigned", lead, issue=assigned, assignee={"login": "octo-dev"})),

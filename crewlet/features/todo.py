@@ -80,7 +80,8 @@ def failure_row(letter: DeadLetter) -> Todo:
 
 
 def _question(run: Run) -> Todo:
-    request, question = run.request, run.question
+    request = run.request
+    question = run.question
     return Todo(
         kind="question" if request is None else request.kind,
         id=run.run_id,

@@ -69,7 +69,8 @@ def predecessors(keys: Sequence[Collection[str] | None]) -> Sequence[frozenset[i
     for at, own in enumerate(keys):
         if own is None:
             waits.append(frozenset(range(at)))
-            last, alone = {}, frozenset({at})
+            last = {}
+            alone = frozenset({at})
         else:
             waits.append(frozenset(last[key] for key in own if key in last) or alone)
             last.update(dict.fromkeys(own, at))
@@ -85,7 +86,8 @@ async def route_batch(partition: Partition, route: Route, clock: Clock) -> Outco
     readings = [read(event_of(message)) for message in messages]
     if len(readings) == 1:
         return await route(readings[0])
-    until, tasks = clock.monotonic() + BEGIN_WITHIN_S, list[asyncio.Task[Outcome]]()
+    until = clock.monotonic() + BEGIN_WITHIN_S
+    tasks = list[asyncio.Task[Outcome]]()
 
     async def one(reading: ParsedDelivery, waits: Sequence[asyncio.Task[Outcome]]) -> Outcome:
         if waits:

@@ -90,14 +90,16 @@ class RecentDeliveries:
                 self._expect_claims()
             members = (member_of(one) for one in rows if not one.released)
             routers = [one.id for one in members if not one.roles or "ingress" in one.roles]
-            self._sessions, self._alone = sessions, routers == [self._node_id]
+            self._sessions = sessions
+            self._alone = routers == [self._node_id]
         return self._alone
 
     def _expect_claims(self) -> None:
         self._claimed_until = self._clock.monotonic() + KEPT_S
 
     def _remember(self, key: str, left_s: float) -> bool:
-        now, until = self._clock.monotonic(), self._until
+        now = self._clock.monotonic()
+        until = self._until
         while until and next(iter(until.values())) <= now:
             until.popitem(last=False)
         if len(until) >= MOST:

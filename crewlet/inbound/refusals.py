@@ -39,7 +39,8 @@ class Refusals:
         self._logged: dict[tuple[str, str], datetime] = {}
 
     def add(self, source: str, status: int, code: str, reason: str) -> None:
-        key, now = (source, code), self._now().replace(microsecond=0)
+        key = (source, code)
+        now = self._now().replace(microsecond=0)
         before = self._rows.get(key)
         row = self._rows[key] = RefusedWebhooks(
             source=source,

@@ -82,9 +82,12 @@ class Progress:
 
     def banner(self, secret: str) -> None:
         """`secret` describes a generated webhook secret, if there is one."""
-        node, data, line = self._node, self._data, self._console.line
+        node = self._node
+        data = self._data
+        line = self._console.line
         company = node.company
-        agents, seats = len(company.agents()), len(company.seats)
+        agents = len(company.agents())
+        seats = len(company.seats)
         which = "an agent" if agents == 1 else "agents"
         line(f"{company.name}: {counted(seats, 'seat')}, {agents} of them {which}")
         for seat in company.seats:
@@ -129,7 +132,8 @@ class Progress:
                 self._question(run)
 
     def _turn(self, event: Event) -> None:
-        seat, outcome = event.value("agent_role", str, ""), event.value("outcome", str, "")
+        seat = event.value("agent_role", str, "")
+        outcome = event.value("outcome", str, "")
         spend = str(event.value("spend", Spend, Spend()))
         run = self._asking(event, "suspended")
         is_another_try = outcome in _HOLDS and self._outcomes.get(seat) == outcome
@@ -163,7 +167,8 @@ class Progress:
             self._console.step(event.timestamp, seat, "work", line)
 
     def _asking(self, event: Event, field: str) -> Run | None:
-        run_id, runs = event.value(field, str, ""), self._node.runs
+        run_id = event.value(field, str, "")
+        runs = self._node.runs
         found = (r for r in runs.of(event.value("agent_role", str, "")) if r.run_id == run_id)
         return next((run for run in found if run.state is RunState.ASKING), None)
 
@@ -188,9 +193,11 @@ class Progress:
             self._console.line(f"          {line}")
         self._shown.append(asked)
         data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
-        words, other = ["approve", run.run_id], " (or with refuse)"
+        words = ["approve", run.run_id]
+        other = " (or with refuse)"
         if kind == "question":
-            words, other = ["answer", run.run_id, "TEXT"], ""
+            words = ["answer", run.run_id, "TEXT"]
+            other = ""
         self._console.line(f"          To answer, run this in another terminal{other}:")
         self._console.line(f"            {shlex.join([_program(), *words, *data])}")
 

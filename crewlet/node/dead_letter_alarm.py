@@ -100,7 +100,8 @@ class DeadLetterAlarm:
 
     async def _unannounced(self) -> list[DeadLetter]:
         """Read in growing steps, because each dead letter comes with its whole body."""
-        limit, newest = 1, await self._broker.dead_letters(1)
+        limit = 1
+        newest = await self._broker.dead_letters(1)
         if not newest:
             return []
         cursor = await self._cursor()
@@ -119,7 +120,8 @@ class DeadLetterAlarm:
             return None
 
     async def _announce(self, letter: DeadLetter) -> None:
-        row, dead = row_of(letter), event_of(letter)
+        row = row_of(letter)
+        dead = event_of(letter)
         id = derived_id(types.DEAD_LETTER_STORED, letter.id, letter.at.isoformat())
         summary = (
             f"{row.handle or row.topic}: {row.type or 'a message'} became dead letter {row.id} "

@@ -43,7 +43,8 @@ class Finding(Struct, frozen=True):
 
 async def findings(file: Path, *, offline: bool) -> AsyncIterator[Finding]:
     """With `offline`, no request leaves the machine."""
-    folder, read = _folder_of(file), read_company(file, Report(str(file)))
+    folder = _folder_of(file)
+    read = read_company(file, Report(str(file)))
     check_references(read, folder, imports=False)
     for problem in read.report.problems:
         yield Finding("failed", "file", str(problem))
@@ -96,7 +97,8 @@ def _programs(company: Company, folder: Path) -> Iterator[Finding]:
     for seat in company.agents():
         if (handler := company.handler_of(seat)) is None or (spec := handler.program) is None:
             continue
-        check, program = f"program {spec.name}", spec.command[0]
+        check = f"program {spec.name}"
+        program = spec.command[0]
         path = shutil.which(folder / program if "/" in program else program)
         missing = [key for key in default_keys(company, seat, os.environ) if not os.getenv(key)]
         if path is None:
@@ -128,7 +130,8 @@ def _sandbox(company: Company) -> Iterator[Finding]:
 
 
 async def _model(spec: ModelSpec, offline: bool) -> Finding:
-    check, model = f"model {spec.name}", Model(spec)
+    check = f"model {spec.name}"
+    model = Model(spec)
     if offline:
         return Finding("skipped", check, "not asked, because of --offline")
     try:
@@ -157,7 +160,8 @@ def _local(folder: Path, repo: str) -> str:
 
 
 async def _repository(spec: WorkspaceSpec, folder: Path, offline: bool) -> Finding:
-    check, token = f"repository {spec.repo}", spec.token.reveal() if spec.token else ""
+    check = f"repository {spec.repo}"
+    token = spec.token.reveal() if spec.token else ""
     is_local = ":" not in spec.repo.partition("/")[0]
     if APP_REFERENCE.search(token) or (offline and not is_local):
         return Finding("skipped", check, "the first turn fetches it")

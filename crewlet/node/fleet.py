@@ -132,8 +132,10 @@ class FleetService:
                 return
 
     def _node_row(self, lease: Lease) -> NodeRow:
-        own, facts = lease.node == self._core.node_id, facts_of(lease)
-        revision, behind = facts.get(REVISION, ""), facts.get(BEHIND, "")
+        own = lease.node == self._core.node_id
+        facts = facts_of(lease)
+        revision = facts.get(REVISION, "")
+        behind = facts.get(BEHIND, "")
         silent_note = "" if self._cache.is_live(lease.node, self._now()) else f"was {lease.owner}"
         if silent_note and own and not lease.released:
             silent_note = "the store does not confirm its session: it runs no turns until then"
@@ -213,7 +215,8 @@ class FleetService:
         """Move a seat of this node to `node`. Return whether anything changes, and a note.
 
         The target can be changed until the seat's running turn ends."""
-        owner, own = self.owner_of(handle), self._core.node_id
+        owner = self.owner_of(handle)
+        own = self._core.node_id
         if owner is None:
             raise NodeRefused(f"{handle} is on no node now: `crewlet why {handle}` says why")
         moved = await self._runtime().move(handle, node)
@@ -233,7 +236,8 @@ class FleetService:
         self._runtime().set_draining(on=True)
         if before:
             return "already draining; `crewlet node ls` shows the progress"
-        own, rows = self._core.node_id, await self.nodes()
+        own = self._core.node_id
+        rows = await self.nodes()
         others = [row.id for row in rows if row.state == "serving" and row.id != own]
         if not others:
             return "its seats stop when their turns end: no other node can take them"

@@ -88,7 +88,8 @@ class DashboardPort:
 
     async def open(self, app: Application) -> None:
         """Raises NodeRefused if a port that the settings name is taken."""
-        host, port = self.settings.host, self.settings.port
+        host = self.settings.host
+        port = self.settings.port
         try:
             await self._server.start(app, host, DASHBOARD_PORT if port is None else port)
         except NodeRefused:

@@ -117,7 +117,8 @@ class LiveFeed:
         node = self._node
         if self._subscription is None and node.broker.connected:
             self._subscription = await node.queue.subscribe_stream(topics.EVENTS, self._on_event)
-            self._subscribed_at, self._seeded = node.clock.now(), False
+            self._subscribed_at = node.clock.now()
+            self._seeded = False
         if self._steps is None and node.broker.connected:
             self._steps = await node.broker.subscribe(topics.STEPS, self._on_steps)
         if self._seeded:
@@ -137,7 +138,8 @@ class LiveFeed:
         self._projection.coverage = coverage
 
     async def _seed(self) -> None:
-        history, connected = self._node.history, self._node.broker.connected
+        history = self._node.history
+        connected = self._node.broker.connected
         since = self._node.clock.now() - timedelta(seconds=SERIES_S)
         page, events, turns = await asyncio.gather(
             history.events(EventsArgs(limit=FEED, feed_only=True)),
@@ -150,13 +152,15 @@ class LiveFeed:
             for bar in events.bars
         )
         self._projection.seed(page.rows, points)
-        self._projection.coverage, self._seeded = page.coverage, connected
+        self._projection.coverage = page.coverage
+        self._seeded = connected
         if connected:
             for tab in self._tabs:
                 tab.restart()
 
     async def _read_spend(self) -> None:
-        node, spend = self._node, None
+        node = self._node
+        spend = None
         until = max(self._subscribed_at, node.clock.now() - SETTLED)
         self._spend_at = node.clock.monotonic() + SLOW_S
         try:
@@ -171,7 +175,8 @@ class LiveFeed:
 
     async def _read_seats(self) -> None:
         """List all seats when that is due, and otherwise those whose holds may have changed."""
-        node, stale = self._node, self._projection.begin_listing()
+        node = self._node
+        stale = self._projection.begin_listing()
         whole = node.clock.monotonic() >= self._list_at
         if whole:
             self._list_at = node.clock.monotonic() + LISTING_S
@@ -181,7 +186,8 @@ class LiveFeed:
             stale = self._projection.begin_listing() + stale
             seats = list(node.company.agents())
         elif stale:
-            mail, seats = {}, [seat for handle in stale if (seat := node.company.seat(handle))]
+            mail = {}
+            seats = [seat for handle in stale if (seat := node.company.seat(handle))]
         else:
             return
         rows = await rows_of(node.seats, seats, mail or {})

@@ -156,7 +156,8 @@ class Node(FeatureAttributes):
         self.current.load_handlers()
         self._closers.push_async_callback(self.current.close)
         core = self._core = await self._connect()
-        self.broker, self.queue = core.broker, core.queue
+        self.broker = core.broker
+        self.queue = core.queue
         parts = NodeParts(core, self._options, self._closers)
         await parts.assemble()
         self._expose(parts)
@@ -262,7 +263,8 @@ class Node(FeatureAttributes):
     def _on_failure(self, reason: str) -> None:
         """Ask for a stop because the actors or the broker failed. The messages stay queued."""
         log.critical("node_failed", reason=reason)
-        self.failed, self.failure = True, reason
+        self.failed = True
+        self.failure = reason
         self.stopping.set()
 
     def _on_id_taken(self) -> None:

@@ -69,8 +69,11 @@ class RevisionReconciler:
     def __init__(
         self, core: NodeCore, fleet: FleetService, runtime: Callable[[], SeatRuntime]
     ) -> None:
-        current, node_id, broker = core.current, core.node_id, core.broker
-        queue, clock = core.queue, core.clock
+        current = core.current
+        node_id = core.node_id
+        broker = core.broker
+        queue = core.queue
+        clock = core.clock
         self.revisions = Revisions(broker.store)
         self.roster = Roster(broker.store, clock)
         self.notice = ""
@@ -128,7 +131,8 @@ class RevisionReconciler:
 
     async def _choose_company(self, *, alone: bool, forced: bool) -> bool:
         """Choose between file and active revision. Return False after a conflicting write."""
-        own, active = self._current.company, await self._first_read()
+        own = self._current.company
+        active = await self._first_read()
         last = None if active is None else active.revision
         past: list[str] = []
         if last is not None and not last.yields_to_file and last.source_text != own.source_text:
@@ -156,7 +160,8 @@ class RevisionReconciler:
         last = None if active is None else active.revision
         if last is not None:
             await self.check_upgraded(own)
-        now, by = self._clock.now(), self._node_id
+        now = self._clock.now()
+        by = self._node_id
         revision = revision_of(own, after=last, by=by, at=now)
         try:
             await self.revisions.activate(revision, active)
@@ -273,7 +278,8 @@ class RevisionReconciler:
 
     async def _repair(self, active: Active | None) -> None:
         """Write what the start of a node writes: a first revision, the roster and the inboxes."""
-        rewinds, company = self._rewinds, self._current.company
+        rewinds = self._rewinds
+        company = self._current.company
         if active is None and company.source_text:
             if not await self._activate_file(company, None):
                 self._nudged.set()  # another node came first, perhaps with another revision

@@ -35,7 +35,8 @@ def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
     if data is not None:
         take_restored(data, core.node_id)
     virtual = isinstance(asyncio.get_running_loop(), VirtualTime)
-    stream, folder = core.settings.stream, None if data is None else data / FOLDER
+    stream = core.settings.stream
+    folder = None if data is None else data / FOLDER
     days = math.ceil(stream.event_retention_hours / 24)
     store = EventStore(folder, core.clock, threads=not virtual, keep_days=days)
     closers.push_async_callback(store.stop)

@@ -61,7 +61,8 @@ async def announce_deletion(core: NodeCore, handle: str, record: SeatRecord, mai
     if mail:
         log.warning("seat_retirement_scheduled", seat=handle, mail=mail, at=at.isoformat())
     body = SeatRetirementScheduled(agent_role=handle, delete_at=at, mail=mail, summary=summary)
-    kind, now = types.SEAT_RETIREMENT_SCHEDULED, core.clock.now()
+    kind = types.SEAT_RETIREMENT_SCHEDULED
+    now = core.clock.now()
     await core.queue.record(Event.new(kind, at=now, trace=Trace.root(), body=body))
 
 
@@ -106,7 +107,8 @@ class Retirement:
         wanted = await self._wanted()
         if wanted is None:
             return
-        known, boxes = await self._roster.all(), await self._message_counts()
+        known = await self._roster.all()
+        boxes = await self._message_counts()
         mail = {handle: sum(counts.values()) for handle, counts in boxes.items()}
         for handle in sorted({*known, *mail, *wanted}):
             if not own_lease.may_start(self._core.clock.monotonic()):
@@ -143,7 +145,8 @@ class Retirement:
         last = known.get(handle)
         if last is None and handle in known:
             return  # a later version wrote the record, and this one cannot read it
-        record, now = None if last is None else last.record, self._core.clock.now()
+        record = None if last is None else last.record
+        now = self._core.clock.now()
         step = next_step(record, wanted=handle in wanted, listed=handle in mail, now=now)
         try:
             if isinstance(step, SeatRecord):
@@ -178,7 +181,8 @@ class Retirement:
         if holder := self._fleet.owner_of(handle):
             log.info("absent_seat_still_owned", seat=handle, node=holder)
             return None
-        node, row = self._core.node_id, self._cache.row(SEAT + handle)
+        node = self._core.node_id
+        row = self._cache.row(SEAT + handle)
         owner = f"{node}{OWNER}"
         lease = claimed_lease(handle, row, owner=owner, node=node, session=own_lease.session_epoch)
         try:
@@ -189,7 +193,9 @@ class Retirement:
 
     async def _destroy(self, handle: str, known: Known, mail: int, own_lease: SeatLease) -> None:
         """Delete the seat's mailboxes. Raises Conflict if the seat was added again meanwhile."""
-        roster, clock, by = self._roster, self._core.clock, self._core.node_id
+        roster = self._roster
+        clock = self._core.clock
+        by = self._core.node_id
         marked = retirement.retiring(known.record, by=by, now=clock.now(), mail=mail)
         mark = await roster.write(handle, marked, known)
         wanted = await self._wanted()

@@ -72,7 +72,8 @@ class SeatHandlers:
 
     def _build(self, seat: Seat) -> Handler | None:
         """Raises ConfigError if the handler is invalid."""
-        spec, overdue = self._spec_of(seat), self._turns.overdue
+        spec = self._spec_of(seat)
+        overdue = self._turns.overdue
         if spec is None and self._turn is not None:
             return wrap(self._turn, TURN_TIMEOUT_S, on_overdue=overdue, strays=self._overdue_calls)
         if spec is None:

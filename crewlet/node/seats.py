@@ -146,7 +146,8 @@ async def why_codes(sources: SeatSources, seats: Sequence[Seat]) -> dict[str, st
     from crewlet.web.live.frames import LiveSeat  # only alarms and metrics need them
     from crewlet.web.live.seat_states import with_state
 
-    blank, rows = LiveSeat(handle="", node=sources.node_id), await rows_of(sources, seats, {})
+    blank = LiveSeat(handle="", node=sources.node_id)
+    rows = await rows_of(sources, seats, {})
     return {row.handle: with_state(blank, row.state).state for row in rows}
 
 
@@ -203,7 +204,8 @@ async def _state(sources: SeatSources, seat: Seat) -> str:
     outage = sources.outages.holding(seat.handle)
     if outage is not None and outage.hold in box.holds:
         return f"{box_state(box)}: {outage_text(outage)}"
-    state, failure = box_state(box), sources.turns.tally(seat.handle).failure
+    state = box_state(box)
+    failure = sources.turns.tally(seat.handle).failure
     return f"failing ({failure})" if failure and state == "idle" else state
 
 

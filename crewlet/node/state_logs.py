@@ -121,7 +121,8 @@ class StateLogRunner:
         )
 
         assert isinstance(self._broker, HasStateLogs)
-        folder, path = self.service.folder, None
+        folder = self.service.folder
+        path = None
         if folder is not None:
             folder.mkdir(mode=0o700, exist_ok=True)
             path = folder / f"{domain.name}.db"

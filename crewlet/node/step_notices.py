@@ -25,7 +25,8 @@ class StepNotices:
         self._seats.add(handle)
 
     def _send(self) -> None:
-        seats, self._seats = self._seats, set()
+        seats = self._seats
+        self._seats = set()
         self._broadcast(topics.STEPS, " ".join(sorted(seats)).encode())
 
 

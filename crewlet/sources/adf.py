@@ -34,7 +34,8 @@ def _nodes(document: object) -> Iterator[object]:
     while stack:
         node = stack.pop()
         yield node
-        kind, content = fields.text(node, "type"), fields.at(node, "content")
+        kind = fields.text(node, "type")
+        content = fields.at(node, "content")
         if kind in _BLOCKS or kind == "codeBlock":
             stack.append({"type": "text", "text": "\n```\n" if kind == "codeBlock" else "\n"})
         if kind == "blockquote":
@@ -47,7 +48,8 @@ def _text_of(node: object) -> str:
     match fields.text(node, "type"):
         case "text":
             links = (fields.short(mark, "attrs", "href") for mark in fields.items(node, "marks"))
-            words, link = fields.text(node, "text"), fields.first(links)
+            words = fields.text(node, "text")
+            link = fields.first(links)
             return f"{words} ({link})" if link and link != words else words
         case "hardBreak":
             return "\n"

@@ -63,7 +63,8 @@ class Confluence(Source):
 
 def _metadata(stated: str, payload: Payload) -> dict[str, Any]:
     """Return the metadata as JSON values, omitting what the payload lacks."""
-    page, comment = rules.page(payload), rules.comment(payload)
+    page = rules.page(payload)
+    comment = rules.comment(payload)
     above = fields.items(comment, "ancestors")
     return fields.stated(
         {

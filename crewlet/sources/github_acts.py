@@ -63,7 +63,8 @@ def _while_opening(event: str, payload: Payload) -> bool:
     if event not in _ITEMS:
         return False
     item = fields.obj(payload, THREADS[event])
-    made, changed = _time(item, "created_at"), _time(item, "updated_at")
+    made = _time(item, "created_at")
+    changed = _time(item, "updated_at")
     by_author = fields.name(item, "user", "login") == fields.name(payload, "sender", "login")
     return by_author and made is not None and changed is not None and changed - made <= _OPENING
 

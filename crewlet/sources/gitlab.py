@@ -56,7 +56,8 @@ class GitLab(Source):
             return [
                 refused(self.name, "", f"the payload is {kind_of(payload)}, not a non-empty object")
             ]
-        kind, action = rules.kind(payload), rules.action(payload)
+        kind = rules.kind(payload)
+        action = rules.action(payload)
         if not kind:
             return [refused(self.name, "", "neither object_kind nor event_name names an event")]
         event_type = f"{kind}.{action}" if action else kind

@@ -162,17 +162,20 @@ def followed(payload: Payload) -> bool:
 
 def opened(payload: Payload) -> bool:
     """Return whether the object is new. Without an action, it must be open and never updated."""
-    done, thing = action(payload), fields.obj(payload, "object_attributes")
+    done = action(payload)
+    thing = fields.obj(payload, "object_attributes")
     if done:
         return done in ("open", "create")
-    made, changed = fields.text(thing, "created_at"), fields.text(thing, "updated_at")
+    made = fields.text(thing, "created_at")
+    changed = fields.text(thing, "updated_at")
     state = fields.text(thing, "state")
     return bool(made) and made == changed and state in ("", "opened")
 
 
 def addressed(payload: Payload) -> Iterator[str]:
     """Yield the addressed users in payload order, including the sender."""
-    what, done = kind(payload), action(payload)
+    what = kind(payload)
+    done = action(payload)
     if what == "note" and opened(payload) and followed(payload):
         yield from mentions(fields.text(payload, "object_attributes", "note"), names)
     elif what in ITEMS and opened(payload):

@@ -41,9 +41,11 @@ def subject(payload: Payload, metadata: Mapping[str, Any]) -> str:
 
 def body(payload: Payload, metadata: Mapping[str, Any]) -> str:
     """Return the text that the user wrote, or ''."""
-    kind, thing = rules.kind(payload), fields.obj(payload, "object_attributes")
+    kind = rules.kind(payload)
+    thing = fields.obj(payload, "object_attributes")
     if kind == "note":
-        text, path = fields.text(thing, "note"), metadata.get("path")
+        text = fields.text(thing, "note")
+        path = metadata.get("path")
         return f"On {path}:\n\n{text}" if text and path else text
     if kind in ("push", "tag_push"):
         return _commits(payload, metadata)
@@ -91,7 +93,8 @@ def metadata(hook: str, payload: Payload) -> dict[str, Any]:
 
 def happening(metadata: Mapping[str, Any]) -> str:
     """`merge request updated in octo/rocket!7 (reviewers: (none) → octo.qa)`."""
-    kind, action = str(metadata.get("event", "")), str(metadata.get("action", ""))
+    kind = str(metadata.get("event", ""))
+    action = str(metadata.get("action", ""))
     verb = _VERBS.get(action, action) if action or kind in rules.ITEMS else ""
     words = f"{_WORDS.get(kind, kind)} {verb}".replace("_", " ").strip()
     place = str(metadata.get("repo") or metadata.get("group") or "")

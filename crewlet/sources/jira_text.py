@@ -65,7 +65,8 @@ def superseded(payload: Payload) -> bool:
 
 def occurrence(payload: Payload) -> str:
     """Identify a comment, or one edit of it, across both of its deliveries."""
-    key, action = rules.identity(payload), rules.comment_deed(payload)
+    key = rules.identity(payload)
+    action = rules.comment_deed(payload)
     comment = fields.name(payload, "comment", "id")
     if not (key and comment and action):
         return ""

@@ -103,7 +103,8 @@ def _read(event: str, reading: PostReading) -> list[Parsed]:
 
 
 def _notification(event: str, reading: PostReading) -> Notification:
-    place, facts = reading.place, reading.facts
+    place = reading.place
+    facts = reading.facts
     partition = f"mattermost:{place.partition}" if place.partition else ""
     where = facts.get("channel_display_name") or facts.get("channel_name") or place.channel
     kind = "direct message" if place.direct else "message"

@@ -64,7 +64,8 @@ def of_frame(frame: Payload) -> PostReading:
         fields.at(frame, "broadcast", "channel_id"),
     )
     kind = fields.short(data, "channel_type")
-    event, answered = fields.text(frame, "event"), fields.obj(frame, CONTEXT, "post")
+    event = fields.text(frame, "event")
+    answered = fields.obj(frame, CONTEXT, "post")
     about_post = bool(post or reaction)
     place = ChatPlace(
         channel=channel if about_post else "",
@@ -203,7 +204,8 @@ def _addressed(frame: Payload, post: Payload, sender: str) -> tuple[str, ...]:
     Current servers list at most the connection's own user in `mentions`. A longer list comes from
     an older server and is complete.
     """
-    data, ids = fields.obj(frame, "data"), fields.obj(frame, CONTEXT, "user_ids")
+    data = fields.obj(frame, "data")
+    ids = fields.obj(frame, CONTEXT, "user_ids")
     names = _server_mentions(data) or []
     if len(names) < 2:
         written = mentioned(fields.text(post, "message"))

@@ -74,7 +74,8 @@ def added(before: str, after: str, names: Names | None = None) -> tuple[str, ...
 
 def _names(visible: str) -> Iterator[str]:
     for match in _MENTION.finditer(visible):
-        login, team = match["login"], match["team"]
+        login = match["login"]
+        team = match["team"]
         if len(login) > _MAX_LOGIN or len(team or "") > _MAX_TEAM:
             continue
         yield f"team:{login}/{team}" if team else login + (match["bot"] or "")
@@ -115,7 +116,8 @@ def _prose(lines: list[str]) -> Iterator[str]:
             after_blank = True
             yield ""
         elif mark and not (mark["mark"][0] == "`" and "`" in mark["rest"]):
-            fence, after_blank = mark["mark"], True
+            fence = mark["mark"]
+            after_blank = True
             yield ""
         elif _QUOTE.match(line):
             after_blank = False

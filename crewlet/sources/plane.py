@@ -117,7 +117,8 @@ def _body(event: str, payload: Payload, happening: str) -> str:
 
 def _plain(thing: Payload, text: str) -> str:
     """Return a text without HTML. Plane's `_stripped` fields still contain character references."""
-    stripped, html = fields.text(thing, f"{text}_stripped"), fields.text(thing, f"{text}_html")
+    stripped = fields.text(thing, f"{text}_stripped")
+    html = fields.text(thing, f"{text}_html")
     if not stripped.strip() or _QUOTE.search(html):
         lines = _END.sub("\n", _QUOTE.sub("\n>>>\n", html))
         stripped = _TAG.sub("", lines).strip()
@@ -132,7 +133,8 @@ def _link(data: Payload, happening: str) -> str:
 
 def _metadata(event: str, payload: Payload) -> dict[str, Any]:
     """Return the metadata as JSON values, omitting what the payload lacks."""
-    data, activity = fields.obj(payload, "data"), fields.obj(payload, "activity")
+    data = fields.obj(payload, "data")
+    activity = fields.obj(payload, "activity")
     identity = rules.identity(event, payload)
     stated = {
         "event": rules.kind(event),

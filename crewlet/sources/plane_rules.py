@@ -124,7 +124,8 @@ def followed(name: str) -> bool:
 
 def addressed(name: str, payload: Payload) -> Iterator[str]:
     """Yield the addressed users in payload order, including the sender."""
-    what, data = kind(name), fields.obj(payload, "data")
+    what = kind(name)
+    data = fields.obj(payload, "data")
     if comment(payload) and _verb(name) in _CREATED:
         yield from mentions(fields.text(comment(payload), "comment_html"))
     elif what == "issue" and is_creation(name, payload):

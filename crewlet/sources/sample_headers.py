@@ -18,7 +18,8 @@ def headers(
 
 
 def _built_in(vendor: str, sample: Sample, body: bytes, secret: bytes) -> dict[str, str]:
-    now, digest = str(int(sample.at.timestamp())), _hex(secret, body)
+    now = str(int(sample.at.timestamp()))
+    digest = _hex(secret, body)
     first = secret.split(b",")[0].strip()  # Slack and Mattermost list several in `secret`
     match vendor:
         case "github":

@@ -207,12 +207,14 @@ def _slack(sample: Sample) -> Body:
 
 
 def _mattermost(sample: Sample) -> Body:
-    post_id, word = sample.id.replace("-", ""), sample.text.partition(" ")[0]
+    post_id = sample.id.replace("-", "")
+    word = sample.text.partition(" ")[0]
     where = {"channel_id": "test", "user_id": sample.sender}
     if sample.event == "outgoing_webhook":
         return where | {"post_id": post_id, "text": sample.text, "trigger_word": word}
     if sample.event == "slash_command":
-        command, text = "/" + word.removeprefix("/"), sample.text.partition(" ")[2]
+        command = "/" + word.removeprefix("/")
+        text = sample.text.partition(" ")[2]
         return where | {"trigger_id": post_id, "command": command, "text": text}
     post = where | {"id": post_id, "root_id": str(sample.number), "message": sample.text}
     data = {"post": json.dumps(post), "mentions": json.dumps(sample.assignees), "channel_type": "O"}
@@ -242,11 +244,13 @@ def _placed(into: Any, steps: tuple[str | int | None, ...], value: str) -> Any:
     """Return `into` with the value at the path, creating the objects and lists on the way."""
     if not steps:
         return value
-    step, rest = steps[0], steps[1:]
+    step = steps[0]
+    rest = steps[1:]
     if isinstance(step, str):
         known = into if isinstance(into, dict) else {}
         return known | {step: _placed(known.get(step), rest, value)}
-    index, entries = step or 0, list(into) if isinstance(into, list) else []
+    index = step or 0
+    entries = list(into) if isinstance(into, list) else []
     entries += [None] * (index + 1 - len(entries))
     entries[index] = _placed(entries[index], rest, value)
     return entries

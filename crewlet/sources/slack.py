@@ -172,7 +172,8 @@ def _signed(headers: Mapping[str, str], body: bytes, configured: bytes) -> bool:
 
 
 def _fresh(headers: Mapping[str, str]) -> bool:
-    sent, received = header(headers, _TIME), header(headers, RECEIVED)
+    sent = header(headers, _TIME)
+    received = header(headers, RECEIVED)
     if not _SENT.fullmatch(sent) or not _SECONDS.fullmatch(received):
         return False
     return -SKEW_S <= float(received) - int(sent) <= WINDOW_S

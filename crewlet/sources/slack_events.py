@@ -62,7 +62,8 @@ def read(
     headers = headers or {}
     if channel_kind := header(headers, CHANNEL_KIND):
         event = {"channel_type": channel_kind, **event}
-    kind, subtype = fields.text(event, "type"), fields.text(event, "subtype")
+    kind = fields.text(event, "type")
+    subtype = fields.text(event, "subtype")
     if kind in MESSAGES and subtype == "message_changed":
         reading = _edited(event)
     elif kind in MESSAGES and subtype == "message_deleted":
@@ -73,7 +74,8 @@ def read(
         reading = _answer(event, header(headers, THREAD))
     else:
         reading = _other(event)
-    at, place = stamp(event, "event_ts"), reading.place
+    at = stamp(event, "event_ts")
+    place = reading.place
     parts = (place.channel, place.message, kind, subtype, reading.sender, at)
     return structs.replace(reading, occurrence=":".join(parts) if at else "")
 
@@ -107,7 +109,8 @@ def _is_private(kind: str, channel: str) -> bool:
 
 
 def _message(event: Payload, envelope: Payload, subtype: str) -> SlackReading:
-    text, sender = fields.text(event, "text"), _sender(event)
+    text = fields.text(event, "text")
+    sender = _sender(event)
     channel = identifier(event, "channel")
     names = list(called(text)) if subtype in SAID or subtype == _BOT else []
     if subtype in SAID and _is_private(fields.text(event, "channel_type"), channel):
@@ -128,9 +131,11 @@ def _message(event: Payload, envelope: Payload, subtype: str) -> SlackReading:
 
 def _edited(event: Payload) -> SlackReading:
     """Read an edit. It counts only if the text changed, because a link preview is an edit too."""
-    after, before = fields.obj(event, "message"), fields.obj(event, "previous_message")
+    after = fields.obj(event, "message")
+    before = fields.obj(event, "previous_message")
     sender = _sender(after)
-    old, new = fields.at(before, "text"), fields.text(after, "text")
+    old = fields.at(before, "text")
+    new = fields.text(after, "text")
     is_message = fields.text(after, "subtype") in SAID and not by_bot(after)
     from_human = is_message and isinstance(old, str) and old != new and bool(new.strip())
     names = set(called(old)) if isinstance(old, str) else set()
@@ -154,8 +159,10 @@ def _thread_author(message: Payload) -> tuple[str, ...]:
 
 def _answer(event: Payload, thread: str) -> SlackReading:
     """Read a reaction to an agent's message like a reply to it."""
-    reading, author = _other(event), identifier(event, "item_user")
-    emoji, message = fields.name(event, "reaction"), reading.place.message
+    reading = _other(event)
+    author = identifier(event, "item_user")
+    emoji = fields.name(event, "reaction")
+    message = reading.place.message
     return structs.replace(
         reading,
         place=structs.replace(reading.place, thread=thread),
@@ -174,7 +181,8 @@ def _deleted(event: Payload) -> SlackReading:
 
 def _other(event: Payload) -> SlackReading:
     """Read an event without text: a reaction, an opened thread, a file or a membership change."""
-    item, opened = fields.obj(event, "item"), fields.obj(event, "assistant_thread")
+    item = fields.obj(event, "item")
+    opened = fields.obj(event, "assistant_thread")
     channel = fields.first(
         (
             identifier(item, "channel"),
@@ -231,7 +239,8 @@ def _receiver(envelope: Payload, sender: str) -> list[str]:
 
 def _facts(event: Payload, message: Payload) -> dict[str, Any]:
     """Return the metadata that routes filter on and handlers read."""
-    channel, own = identifier(event, "channel"), stamp(message, "ts")
+    channel = identifier(event, "channel")
+    own = stamp(message, "ts")
     return fields.stated(
         {
             "event": fields.short(event, "type"),

@@ -56,7 +56,8 @@ def plain(text: str) -> str:
 
 
 def _labelled(match: re.Match[str]) -> str:
-    target, label = match[1], match[2] or ""
+    target = match[1]
+    label = match[2] or ""
     if user := _USER.fullmatch(target):
         return f"<@{user[1]}>"
     if target.startswith("#"):

@@ -139,7 +139,10 @@ class _Run:
         report: CompanyReport,
         seed: int,
     ) -> None:
-        self._company, self._folder, self._report, self._seed = company, folder, report, seed
+        self._company = company
+        self._folder = folder
+        self._report = report
+        self._seed = seed
         self._seats = {seat.handle: seat for seat in report.seats}
         self._random = random.Random(seed)  # noqa: S311 - a simulation, not a secret
         self._added = Parts(
@@ -173,10 +176,8 @@ class _Run:
                 await asyncio.gather(*self._ending, return_exceptions=True)
 
     async def _start_node(self) -> None:
-        client, clock = (
-            self._broker.client(next(self._names)),
-            LoopClock(asyncio.get_running_loop()),
-        )
+        client = self._broker.client(next(self._names))
+        clock = LoopClock(asyncio.get_running_loop())
         node = node_of(self._company, self._folder, client, clock, self._added)
         await node.start()
         self._nodes[node] = client
@@ -188,13 +189,12 @@ class _Run:
 
     async def _send(self, until: float, texts: Sequence[str]) -> None:
         """Each seat gets at least one task."""
-        clock, handles = asyncio.get_running_loop().time, list(self._seats)
+        clock = asyncio.get_running_loop().time
+        handles = list(self._seats)
         pause_s = min(4.0, (until - clock()) / len(handles))
         while (number := len(self._open)) < len(handles) or clock() < until:
-            handle, task = (
-                handles[number % len(handles)],
-                f"task-{self._random.getrandbits(32):08x}",
-            )
+            handle = handles[number % len(handles)]
+            task = f"task-{self._random.getrandbits(32):08x}"
             with suppress(BrokerError, CrewletError):
                 node = self._random.choice(list(self._nodes))
                 sent = await node.send(handle, self._random.choice(texts), conversation=task)
@@ -203,7 +203,8 @@ class _Run:
             await asyncio.sleep(self._random.uniform(0, 2 * pause_s))
 
     async def _inject(self, until: float) -> None:
-        clock, pick = asyncio.get_running_loop().time, self._random
+        clock = asyncio.get_running_loop().time
+        pick = self._random
         while clock() < until:
             await asyncio.sleep(pick.uniform(3, 20))
             fault = pick.choice(FAULTS)
@@ -265,7 +266,8 @@ class _Run:
                 seat.reason = event.value("reason", str, "") or seat.reason
 
     async def _check(self) -> None:
-        broker, report = next(iter(self._nodes.values())), self._report
+        broker = next(iter(self._nodes.values()))
+        report = self._report
         letters = map(event_of, await broker.dead_letters(len(self._open)))
         dead = {event.id for event in letters if event is not None}
         for handle, seat in self._seats.items():

@@ -115,7 +115,8 @@ class LocalCompany:
         Raises AssertionError with the cause if a turn fails, unless `failures` are expected, and
         after `timeout_s`. An error of the model's script is raised as it is.
         """
-        clock, quiet_at = asyncio.get_running_loop().time, None
+        clock = asyncio.get_running_loop().time
+        quiet_at = None
         until = clock() + timeout_s
         while True:
             busy = await self._busy()
@@ -130,7 +131,8 @@ class LocalCompany:
     def _check(self, failures: bool) -> None:
         if self.model.errors:
             raise self.model.errors.pop(0)
-        new, self._checked = self.turns[self._checked :], len(self.turns)
+        new = self.turns[self._checked :]
+        self._checked = len(self.turns)
         for one in () if failures else new:
             if one.outcome in ("nak", "abandon"):
                 why = one.traceback or one.reason
@@ -179,7 +181,8 @@ async def company(
     commands run as they are. Integrations, schedules and workspaces are off, and no key is needed.
     """
     given, folder = loaded(file)
-    script, loop = model or ScriptedModel(), asyncio.get_running_loop()
+    script = model or ScriptedModel()
+    loop = asyncio.get_running_loop()
     added = Parts(tools=(FunctionTools(given, tools or {}),))
     clock = LoopClock(loop) if isinstance(loop, VirtualTime) else None
     cut_off = offline(given, lambda spec: spec.program is not None)

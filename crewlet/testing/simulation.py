@@ -111,7 +111,8 @@ class _Play(Struct, frozen=True):
 
     def run(self, this: Plan, *, keep: bool = False) -> _Played:
         """Run one plan. With `keep`, also return all its records."""
-        (handler, named), failures = self.make(), Failures()
+        (handler, named) = self.make()
+        failures = Failures()
         invariants = Invariants(named)
         records: list[Record] = []
         linger_s = this.knobs.linger_s
@@ -168,10 +169,13 @@ def simulate(
     numbers = _checked_input(seeds, minutes, profile, texts)
     makes = _maker(handler, invariants, make)
     this = _Play(_checked_company(company), makes, texts, minutes)
-    campaign, played, failures = Campaign(), [], dict[str, int]()
+    campaign = Campaign()
+    played = []
+    failures = dict[str, int]()
     set_order_checked = False
     for seed in numbers:
-        whole, first = _plan(seed, profile, this.company, minutes), seed == numbers[0]
+        whole = _plan(seed, profile, this.company, minutes)
+        first = seed == numbers[0]
         one = this.run(whole, keep=first)
         if one.outcome.violations:
             smallest = _smallest(whole, one.outcome, this) if shrinking else whole
@@ -333,7 +337,8 @@ def play(
     the outcome and raise no Promise, so that hypothesis does the shrinking. Invalid arguments and
     the exceptions of invariants are raised.
     """
-    maker, loaded = _maker(handler, invariants, None), _checked_company(company)
+    maker = _maker(handler, invariants, None)
+    loaded = _checked_company(company)
     return _Play(loaded, maker, texts, seconds / 60.0).run(_fitted(this, loaded)).outcome
 
 
@@ -370,7 +375,8 @@ def _rerun_hint(this: Plan, minutes: float, handler: str) -> str:
 
 
 def _failure_text(outcome: Outcome, smallest: Plan, about: Sequence[str]) -> str:
-    first, count = outcome.violations[0], len(smallest.decisions)
+    first = outcome.violations[0]
+    count = len(smallest.decisions)
     enough = f"{count} decisions are enough:" if count else "it needs no fault at all"
     return "\n".join(
         [

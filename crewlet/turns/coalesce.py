@@ -153,7 +153,8 @@ def _head(one: Constituent) -> str:
 
 def _sender(one: Constituent) -> str:
     """The sender's display name and the name that tools accept."""
-    sender, name = _line(one.sender), _line(one.metadata.get("sender_name"))
+    sender = _line(one.sender)
+    name = _line(one.metadata.get("sender_name"))
     if one.sender in _ANONYMOUS:
         return name or "somebody"
     return f"{name} ({sender})" if name and name.lstrip("@") != sender else sender

@@ -38,7 +38,8 @@ class CompletionRecorder:
         after the completion. Returns the outboxes' notes, or None if the result stays unknown.
         Raises Fenced if another node owns the seat.
         """
-        messages, shown_keys = turn.messages, (message_key(one) for one in shown)
+        messages = turn.messages
+        shown_keys = (message_key(one) for one in shown)
         ids = list(dict.fromkeys((*(message.id for message in messages), *shown_keys)))
 
         def failed(error: Exception) -> None:
@@ -78,5 +79,6 @@ class CompletionRecorder:
 
     async def send(self, turn: CompletedTurn) -> list[str]:
         """Send the stored replies of a recorded turn."""
-        handle, messages = turn.handle, turn.messages
+        handle = turn.handle
+        messages = turn.messages
         return [await outbox.send(handle, messages) for outbox in self._services.outboxes]

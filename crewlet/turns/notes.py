@@ -47,7 +47,8 @@ class Fates(Struct, frozen=True):
             sent_at=note.sent_at,
             summary=f"{self.handle}: the note of {note.by} {fate}",
         )
-        now, trace = self.clock.now(), self.trace.child()
+        now = self.clock.now()
+        trace = self.trace.child()
         self.queue.record_soon(Event.new(types.AGENT_TURN_STEERED, at=now, trace=trace, body=body))
 
 

@@ -26,7 +26,8 @@ TRACEBACK_CHARS: Final = 8000
 
 
 def started(attempt: Attempt, woken_by: str) -> Event:
-    turn, seat = attempt.turn, attempt.work.seat
+    turn = attempt.turn
+    seat = attempt.work.seat
     body = AgentTurnStarted(
         turn_id=turn.turn_id,
         agent_id=seat.agent_id,
@@ -44,7 +45,8 @@ def started(attempt: Attempt, woken_by: str) -> Event:
 
 
 def stopped(attempt: Attempt, by: str, now: datetime) -> Event:
-    turn, seat = attempt.turn, attempt.work.seat
+    turn = attempt.turn
+    seat = attempt.work.seat
     body = AgentTurnStopped(
         turn_id=turn.turn_id,
         agent_id=seat.agent_id,
@@ -56,14 +58,17 @@ def stopped(attempt: Attempt, by: str, now: datetime) -> Event:
 
 
 def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
-    seat, turn = attempt.work.seat, attempt.turn
+    seat = attempt.work.seat
+    turn = attempt.turn
     outcome = settlement.settled
     reason = _noted(attempt) if isinstance(outcome, Ack) else outcome.reason
     spend = attempt.context.state.spend()
     used = "" if spend is None else str(spend)
-    item, basis = turn.work_item, turn.work_item_basis
+    item = turn.work_item
+    basis = turn.work_item_basis
     if item is None and len(written_to := attempt.context.state.written_to) == 1:
-        item, basis = next(iter(written_to)), "sole_write"
+        item = next(iter(written_to))
+        basis = "sole_write"
     body = AgentTurnCompleted(
         turn_id=turn.turn_id,
         agent_id=seat.agent_id,

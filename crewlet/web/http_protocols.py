@@ -167,8 +167,10 @@ class _JoinedWrites:
     """The transport of one response. It writes the head of a 202 together with its body."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
-        self._transport, self._head = transport, b""
-        self.close, self.is_closing = transport.close, transport.is_closing
+        self._transport = transport
+        self._head = b""
+        self.close = transport.close
+        self.is_closing = transport.is_closing
 
     def write(self, data: bytes) -> None:
         if not self._head and data.startswith(b"HTTP/1.1 202"):

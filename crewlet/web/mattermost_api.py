@@ -43,7 +43,8 @@ class MattermostApi:
         self._client: httpx.AsyncClient | None = None
 
     async def close(self) -> None:
-        client, self._client = self._client, None
+        client = self._client
+        self._client = None
         if client is not None:
             await client.aclose()
 

@@ -91,7 +91,9 @@ class FrameContext:
 
     def _expire(self) -> None:
         if time.monotonic() - self._cached_at > CACHE_S:
-            self._user_ids, self._user_names, self._authors = {}, {}, {}
+            self._user_ids = {}
+            self._user_names = {}
+            self._authors = {}
             self._cached_at = time.monotonic()
 
 

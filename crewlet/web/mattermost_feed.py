@@ -87,7 +87,8 @@ class MattermostFeed:
         self._url = url
         self._receiver = receiver
         self._services = services
-        self._backoff, self._failures = Backoff(first_wait_s, LONGEST_WAIT_S), 0
+        self._backoff = Backoff(first_wait_s, LONGEST_WAIT_S)
+        self._failures = 0
         self._api = MattermostApi(url, token, first_wait_s=first_wait_s)
         self._context = FrameContext(self._api, services.is_agent)
         self._account = ""
@@ -122,11 +123,14 @@ class MattermostFeed:
                     self._gap(f"{detail}; the node keeps trying")
                 self._failures += 1
                 self._fetch_at = time.monotonic() + backoff_s(self._failures + 1, self._backoff)
-                self.status.state, self.status.note = "behind", detail
+                self.status.state = "behind"
+                self.status.note = detail
                 return
-        self._fetch_at, self._failures = None, 0
+        self._fetch_at = None
+        self._failures = 0
         self._published_while_behind.clear()
-        self.status.state, self.status.note = "connected", ""
+        self.status.state = "connected"
+        self.status.note = ""
 
     async def _fetch(self) -> None:
         if self._position is None:
@@ -189,7 +193,8 @@ class MattermostFeed:
 
     async def _publish(self, key: str, frame: Payload) -> None:
         """Publish one frame, retrying without limit. Later frames wait in the socket."""
-        headers, body = {**_JSON, DELIVERY: key}, msgspec.json.encode(frame)
+        headers = {**_JSON, DELIVERY: key}
+        body = msgspec.json.encode(frame)
         for wait_s in self._backoff.waits():
             try:
                 new = await self._receiver.hear("mattermost", headers, body, Trace.root())

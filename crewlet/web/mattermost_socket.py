@@ -78,7 +78,8 @@ class MattermostSocket:
 
     async def stop(self) -> None:
         """Disconnect. Idempotent. Unpublished posts are fetched by the next start."""
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if task is not None:
             task.cancel()
             await asyncio.wait([task], timeout=CLOSE_S * 2)
@@ -100,7 +101,8 @@ class MattermostSocket:
                 log.exception("mattermost_socket_failed", url=self._url)
                 self._reset_resume()
             reason = reason.replace(self._token.reveal(), "***")
-            self.status.state, self.status.note = "disconnected", reason
+            self.status.state = "disconnected"
+            self.status.note = reason
             wait_s = self._next_backoff()
             log.warning("mattermost_socket_lost", url=self._url, reason=reason, wait_s=wait_s)
             await asyncio.sleep(wait_s)
@@ -175,7 +177,8 @@ class MattermostSocket:
     def _reset_resume(self) -> None:
         """Do not resume after a refused handshake: the server may have dropped the connection
         id."""
-        self._connection_id, self._next = "", 0
+        self._connection_id = ""
+        self._next = 0
 
     def _next_backoff(self) -> float:
         """Return the next backoff, with jitter so that nodes do not all reconnect at once."""

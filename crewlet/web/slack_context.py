@@ -42,7 +42,8 @@ class SlackContext:
 
     async def of(self, payload: object) -> dict[str, str]:
         """Return pseudo-headers for the delivery. A store failure never refuses it."""
-        event, found = fields.obj(payload, "event"), dict[str, str]()
+        event = fields.obj(payload, "event")
+        found = dict[str, str]()
         try:
             async with asyncio.timeout(WITHIN_S):
                 match fields.text(event, "type"):
@@ -59,11 +60,13 @@ class SlackContext:
 
     def _is_answer(self, event: Payload) -> bool:
         """Reactions of agents do not count, or two agents could wake each other forever."""
-        author, sender = identifier(event, "item_user"), identifier(event, "user")
+        author = identifier(event, "item_user")
+        sender = identifier(event, "user")
         return self._is_agent(author) and not self._is_agent(sender)
 
     async def _learn(self, event: Payload) -> None:
-        channel, kind = identifier(event, "channel"), fields.name(event, "channel_type")
+        channel = identifier(event, "channel")
+        kind = fields.name(event, "channel_type")
         if kind and await self._get(channel) != kind:
             await self._store.put(FOLLOWERS, _key(channel), kind.encode())
         thread = stamp(event, "thread_ts")

@@ -104,7 +104,8 @@ class Liveness(Checker):
         holder = self._holder(record)
         holder.in_flight.add(record.seq)
         holder.not_before.pop(record.seq, None)
-        holder.deferred, holder.idle_since = False, None
+        holder.deferred = False
+        holder.idle_since = None
         if holder.process:
             self.excuses.discard((record.seat, record.seq))
         self._happened("first delivery", record)

@@ -49,7 +49,7 @@ class LocalGitRoute(GitRoute):
     async def _forward(
         self, exchange: Exchange, url: str, body: AsyncIterable[bytes] | None, push: Push | None
     ) -> None:
-        options = ["--stateless-rpc", *["--advertise-refs"] * (push is None)]
+        options = ["--stateless-rpc", *(["--advertise-refs"] if push is None else [])]
         git = await asyncio.create_subprocess_exec(
             *("git", "receive-pack", *options, self._url.removeprefix("file://")),
             stdin=asyncio.subprocess.PIPE,

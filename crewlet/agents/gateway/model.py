@@ -147,7 +147,8 @@ class ModelRoute:
     async def _forward(
         self, exchange: Exchange, body: bytes, paid: tuple[Payment, UsageReader] | None
     ) -> None:
-        api, key = self._api, self._provider.key
+        api = self._api
+        key = self._provider.key
         headers = passed_on(exchange.headers, *_ENCODED) | {b"accept-encoding": b"identity"}
         if key:
             headers[api.key_header] = (api.key_prefix + key).encode()

@@ -37,7 +37,8 @@ def read_push(start: bytes) -> Push | None:
             raise ValueError("it names too many refs")
         if end > len(start):
             return None
-        line, at = start[at + 4 : end], end
+        line = start[at + 4 : end]
+        at = end
         if command := _COMMAND.fullmatch(line):
             refs.append(command[1].decode(errors="surrogateescape"))
             capabilities.update((command[2] or b"").split())

@@ -116,8 +116,11 @@ def java_proxy(port: int) -> str:
 
 
 def main(text: str, *argv: str) -> int:
-    settings, variables = json.loads(text), dict(os.environ)
-    path, port, processes = settings["socket"], settings["port"], settings["processes"]
+    settings = json.loads(text)
+    variables = dict(os.environ)
+    path = settings["socket"]
+    port = settings["port"]
+    processes = settings["processes"]
     signal.signal(signal.SIGTERM, lambda *_: None)  # in bwrap, the program gets its own
     if port and path:
         listener = socket.create_server(("127.0.0.1", port), backlog=128)

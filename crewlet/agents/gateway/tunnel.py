@@ -38,7 +38,8 @@ class Tunnels:
         try:
             host, port = split_port(authority)
         except ValueError:
-            host, port = "", 0
+            host = ""
+            port = 0
         if not is_host(host) or is_tunnel == exchange.target.startswith("http://"):
             raise Refusal(400, "a proxy request names `host:port`, or a URL with http://")
         port = port or (443 if is_tunnel else 80)
@@ -96,7 +97,8 @@ async def _open(host: str, port: int, *, tls: bool = False) -> _Streams:
 
 
 async def _by_proxy(url: str, tunnel_to: str) -> tuple[_Streams, bytes]:
-    parts, login = urlsplit(url), b""
+    parts = urlsplit(url)
+    login = b""
     if parts.scheme not in ("http", "https"):
         raise ValueError("the node's proxy is not an HTTP proxy")
     if parts.username:

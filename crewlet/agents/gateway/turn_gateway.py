@@ -57,7 +57,8 @@ async def gateway_for(turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Gateway]
 def through(turn: Turn, gateway: Gateway) -> Iterator[None]:
     """Give the sandboxes that the block builds another gateway than the turn's."""
     state = state_of(turn)
-    own, state.gateway = state.gateway, gateway
+    own = state.gateway
+    state.gateway = gateway
     try:
         yield
     finally:
@@ -69,7 +70,8 @@ def serve_git(
 ) -> Mapping[str, str]:
     """Add `/git`, and return the variables that make git use it."""
     allowed = None if spec.pushes is None else partial(may_push, spec.pushes, turn.seat.handle)
-    base, refusals = f"{gateway.url}/git", refusals_of(turn)
+    base = f"{gateway.url}/git"
+    refusals = refusals_of(turn)
     if spec.is_http:
         route = GitRoute(spec.repo, base, partial(_token, turn, spec), allowed, refusals, on_push)
     elif spec.is_local and spec.limits_pushes and allowed is not None:
@@ -96,7 +98,8 @@ async def _token(turn: Turn, spec: WorkspaceSpec) -> str:
 
 async def check_fence(turn: Turn) -> None:
     """Raise Refusal unless the store confirms that this node still has the seat."""
-    fence, agents = fence_of(turn), agents_of(turn)
+    fence = fence_of(turn)
+    agents = agents_of(turn)
     if fence is None or agents is None:
         return
     try:
@@ -115,7 +118,8 @@ def refusals_of(turn: Turn) -> Refusals:
             body = AccessRefused(
                 turn_id=turn.turn_id, agent_role=handle, kind=kind, target=target, fix=fix
             )
-            at, trace = agents.clock.now(), Trace.joined(turn.traceparent)
+            at = agents.clock.now()
+            trace = Trace.joined(turn.traceparent)
             agents.queue.record_soon(Event.new(body.TYPE, at=at, trace=trace, body=body))
 
     return Refusals(record)

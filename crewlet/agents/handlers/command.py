@@ -275,7 +275,8 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
 
     Its script still comes from the company's folder, never from the repository.
     """
-    workspace, spec = open_workspace(turn), spec_of(turn)
+    workspace = open_workspace(turn)
+    spec = spec_of(turn)
     if workspace is None and (spec is None or spec.mode != "required"):
         return launch
     words = list(launch.argv)

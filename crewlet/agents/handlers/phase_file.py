@@ -116,5 +116,6 @@ def _fill(phase: Phase, line: _Line, began: datetime) -> datetime:
 
 
 def _warn(turn: Turn, problem: str) -> None:
-    seat, problem = turn.seat.handle, reason_of(problem)
+    seat = turn.seat.handle
+    problem = reason_of(problem)
     log.warning("handler_phase_unreadable", turn_id=turn.turn_id, seat=seat, problem=problem)

@@ -28,7 +28,8 @@ PING_S: Final = 15.0
 
 MAX_CALLS: Final = 64
 
-_NO_METHOD, _INTERNAL = -32601, -32603
+_NO_METHOD = -32601
+_INTERNAL = -32603
 
 
 class _Params(Struct, rename="camel"):

@@ -24,7 +24,8 @@ async def serve(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, served: ServedTools
 ) -> None:
     """Answer requests until the client closes the connection."""
-    server, lines = await server_of(served), cast(Any, _Lines(reader, writer))
+    server = await server_of(served)
+    lines = cast(Any, _Lines(reader, writer))
     async with stdio_server(lines, lines) as (incoming, outgoing):
         await server.run(incoming, outgoing, server.create_initialization_options())
 

@@ -66,7 +66,8 @@ def request(
 
 
 def _thinking(endpoint: ModelEndpoint) -> Json:
-    effort, (family, version) = endpoint.reasoning_effort, family_of(endpoint.model)
+    effort = endpoint.reasoning_effort
+    (family, version) = family_of(endpoint.model)
     if effort in ("", "auto"):
         return {}
     if effort == "none":
@@ -92,7 +93,8 @@ def _converted(messages: Sequence[Json]) -> Iterator[tuple[str, list[Json]]]:
             for index, call in enumerate(one.get("tool_calls") or ()):
                 usable = call["id"] not in ids and re.fullmatch(r"[\w-]+", call["id"], re.ASCII)
                 ids[call["id"]] = call["id"] if usable else f"call_{position}_{index}"
-                name, given = call["function"]["name"], decoded(call["function"]["arguments"])
+                name = call["function"]["name"]
+                given = decoded(call["function"]["arguments"])
                 given = given if isinstance(given, dict) else {}
                 uses.append(
                     {"type": "tool_use", "id": ids[call["id"]], "name": name, "input": given}
@@ -165,7 +167,9 @@ def assembly() -> _Assembly:
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:
     """Read a message as a chat completion."""
-    blocks, counts, stop = found.get("content"), found.get("usage"), found.get("stop_reason")
+    blocks = found.get("content")
+    counts = found.get("usage")
+    stop = found.get("stop_reason")
     if not isinstance(blocks, list):
         return no_answer(found, settings)
     usage = usage_in(counts)

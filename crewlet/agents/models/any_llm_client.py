@@ -34,7 +34,8 @@ class AnyLlmClient(SdkClient):
 
     async def _close(self) -> None:
         """The library has no `close`; most of the vendors' clients inside it have one."""
-        client, self._sdk = getattr(self._sdk, "client", None), None
+        client = getattr(self._sdk, "client", None)
+        self._sdk = None
         close = getattr(client, "aclose", None) or getattr(client, "close", None)
         if close is not None and inspect.isawaitable(closing := close()):
             await closing

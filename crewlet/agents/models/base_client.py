@@ -182,8 +182,11 @@ class BaseClient(ABC):
         final: bool,
         arrival: Arrival | None,
     ) -> Completion | ModelError:
-        within_s, clock = endpoint.request_timeout_s, asyncio.get_running_loop().time
-        assembly, end, events = self._wire.assembly(), clock() + LONGEST_S, 0
+        within_s = endpoint.request_timeout_s
+        clock = asyncio.get_running_loop().time
+        assembly = self._wire.assembly()
+        end = clock() + LONGEST_S
+        events = 0
         settings: Mapping[str, str] = {}
 
         def heard(event: Json) -> None:

@@ -41,10 +41,12 @@ class ContextSize:
 
     def listed(self, tokens: int | None, now: float) -> None:
         """Take the size in the server's list: 0 if it has none, None if there was no answer."""
-        self._served, self._may_ask = self._served if tokens is None else tokens, False
+        self._served = self._served if tokens is None else tokens
+        self._may_ask = False
         self._until = now + (LOCAL_S if self.published is None else OTHER_S)
 
     def learn(self, tokens: int, now: float) -> None:
         """Take the size that a request has shown."""
         if tokens != self._served:
-            self._served, self._until = tokens, now + OTHER_S
+            self._served = tokens
+            self._until = now + OTHER_S

@@ -69,8 +69,10 @@ def _by_response(cause: BaseException, settings: Collection[str]) -> ModelError 
     headers: Mapping[str, str] = getattr(response, "headers", None) or {}
     status = getattr(response, "status_code", None)
     if isinstance(response, dict):  # botocore
-        meta, stated = response.get("ResponseMetadata", {}), response.get("Error", {})
-        status, headers = meta.get("HTTPStatusCode"), meta.get("HTTPHeaders", {})
+        meta = response.get("ResponseMetadata", {})
+        stated = response.get("Error", {})
+        status = meta.get("HTTPStatusCode")
+        headers = meta.get("HTTPHeaders", {})
         body = {"code": stated.get("Code"), "message": stated.get("Message")}
     elif status is None and getattr(cause, "original_exception", None) is None:
         status = getattr(cause, "status_code", None)

@@ -82,7 +82,8 @@ def _converted(messages: Sequence[Json], is_old: bool) -> Iterator[tuple[str, li
             result = called.get(one["tool_call_id"], {}) | {"response": {"output": one["content"]}}
             images = [_image(image["media_type"], image["data"]) for image in one.get(IMAGES, ())]
             if images and not is_old:
-                result, images = result | {"parts": images}, []
+                result = result | {"parts": images}
+                images = []
             yield "tool", [{"functionResponse": result}, *images]
         elif one["role"] != "system":
             calls = one.get("tool_calls") or ()

@@ -9,7 +9,8 @@ from typing import Final
 
 from crewlet.agents.models.reply import Json, decoded
 
-_OPEN, _CLOSE = "<think>", "</think>"
+_OPEN = "<think>"
+_CLOSE = "</think>"
 _MARKS: Final = ("<tool_call>", "[TOOL_CALLS]", "<|python_tag|>", "<|tool_call|>")
 _CALL_STARTS: Final = (*_MARKS, "<function=", "<function_calls>", "<invoke name=", "<|tool_call")
 _ANY_MARK: Final = "|".join(map(re.escape, _MARKS))

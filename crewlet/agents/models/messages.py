@@ -81,7 +81,8 @@ class Reader(Struct, frozen=True):
         seal = hashlib.sha256(_canonical([self.model, tools if self.binds else ()]))
         origins = [one.get(ORIGIN, self.vendor).split("/") for one in messages]
         anew = (n for n, one in enumerate(origins) if one[0] == self.vendor and one[2:])
-        start, sent = max(anew, default=0), []
+        start = max(anew, default=0)
+        sent = []
         for n, (one, (vendor, *sealed)) in enumerate(zip(messages, origins, strict=True)):
             fits = sealed[0] == seal.hexdigest()[:16] if sealed else not self.binds
             is_valid = fits and vendor == self.vendor and n >= start

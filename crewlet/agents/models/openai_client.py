@@ -136,7 +136,8 @@ class Client(BaseClient):
         if self._is_ollama:  # it ignores the newer name, and OpenAI refuses both together
             fields = fields | {"max_tokens": (fields | self._extra).get("max_completion_tokens")}
         body = {key: one for key, one in (fields | own | self._extra).items() if one is not None}
-        url, headers = self._url(self._path), {"Content-Type": "application/json"}
+        url = self._url(self._path)
+        headers = {"Content-Type": "application/json"}
         content = msgspec.json.encode(body)
         async with self._http.stream("POST", url, content=content, headers=headers) as response:
             whole = await self._receive(
@@ -154,9 +155,11 @@ class Client(BaseClient):
     async def _receive(
         self, response: httpx.Response, settings: Mapping[str, str], heard: Callable[[Json], None]
     ) -> Json | None:
-        status, headers = response.status_code, response.headers
+        status = response.status_code
+        headers = response.headers
         most = MAX_ANSWER_BYTES if status == 200 else MAX_ERROR_BYTES
-        body, chunks = bytearray(), response.aiter_bytes()
+        body = bytearray()
+        chunks = response.aiter_bytes()
         async for chunk in chunks:
             body += chunk
             if status == 200 and is_stream(bytes(body[:100])):

@@ -36,7 +36,9 @@ class RepeatedRefusals:
         if not outcome.retry or error_inside(outcome.reason).cause == "conversation":
             return outcome
         if (words := _VARYING.sub("", outcome.reason)) != self._words:
-            self._words, self._first, self._is_general = words, conversation, False
+            self._words = words
+            self._first = conversation
+            self._is_general = False
         self._is_general |= conversation != self._first
         if not self._is_general:
             return outcome

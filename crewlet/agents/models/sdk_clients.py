@@ -83,7 +83,8 @@ class ClaudeClient(SdkClient):
 
         # The chain and the seat's hold decide about retries.
         options: Json = {"http_client": self._connections.client(), "max_retries": 0}
-        key, variable = self._key or None, os.environ.get
+        key = self._key or None
+        variable = os.environ.get
         if self._provider == "bedrock":
             importlib.import_module("botocore")  # the SDK needs it only once a stream has begun
             url = self._url("AWS_ENDPOINT_URL_BEDROCK_RUNTIME")
@@ -100,7 +101,8 @@ class ClaudeClient(SdkClient):
             return anthropic.AsyncAnthropic(api_key=key, base_url=url, **options)
         if not (project := variable("GOOGLE_CLOUD_PROJECT")):
             raise ValueError("the node's variable GOOGLE_CLOUD_PROJECT is not set")
-        region, url = variable("GOOGLE_CLOUD_LOCATION"), self._url("VERTEXAI_ANTHROPIC_API_BASE")
+        region = variable("GOOGLE_CLOUD_LOCATION")
+        url = self._url("VERTEXAI_ANTHROPIC_API_BASE")
         return anthropic.AsyncAnthropicVertex(
             project_id=project, region=region or "us-central1", base_url=url, **options
         )

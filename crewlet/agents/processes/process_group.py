@@ -49,7 +49,8 @@ class GroupGuard:
 
     def dismiss(self) -> None:
         """End the guard without a signal to the group, whose id may soon be reused."""
-        shell, self._shell = self._shell, None
+        shell = self._shell
+        self._shell = None
         if shell is not None:
             with shell:  # closes the pipe and reaps the shell
                 shell.kill()
@@ -58,9 +59,11 @@ class GroupGuard:
 async def left_in(group: int) -> int:
     """Give the group's processes time to end or detach, and return how many are left."""
     loop = asyncio.get_running_loop()
-    started, before = loop.time(), [psutil.STATUS_RUNNING]
+    started = loop.time()
+    before = [psutil.STATUS_RUNNING]
     while _exists(group):
-        now, waited_s = _states(group), loop.time() - started
+        now = _states(group)
+        waited_s = loop.time() - started
         # Two looks, because one can miss a process that is forked meanwhile.
         busy = any(state in _BUSY for state in before + now)
         if not (before or now) or waited_s >= (BUSY_GRACE_S if busy else IDLE_GRACE_S):

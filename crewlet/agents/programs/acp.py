@@ -87,5 +87,6 @@ def _report(stdout: str, stderr: str) -> Report | None:
     end = next((line["end"] for line in json_lines(stdout) if "end" in line), None)
     if end is None:
         return None
-    answer, error = text_at(end, "answer"), text_at(end, "error")
+    answer = text_at(end, "answer")
+    error = text_at(end, "error")
     return Report(answer=answer, error=error, session_id=_session(stdout))

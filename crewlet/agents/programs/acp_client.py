@@ -92,7 +92,8 @@ class Listener:
 
     def _step(self, update: Any, *, is_asked: bool = False) -> Any:
         """Return the call with this update, which has only the fields that have changed."""
-        id, self.answer = update.tool_call_id, ""
+        id = update.tool_call_id
+        self.answer = ""
         changed = {name: value for name, value in update if value is not None}
         call = self._calls[id] = self._calls.get(id, update).model_copy(update=changed)
         is_over = call.status in ("completed", "failed")

@@ -96,8 +96,11 @@ class Attendance:
         """Afterwards no request is under way, and the meter has counted all. Raises OSError."""
         from crewlet.agents.mcp_server.http_route import McpRoute  # after `load_protocol`
 
-        gateway, turn, folder = self.gateway, self._turn, self._run.folder
-        spec, workspace = spec_of(turn) or WorkspaceSpec(), open_workspace(turn)
+        gateway = self.gateway
+        turn = self._turn
+        folder = self._run.folder
+        spec = spec_of(turn) or WorkspaceSpec()
+        workspace = open_workspace(turn)
         for socket in (folder.path / runner.NODE, folder.door / MCP_SOCKET):
             remove_tree(socket)
         async with AsyncExitStack() as stack:
@@ -134,7 +137,8 @@ class Attendance:
         return True
 
     async def _wait(self, attached: Attached) -> None:
-        run, tasks = self._run, Tasks()
+        run = self._run
+        tasks = Tasks()
         run.progressed()
         following = tasks.start(self._follow(attached))
         tasks.start(self._stay(attached))
@@ -190,7 +194,8 @@ class Attendance:
 
     async def _serve_notes(self, exchange: Exchange) -> None:
         """Answer the program's hook, which runs after each of its own tools."""
-        event, text = self._preset.hook_event, await self.take_notes()
+        event = self._preset.hook_event
+        text = await self.take_notes()
         added = {"hookSpecificOutput": {"hookEventName": event, "additionalContext": text}}
         await exchange.answer(200, json.dumps(added if text else {}).encode(), b"application/json")
 

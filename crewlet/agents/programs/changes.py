@@ -48,7 +48,8 @@ def _line(text: str) -> str:
 
 
 def _checkout(turn: Turn) -> Checkout | None:
-    agents, workspace = agents_of(turn), open_workspace(turn)
+    agents = agents_of(turn)
+    workspace = open_workspace(turn)
     if agents is None or agents.workspaces is None or workspace is None:
         return None
     return agents.workspaces.checkout_of(workspace)

@@ -83,7 +83,8 @@ def _rows(line: Json) -> Iterator[Output]:
                 yield call_row(text_at(block, "name"), block.get("input"), text_at(block, "id"))
             case "user", "tool_result":
                 parts = (text_at(one, "text") for one in _blocks(block.get("content")))
-                text, id = text_at(block, "content") or "\n".join(parts), block.get("tool_use_id")
+                text = text_at(block, "content") or "\n".join(parts)
+                id = block.get("tool_use_id")
                 yield result_row(text, str(id), failed=bool(block.get("is_error")))
 
 
@@ -95,12 +96,14 @@ def _report(stdout: str, stderr: str) -> Report | None:
     result = next((line for line in json_lines(stdout) if line.get("type") == "result"), None)
     if result is None:
         return None
-    text, error = text_at(result, "result"), ""
+    text = text_at(result, "result")
+    error = ""
     if result.get("is_error"):
         errors = result.get("errors")
         listed = "; ".join(map(str, errors)) if isinstance(errors, list) else ""
         text, error = "", text or listed or text_at(result, "subtype") or "an unnamed error"
-    cost, models = result.get("total_cost_usd"), result.get("modelUsage")
+    cost = result.get("total_cost_usd")
+    models = result.get("modelUsage")
     models = models if isinstance(models, dict) else {}
 
     def tokens(*names: str) -> int:

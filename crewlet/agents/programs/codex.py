@@ -91,10 +91,12 @@ def _toml(value: object) -> str:
 
 
 def _rows(line: Json) -> Iterator[Output]:
-    item, is_over = line.get("item"), line.get("type") == "item.completed"
+    item = line.get("item")
+    is_over = line.get("type") == "item.completed"
     if not isinstance(item, dict):
         return
-    kind, id = text_at(item, "type"), text_at(item, "id")
+    kind = text_at(item, "type")
+    id = text_at(item, "id")
     if kind == "agent_message" and is_over:
         yield Output(kind="text", text=text_at(item, "text").strip())
     elif kind in _ARGUMENTS and item.get("server") != "crewlet":
@@ -105,7 +107,8 @@ def _rows(line: Json) -> Iterator[Output]:
 
 
 def _report(stdout: str, stderr: str) -> Report | None:
-    report, ended = Report(), False
+    report = Report()
+    ended = False
     answers: list[str] = []
     for line in json_lines(stdout):
         match line.get("type"):
@@ -118,10 +121,12 @@ def _report(stdout: str, stderr: str) -> Report | None:
                 if text_at(line, "item", "phase") == "final_answer":
                     answers.append(text)
             case "turn.completed":
-                report, ended = structs.replace(report, usage=_usage(line)), True
+                report = structs.replace(report, usage=_usage(line))
+                ended = True
             case "turn.failed":
                 error = text_at(line, "error", "message") or "an unnamed error"
-                report, ended = structs.replace(report, error=error, status=status_in(error)), True
+                report = structs.replace(report, error=error, status=status_in(error))
+                ended = True
     return report if ended else None
 
 

@@ -61,7 +61,8 @@ def _text_piece(line: Json) -> str:
 
 
 def _rows(line: Json) -> Iterator[Output]:
-    name, id = text_at(line, "tool_name"), text_at(line, "tool_id")
+    name = text_at(line, "tool_name")
+    id = text_at(line, "tool_id")
     if line.get("type") == "tool_use" and not name.startswith("mcp_crewlet_"):
         yield call_row(name, line.get("parameters"), id)
     elif line.get("type") == "tool_result":
@@ -71,7 +72,9 @@ def _rows(line: Json) -> Iterator[Output]:
 
 def _report(stdout: str, stderr: str) -> Report | None:
     """The answer is the last text, also if a tool was called after it."""
-    result, session_id, error = None, "", ""
+    result = None
+    session_id = ""
+    error = ""
     pieces: list[str] = []
     is_whole = False
     for line in json_lines(stdout):
@@ -91,7 +94,8 @@ def _report(stdout: str, stderr: str) -> Report | None:
     stats = result.get("stats")
     models = stats.get("models") if isinstance(stats, dict) else None
     models = models if isinstance(models, dict) else {}
-    read, whole = count_at(stats, "input_tokens"), count_at(stats, "total_tokens")
+    read = count_at(stats, "input_tokens")
+    whole = count_at(stats, "total_tokens")
     error = text_at(result, "error", "message") or error or "an unnamed error"
     error = error if result.get("status") == "error" else ""
     return Report(

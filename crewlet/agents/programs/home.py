@@ -36,7 +36,8 @@ def clear_home(home: Path) -> None:
     done = aside / ".done"
     for pattern in STANDING:
         for path in list(_matches(home, pattern.split("/"))):
-            name, is_folder = path.relative_to(home), path.is_dir() and not path.is_symlink()
+            name = path.relative_to(home)
+            is_folder = path.is_dir() and not path.is_symlink()
             inside = path.iterdir() if is_folder else [path]
             if not all(any(map(one.match, _OWN)) for one in inside):
                 kept_in = "" if done.exists() else str(aside)

@@ -23,7 +23,8 @@ _IMPORT: Final = re.compile(r"(?<!\S)@([\w./-]*\w)")
 
 async def repository_instructions(turn: Turn, names: Sequence[str]) -> str:
     """Return the first of these files that the turn's repository has, or ''."""
-    agents, workspace = agents_of(turn), open_workspace(turn)
+    agents = agents_of(turn)
+    workspace = open_workspace(turn)
     if agents is None or (workspaces := agents.workspaces) is None or workspace is None:
         return ""
     for name in names:
@@ -34,7 +35,8 @@ async def repository_instructions(turn: Turn, names: Sequence[str]) -> str:
 
 async def with_imports(first: str, read: Callable[[str], Awaitable[str]]) -> str:
     """Return a file, and after it the files of the repository that it names as `@path`."""
-    names, parts = [first], []
+    names = [first]
+    parts = []
     for name in names:
         if not (text := await read(name)):
             continue
@@ -44,5 +46,5 @@ async def with_imports(first: str, read: Callable[[str], Awaitable[str]]) -> str
             if path not in names and len(names) < MAX_FILES and not path.startswith(("/", "..")):
                 names.append(path)
     whole = "\n\n".join(parts)
-    cut = f"\n[cut; read {first} and the files that it names]" * (len(whole) > MAX_CHARS)
+    cut = f"\n[cut; read {first} and the files that it names]" if len(whole) > MAX_CHARS else ""
     return whole[:MAX_CHARS] + cut

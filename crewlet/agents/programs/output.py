@@ -65,10 +65,8 @@ class Follower:
         on_output: Callable[[], None],
     ) -> None:
         self.stderr = stderr
-        self._stdout, self._stderr = (
-            _Growing(folder / runner.STDOUT),
-            _Growing(folder / runner.STDERR),
-        )
+        self._stdout = _Growing(folder / runner.STDOUT)
+        self._stderr = _Growing(folder / runner.STDERR)
         self._start_id = start_id
         self._preset = preset
         self._log = log
@@ -105,7 +103,8 @@ class Follower:
     def _rows_in(self, data: bytes) -> Iterator[Output]:
         *ends, rest = data.split(b"\n")
         for end in ends:
-            line, self._line = self._line + end, bytearray()
+            line = self._line + end
+            self._line = bytearray()
             found = decoded(line.decode("utf-8", "replace")) if len(line) < MAX_LINE_BYTES else None
             if isinstance(found, dict):
                 if piece := self._preset.text_piece(found):
@@ -116,7 +115,8 @@ class Follower:
         self._line += rest[: MAX_LINE_BYTES - len(self._line)]
 
     def _flushed(self) -> Iterator[Output]:
-        text, self._text = self._text.strip(), ""
+        text = self._text.strip()
+        self._text = ""
         if text:
             yield self._numbered(Output(kind="text", text=text))
 

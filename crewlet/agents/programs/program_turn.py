@@ -106,7 +106,9 @@ class ProgramTurn:
                 if self._run.shows_steps:
                     await session.log.write(Output(kind="note", text=text))
             elif not reminded and await self._is_unseen(session):
-                text, stage, reminded = NOTHING_WRITTEN, structs.replace(stage, name="remind"), True
+                text = NOTHING_WRITTEN
+                stage = structs.replace(stage, name="remind")
+                reminded = True
             else:
                 break
             starting = partial(self._launcher.run, text, stage, phase)
@@ -121,7 +123,8 @@ class ProgramTurn:
 
     async def _work(self, session: AgentSession, phase: Phase, adopted: Start | None) -> Result:
         """Run the program. A failure is the message's only if its session and set-up are sound."""
-        launcher, decided = self._launcher, None
+        launcher = self._launcher
+        decided = None
         if adopted is None:
             note = session.log.note(NOTE)
             known = await asyncio.to_thread(resumable, note, launcher.preset, launcher.home)
@@ -131,10 +134,12 @@ class ProgramTurn:
             text, stage = await self._opening(session, known, writes, decided)
             result = await launcher.run(text, stage, phase)
         else:
-            stage, result = adopted.stage, await launcher.adopt(adopted, phase)
+            stage = adopted.stage
+            result = await launcher.adopt(adopted, phase)
         result = await self._saved(session, result)
         if stage.resume and (why := self._unexplained(result)):
-            handle, id = self._turn.seat.handle, stage.session.id
+            handle = self._turn.seat.handle
+            id = stage.session.id
             log.warning("program_session_dropped", seat=handle, session=id, reason=why)
             writes = session.log.writes_text()
             if decided is None:  # these calls were made before the start, and are only replayed
@@ -177,7 +182,8 @@ class ProgramTurn:
 
     async def _standing_texts(self, briefing: Briefing) -> dict[str, str]:
         """By topic, what a session is told once, and again when it has changed."""
-        launcher, workspace = self._launcher, open_workspace(self._turn)
+        launcher = self._launcher
+        workspace = open_workspace(self._turn)
         role = prompt.role_text(
             self._turn, launcher.spec.system, posted=briefing.posts, workspace=workspace is not None
         )

@@ -75,7 +75,8 @@ def work_text(
     log: ConversationLog, read: tuple[int, int] | None, writes: str, decided: Sequence[DecidedCall]
 ) -> str:
     """Return what the session lacks. `read` is `ProgramSession.read`, `writes` earlier calls."""
-    parts, first = [], log.state.turn_index
+    parts = []
+    first = log.state.turn_index
     if read is None and (earlier := summaries_text(log.state.earlier)):
         parts.append(fenced(earlier))
     if read is not None and read[0] == log.start:

@@ -30,10 +30,18 @@ from typing import IO, TypedDict
 
 PROTOCOL = 1
 
-CONTROL, NODE, DOOR = "runner.sock", "node.sock", "door/gateway.sock"
-STDOUT, STDERR, END = "stdout", "stderr", "end"
+CONTROL = "runner.sock"
+NODE = "node.sock"
+DOOR = "door/gateway.sock"
+STDOUT = "stdout"
+STDERR = "stderr"
+END = "end"
 
-STOPPED, DEADLINE, ORPHAN, DISK, OUTPUT = "stopped", "deadline", "orphan", "disk", "output"
+STOPPED = "stopped"
+DEADLINE = "deadline"
+ORPHAN = "orphan"
+DISK = "disk"
+OUTPUT = "output"
 
 MAX_STDOUT_BYTES = 1024**3
 MAX_STDERR_BYTES = 1024**2
@@ -150,7 +158,9 @@ class Passage:
 
     def _exchange(self, node: socket.socket) -> None:
         """Copy both ways until the node closes. It may answer before it has read all."""
-        client, unsent, is_open = self._client, memoryview(bytes(self._unanswered)), True
+        client = self._client
+        unsent = memoryview(bytes(self._unanswered))
+        is_open = True
         node.setblocking(False)
         while True:
             reading = [node, client] if is_open and not unsent else [node]
@@ -168,7 +178,8 @@ class Passage:
                 try:
                     unsent = unsent[node.send(unsent) :]
                 except OSError:
-                    unsent, is_open = unsent[:0], False
+                    unsent = unsent[:0]
+                    is_open = False
             if client in readable:
                 unsent = memoryview(client.recv(4 * CHUNK_BYTES))
                 self._keep(unsent)
@@ -223,7 +234,8 @@ class Runner:
         self._end = os.open(END, os.O_WRONLY | os.O_CREAT, 0o600)
         os.write(self._end, b" " * 256)
         self._files = [os.open(one, os.O_WRONLY | os.O_CREAT, 0o600) for one in (STDOUT, STDERR)]
-        self._control, self._doors = listening(CONTROL), [listening(DOOR)]
+        self._control = listening(CONTROL)
+        self._doors = [listening(DOOR)]
         if job["port_fd"] >= 0:
             self._doors.append(socket.socket(fileno=job["port_fd"]))
         pipe = subprocess.PIPE
@@ -239,7 +251,8 @@ class Runner:
         )
 
     def run(self) -> None:
-        job, program = self._job, self._program
+        job = self._job
+        program = self._program
         signal.signal(signal.SIGTERM, lambda *_: self._stop(STOPPED))
         in_thread(serve, self._control, self._attended)
         for door in self._doors:
@@ -304,7 +317,8 @@ class Runner:
                 self._write(self._files[0], data)
 
     def _keep_stderr(self, pipe: IO[bytes]) -> None:
-        size, tail = 0, b""
+        size = 0
+        tail = b""
         while data := os.read(pipe.fileno(), CHUNK_BYTES):
             if size < MAX_STDERR_BYTES:
                 size += len(data)
@@ -329,7 +343,8 @@ def main() -> None:
     if os.fork():  # a node kills its children when it has to exit at once
         os._exit(0)
     os.setsid()
-    report, nothing = os.dup(1), os.open(os.devnull, os.O_RDWR)
+    report = os.dup(1)
+    nothing = os.open(os.devnull, os.O_RDWR)
     for stream in (0, 1, 2):
         os.dup2(nothing, stream)
     try:

@@ -63,7 +63,8 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
 
     def own_share(self, report: Report, preset: Preset) -> Report:
         """Subtract earlier runs. A total that has shrunk was restarted, and counts whole."""
-        usage, cost = report.usage, report.cost_usd
+        usage = report.usage
+        cost = report.cost_usd
         if preset.session_usage and usage.input_tokens >= self.usage.input_tokens:
             usage = usage_beyond(usage, self.usage)
         if cost is not None and cost >= self.cost_usd:

@@ -72,7 +72,8 @@ class RoundsFile:
         others: list[Round] = []
         for made in self._lines():
             if made is None:
-                published, others = published + others, []
+                published = published + others
+                others = []
             elif isinstance(made, Round):
                 others.append(made)
         return published, others

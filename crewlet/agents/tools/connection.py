@@ -68,8 +68,10 @@ class Connection:
         credentials: Credentials,
         logins: Logins | None,
     ) -> None:
-        self._spec, self._protocol = spec, protocol
-        self._listings, self._logins = listings, logins
+        self._spec = spec
+        self._protocol = protocol
+        self._listings = listings
+        self._logins = logins
         self.transport: HttpTransport | StdioTransport
         if place is None:
             auth = None if logins is None else logins.auth(spec.address)
@@ -142,7 +144,9 @@ class Connection:
         instructions = limits.cut(instructions, limits.MAX_INSTRUCTION_CHARS)
         offers = self._client.server_capabilities
         tools: list[ListedTool] = []
-        cursor, size, times = None, 0, []
+        cursor = None
+        size = 0
+        times = []
         while offers.tools is not None or offers.resources is None:
             page = await self._client.list_tools(cursor=cursor)
             if len(tools) + len(page.tools) > limits.MAX_LISTED_TOOLS:
@@ -165,7 +169,8 @@ class Connection:
         self, offered: Offered, arguments: Mapping[str, Any], caller: Caller
     ) -> ToolResult | Form:
         """Make a call, or continue it. After a Form it waits. Raises CallLost or SessionExpired."""
-        spec, key = offered.server, (caller.scope.turn_id, caller.key)
+        spec = offered.server
+        key = (caller.scope.turn_id, caller.key)
         waited = self._waiting.pop(key, None)
         if waited is None and caller.continues:
             raise CallLost("was restarted while the call waited for an answer", broken=False)
@@ -241,7 +246,8 @@ class Connection:
                 found += (await self._client.list_resource_templates()).resource_templates
         with suppress(MCPError, OAuthError, ValueError):
             page = await self._client.list_resources(cursor=cursor)
-            found, more = [*found, *page.resources], page.next_cursor or ""
+            found = [*found, *page.resources]
+            more = page.next_cursor or ""
         return found, more
 
     async def _listen(self) -> None:
@@ -272,7 +278,8 @@ class Connection:
         try:
             if call is None:
                 raise ValueError("a question can be answered only while one call is running")
-            schema, url = getattr(params, "requested_schema", {}), getattr(params, "url", "")
+            schema = getattr(params, "requested_schema", {})
+            url = getattr(params, "url", "")
             form = form_of(redacted(params.message), schema, url, repeatable=self._is_stateless)
         except ValueError as error:
             return types.ErrorData(code=types.INVALID_PARAMS, message=str(error))

@@ -44,7 +44,8 @@ DECLINE: Final = Reply("decline")
 
 def form_of(message: str, schema: Mapping[str, Any], url: str, *, repeatable: bool) -> Form:
     """Raises ValueError if the schema is not one of the flat ones that the protocol allows."""
-    fields, required = schema.get("properties") or {}, schema.get("required") or []
+    fields = schema.get("properties") or {}
+    required = schema.get("required") or []
     if not isinstance(fields, dict) or not all(isinstance(one, dict) for one in fields.values()):
         raise ValueError("the form's `properties` are not schemas")
     if len(fields) > MAX_FIELDS or not isinstance(required, list):

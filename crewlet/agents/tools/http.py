@@ -90,7 +90,8 @@ class HttpTransport:
             timeout=httpx2.Timeout(None, connect=CONNECT_S),
             trust_env=False,
         )
-        url, most = self._address.url, MAX_MESSAGE_BYTES
+        url = self._address.url
+        most = MAX_MESSAGE_BYTES
         async with AsyncExitStack() as stack:
             if self._sse:
                 streams = sse_client(
@@ -122,7 +123,8 @@ class HttpTransport:
 
     async def after(self, request: httpx2.Request, response: httpx2.Response) -> httpx2.Response:
         """Replace an answer that is too large, or an HTTP error, by a JSON-RPC error."""
-        status, headers = response.status_code, response.headers
+        status = response.status_code
+        headers = response.headers
         self.has_session |= "mcp-session-id" in headers
         if request.method == "POST":
             self._refuses_posts = status in (400, 404, 405) and not self.has_session
@@ -162,7 +164,9 @@ class HttpTransport:
         if self._auth is not None:
             text += "; check the permissions of the account under `oauth`"
         elif "authorization" in dict(self._address.headers) or status == 403:
-            text += "; check the token in `headers`" + " and its permissions" * (status == 403)
+            text += "; check the token in `headers`" + (
+                " and its permissions" if status == 403 else ""
+            )
         elif "resource_metadata" in challenge:
             text += " and asks for OAuth; add `oauth: {grant: login}` and run `crewlet tools login`"
         else:

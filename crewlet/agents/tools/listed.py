@@ -26,7 +26,8 @@ READ_RESOURCE: Final = ListedTool(
 def listed_tool(tool: types.Tool, instructions: str) -> ListedTool:
     hints = tool.annotations or types.ToolAnnotations()
     size = len(msgspec.json.encode(tool.input_schema))
-    fitted, withheld = schemas.Fitted(tool.input_schema), ""
+    fitted = schemas.Fitted(tool.input_schema)
+    withheld = ""
     try:
         if size <= MAX_SCHEMA_BYTES:
             fitted = schemas.fitted(tool.input_schema)

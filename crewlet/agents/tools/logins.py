@@ -177,7 +177,8 @@ def _login_of(address: ServerAddress) -> tuple[str, str]:
 
 
 def _failure(spec: ToolServerSpec, error: oauth.OAuthError) -> StartFailed:
-    text, fix = str(error), f"check `tools.{spec.name}.oauth`"
+    text = str(error)
+    fix = f"check `tools.{spec.name}.oauth`"
     if isinstance(error, oauth.PreRegistrationRequiredError):
         text = f"{error.issuer} does not let clients register themselves"
         fix = (
@@ -205,7 +206,8 @@ def _signer(spec: OAuthSpec) -> oauth.AssertionProvider | None:
         algorithm = "ES512" if key.key_size == 521 else f"ES{key.key_size}"
 
     async def sign(audience: str) -> str:
-        now, client = int(time.time()), spec.client_id
+        now = int(time.time())
+        client = spec.client_id
         times = {"iat": now, "exp": now + ASSERTION_S, "jti": secrets.token_hex(16)}
         claims = {"iss": client, "sub": client, "aud": audience, **times}
         return jwt.encode(claims, key, algorithm)  # type: ignore[arg-type]

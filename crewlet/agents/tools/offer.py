@@ -159,7 +159,8 @@ def remarks(server: ToolServerSpec, listing: Sequence[ListedTool]) -> Iterator[s
 
 
 def _doubts_of(tool: Tool, listed: ListedTool) -> Iterator[str]:
-    name, key = listed.name, tool.key_argument
+    name = listed.name
+    key = tool.key_argument
     if listed.read_only is tool.writes:
         key_name, says = ("write", "only reads") if tool.writes else ("read", "writes")
         yield f"{name} is in `{key_name}`, but the server's readOnlyHint says that it {says}"

@@ -198,7 +198,8 @@ class ServerPool:
             server.ready.set()
 
     async def _run(self, server: Server, scope: Scope) -> None:
-        spec, key = server.spec, server.key
+        spec = server.spec
+        key = server.key
         try:
             await self._load_client()
         except Exception as error:
@@ -226,9 +227,11 @@ class ServerPool:
         """Serve until the end. If the newest protocol fails, try the older one, and remember it."""
         from crewlet.agents.tools.connection import Connection, cause_of
 
-        spec, listing = server.spec, self._listings.of(server.spec.address)
+        spec = server.spec
+        listing = self._listings.of(server.spec.address)
         logins = await self._credentials.logins() if spec.address.oauth else None
-        protocol, first = listing.protocol or spec.address.protocol, None
+        protocol = listing.protocol or spec.address.protocol
+        first = None
         while True:
             connection = server.connection = Connection(
                 spec, protocol, place, self._listings, self._credentials, logins
@@ -236,17 +239,20 @@ class ServerPool:
             try:
                 return await self._serve(server, started, protocol)
             except Exception as error:
-                failure, fallback = connection.failure(error), connection.transport.fallback
+                failure = connection.failure(error)
+                fallback = connection.transport.fallback
                 if not connection.connected:
                     listing.protocol = ""
                 if connection.connected or protocol != "auto" or not fallback(cause_of(error)):
                     # A URL that takes neither transport is better described by the first error.
                     wrong_url = protocol == "sse" and not (connection.connected or failure.fix)
                     raise (first if first and wrong_url else failure) from None
-                protocol, first = fallback(cause_of(error)), failure
+                protocol = fallback(cause_of(error))
+                first = failure
 
     async def _serve(self, server: Server, started: Callable[[], None], protocol: str) -> None:
-        spec, connection = server.spec, server.connection
+        spec = server.spec
+        connection = server.connection
         async with asyncio.timeout(spec.start_timeout_s) as limit, connection.open():
             await connection.list_tools()
             if protocol != spec.address.protocol:

@@ -59,7 +59,8 @@ class RunningCall:
         the request's errors.
         """
         loop = asyncio.get_running_loop()
-        deadline, last = loop.time() + timeout_s, loop.time() + max(timeout_s, most_s)
+        deadline = loop.time() + timeout_s
+        last = loop.time() + max(timeout_s, most_s)
         reason = f"did not answer within {timeout_s:g} s (`timeout_s`)"
         while not self.task.done():
             self._changed.clear()
@@ -67,7 +68,8 @@ class RunningCall:
                 return form
             if self._progress:
                 caller.on_progress(self._progress)
-                self._progress, deadline = "", min(loop.time() + timeout_s, last)
+                self._progress = ""
+                deadline = min(loop.time() + timeout_s, last)
                 if deadline == last and most_s > timeout_s:
                     reason = f"did not finish within {most_s:g} s (`max_timeout_s`)"
             if loop.time() >= deadline:

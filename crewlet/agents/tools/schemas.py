@@ -113,7 +113,8 @@ class _Fitter:
         """Return the properties of all branches, and those that every valid call has."""
         if not isinstance(schema, dict):
             return {}, []
-        properties, required = dict(schema.get("properties", {})), list(schema.get("required", ()))
+        properties = dict(schema.get("properties", {}))
+        required = list(schema.get("required", ()))
         unions = {key: schema[key] for key in _UNIONS if key in schema}
         if (reference := schema.get("$ref")) and reference not in self._merged:
             self._merged.add(reference)

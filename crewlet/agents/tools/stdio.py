@@ -123,7 +123,8 @@ class StdioTransport:
     async def _spawn(self) -> Process:
         env = {**child_environment("basic"), **self._place.env}
         env |= {name: value.reveal() for name, value in self._address.env}
-        command, folder = list(self._place.command), self._place.folder
+        command = list(self._place.command)
+        folder = self._place.folder
         try:
             gated = start_gate.gated(command, env, folder)
             return await anyio.open_process(gated, env=env, cwd=folder, start_new_session=True)
@@ -172,7 +173,8 @@ class StdioTransport:
             if self._stray_lines >= MAX_STRAY_LINES:
                 self._fault = f"printed {MAX_STRAY_LINES} lines without an MCP message"
             return None
-        self._stray, self._stray_lines = "", 0
+        self._stray = ""
+        self._stray_lines = 0
         return SessionMessage(message)
 
     def _in_place_of(self, edges: bytes) -> SessionMessage | None:
@@ -188,7 +190,8 @@ class StdioTransport:
 async def _lines(process: Process) -> AsyncIterator[tuple[bytes, bool]]:
     """Yield each line of stdout and whether it is whole. A long line keeps only its two ends."""
     assert process.stdout is not None
-    line, whole = bytearray(), True
+    line = bytearray()
+    whole = True
     async for chunk in process.stdout:
         pieces = chunk.split(b"\n")
         for number, piece in enumerate(pieces, 1):
@@ -198,7 +201,8 @@ async def _lines(process: Process) -> AsyncIterator[tuple[bytes, bool]]:
                 whole = False
             if number < len(pieces):
                 yield bytes(line), whole
-                line, whole = bytearray(), True
+                line = bytearray()
+                whole = True
         await asyncio.sleep(0)
 
 

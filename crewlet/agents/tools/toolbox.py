@@ -145,7 +145,8 @@ class Toolbox:
 
         A Form is returned only if `caller` has no reply to it yet. The call then waits.
         """
-        spec, caller = offered.server, caller or Caller()
+        spec = offered.server
+        caller = caller or Caller()
         try:
             msgspec.json.encode(arguments)
         except (TypeError, ValueError, RecursionError):

@@ -69,8 +69,10 @@ class TurnCall(Caller):
 
     def __init__(self, turn: Turn, offered: Offered, arguments: Mapping[str, Any]) -> None:
         super().__init__(scope_of(turn))
-        self._turn, self._offered = turn, offered
-        session, agents = state_of(turn).session, agents_of(turn)
+        self._turn = turn
+        self._offered = offered
+        session = state_of(turn).session
+        agents = agents_of(turn)
         self._log = None if session is None else session.log
         self._people = None if agents is None or session is None else agents.approvals
         tool = offered.tool
@@ -134,7 +136,8 @@ class TurnCall(Caller):
         tool = self._offered.tool
         self.continues = tool.writes and not tool.idempotent and not form.repeatable
         dialogue.answers.append(_Answer(_digest(form), reply))
-        dialogue.form, dialogue.tries = None, 0
+        dialogue.form = None
+        dialogue.tries = 0
         await self._store(dialogue)
         return None
 
@@ -144,7 +147,9 @@ class TurnCall(Caller):
         text = redacted(preface + forms.question(self._offered.tool.name, form))
         parked = await self._people.ask_person(self._turn, text, fence=fence_of(self._turn))
         dialogue = self._dialogue
-        dialogue.form, dialogue.run_id, dialogue.tries = form, parked.run_id, dialogue.tries + 1
+        dialogue.form = form
+        dialogue.run_id = parked.run_id
+        dialogue.tries = dialogue.tries + 1
         await self._store(dialogue)
         return parked
 

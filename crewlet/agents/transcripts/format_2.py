@@ -34,7 +34,8 @@ async def back_from(log: LogStore, like: Span, before: int, after: int) -> Async
 
 async def forward(log: LogStore, like: Span, first: int) -> AsyncIterator[Span]:
     """The turns from the position `first`, or from the oldest row that has not expired."""
-    low, high = max(1, first), like.first
+    low = max(1, first)
+    high = like.first
     if low < high and await log.value_at(low) is None:
         while low < high:
             middle = (low + high) // 2
@@ -47,10 +48,13 @@ async def forward(log: LogStore, like: Span, first: int) -> AsyncIterator[Span]:
             if started_at(value) is not None:
                 if started:
                     yield replace(like, first=low, rows=raw(values))
-                    low, values = low + len(values), []
+                    low = low + len(values)
+                    values = []
                 started = True
             values.append(value)
         if low + len(values) <= like.last:  # a row has expired meanwhile, and those before it
-            low, values, started = low + len(values) + 1, [], False
+            low = low + len(values) + 1
+            values = []
+            started = False
     if started:
         yield replace(like, first=low, rows=raw(values))

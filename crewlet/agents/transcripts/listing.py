@@ -40,7 +40,9 @@ async def logs_page(
     rows = sorted(recent.values(), key=_by_time, reverse=True)[skipped : skipped + limit]
     if skipped + limit < len(recent) or keeping is None:
         return rows, f"{RECENT}{skipped + limit}" if skipped + limit < len(recent) else ""
-    store, seen, searched = keeping.store, {*recent, f"{handle}.{PARTS}"}, 0
+    store = keeping.store
+    seen = {*recent, f"{handle}.{PARTS}"}
+    searched = 0
     before = int(cursor) if cursor.isdecimal() else 0
     async for entry in newest_first(store, TRANSCRIPTS, f"{handle}.", before):
         last = None if entry.key in seen else await store.get(TRANSCRIPTS, entry.key)
@@ -82,7 +84,8 @@ async def conversations_by_digest(transcripts: Transcripts, handle: str, digest:
     if (keeping := await transcripts.keeping()) is None:
         names = (head.conversation for head in await heads_of(transcripts.store, handle))
         return {one for one in names if key_of(handle, one).startswith(f"{handle}.{digest}.")}
-    store, prefix = keeping.store, f"{handle}.{digest}."
+    store = keeping.store
+    prefix = f"{handle}.{digest}."
     heads = [] if handle in transcripts.migrated else await heads_of(store, handle, digest)
     found = {head.conversation for head in heads}
     for key, position in (await open_logs(store, prefix)).items():

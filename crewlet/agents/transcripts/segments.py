@@ -76,7 +76,8 @@ class Segments:
 
     async def rows_of(self, segment: Segment) -> Span | None:
         """None if its parts have expired."""
-        label, parts = segment.label, [segment.data]
+        label = segment.label
+        parts = [segment.data]
         for place in label.parts:
             if (part := await self._at(self._parts_key, place)) is None:
                 return None
@@ -98,7 +99,8 @@ class Segments:
             age = until + MARGIN - now
         else:
             age = until - now
-        store, bucket = self._store, replace(TRANSCRIPTS, age_s=age.total_seconds())
+        store = self._store
+        bucket = replace(TRANSCRIPTS, age_s=age.total_seconds())
         text = msgspec.json.encode(turn.rows)
         large = len(text) > PART_BYTES
         data = await asyncio.to_thread(zlib.compress, text) if large else zlib.compress(text)

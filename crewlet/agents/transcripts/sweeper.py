@@ -57,7 +57,8 @@ class Sweeper:
             await asyncio.sleep(EVERY_S)
 
     async def sweep(self, keeping: Keeping) -> None:
-        before, self._seen = self._seen, await open_logs(keeping.store, "")
+        before = self._seen
+        self._seen = await open_logs(keeping.store, "")
         for key, position in self._seen.items():
             owner = self._owner_of(key.partition(".")[0])
             if before.get(key) == position and owner in (None, self._node_id):
@@ -75,7 +76,8 @@ class Sweeper:
     async def _migrate(self, keeping: Keeping, handle: str) -> None:
         """Only the owner knows that no attempt writes in format 2: those of earlier owners are
         fenced, and later owners begin after the upgrade."""
-        store, transcripts = keeping.store, self._transcripts
+        store = keeping.store
+        transcripts = self._transcripts
         lease = await BucketLeases(store).read(SEAT + handle)
         if lease is None or lease.node != self._node_id or transcripts.writes_format_2(handle):
             return

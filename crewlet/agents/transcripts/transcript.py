@@ -110,7 +110,8 @@ class Transcript:
 
     def copy(self) -> Transcript:
         """Another object for the same log. It has read nothing and does not write rows."""
-        handle, migrating = self.key.partition(".")[0], self._old is not None
+        handle = self.key.partition(".")[0]
+        migrating = self._old is not None
         return Transcript(self._keeping, handle, self._conversation, migrating=migrating)
 
     async def read(self) -> Numbered:
@@ -135,13 +136,15 @@ class Transcript:
             value = await self._open.read(key)
             if value is not None and value != LOST:
                 known = joined(known, span_decoder.decode(value))
-                self.last, self._last_key = known.last, key
+                self.last = known.last
+                self._last_key = key
             elif later := [one for one in listed if one > self.last + 1]:
                 self.last = later[0] - 1  # the rows before them have expired
             elif value is None:
                 break
             else:
-                known, self.last = None, self.last + 1
+                known = None
+                self.last = self.last + 1
         if self._keeping.clock.monotonic() >= self._fresh_until:
             raise StoreUnavailable("the conversation log took too long to read; try again")
         # Without a `start` row the log has expired, and a new id starts anew.
@@ -157,10 +160,13 @@ class Transcript:
             first=self.last + 1,
             rows=raw(map(encoded, rows)),
         )
-        key, now = f"{self.key}.{span.first}", self._keeping.clock.monotonic()
+        key = f"{self.key}.{span.first}"
+        now = self._keeping.clock.monotonic()
         await self._open.create(key, encoded(span), free=now < self._fresh_until)
         self._fresh_until = now + FRESH_S
-        self._known, self.last, self._last_key = joined(self._known, span), span.last, key
+        self._known = joined(self._known, span)
+        self.last = span.last
+        self._last_key = key
         self._ended = span.ended or (self._ended and not span.starts)
         if self._ended:
             self._on_end(self)
@@ -190,7 +196,8 @@ class Transcript:
         """Fold the rows that this object has read or written. Raises Conflict or StoreUnavailable.
 
         After a Conflict, another object has folded some: `refold` does the rest."""
-        known, key = self._known, self._last_key
+        known = self._known
+        key = self._last_key
         await self._fold_rows(known)
         entry = await self._store.get(OPEN_TURNS, key) if key else None
         return [] if entry is None else [Erasure(OPEN_TURNS, f"{self.key}.", entry.revision)]
@@ -217,7 +224,8 @@ class Transcript:
         return [*erasures, Erasure(CONVERSATIONS, self._old.head_key, head.revision)]
 
     async def _fold_rows(self, known: Span | None) -> None:
-        keeping, old = self._keeping, self._old_rows
+        keeping = self._keeping
+        old = self._old_rows
         if self._old is not None and old is not None and self._lacks(old):
             label = self._folded.label if self._folded else None
             first = label.first if label and label.log_id == old.log_id else 0

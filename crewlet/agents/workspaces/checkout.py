@@ -120,7 +120,8 @@ class Checkout:
     async def update(self, fetched: Fetched) -> list[str]:
         """Follow the repository as far as that loses no work. Return what the turn must know."""
         self._base = fetched.base
-        tree, branch = await self._reclaimed(), self.origin.branch
+        tree = await self._reclaimed()
+        branch = self.origin.branch
         if not await tree.succeeds("rev-parse", "--git-dir"):
             raise Damaged("git does not recognise its .git folder")
         await remove_stale_locks(tree.git_dir, self.path)
@@ -157,7 +158,8 @@ class Checkout:
 
         `force` replaces only commits that this checkout once had.
         """
-        tree, branch = structs.replace(await self._reclaimed(), env=env), self.origin.branch
+        tree = structs.replace(await self._reclaimed(), env=env)
+        branch = self.origin.branch
         await remove_stale_locks(tree.git_dir, self.path)
         await submodules.registered(tree)
         if await tree.uses_lfs("HEAD"):  # its hook does not run
@@ -308,7 +310,8 @@ class Checkout:
         """The new commits, and the files that differ from `commit`, each as a line."""
         tree = await self._reclaimed()
         plain = ("--no-renames", "--ignore-submodules=dirty", "--no-ext-diff", "--name-only", "-z")
-        commits, files = "", await tree.git("ls-files", "-z", "--others", "--exclude-standard")
+        commits = ""
+        files = await tree.git("ls-files", "-z", "--others", "--exclude-standard")
         if await tree.commit_of("HEAD"):
             newest = (f"--max-count={MAX_COMMITS}", "--no-show-signature", "--format=%h %s")
             commits = await tree.git("log", *newest, "HEAD", *([f"^{commit}"] if commit else []))
@@ -384,8 +387,10 @@ class Checkout:
             (tree.git_dir / "shallow").write_bytes(b"".join(end + b"\n" for end in sorted(ends)))
 
     async def _upstream(self, fetched: Fetched) -> Upstream:
-        known, branch = fetched.refs, self.origin.branch
-        base, pushed = known.get(HEADS + fetched.base, ""), known.get(HEADS + branch, "")
+        known = fetched.refs
+        branch = self.origin.branch
+        base = known.get(HEADS + fetched.base, "")
+        pushed = known.get(HEADS + branch, "")
         pull = known.get(fetched.pull_ref, "")
         on_branch = any(one == pull and name.startswith(HEADS) for name, one in known.items())
         return Upstream(
@@ -425,7 +430,8 @@ class Checkout:
 
     async def _move(self, move: Move, upstream: Upstream) -> bool:
         """Git refuses both moves if they would overwrite a changed or untracked file."""
-        tree, target = self._tree, upstream.target
+        tree = self._tree
+        target = upstream.target
         if self.path.suffix != ".new" and not await _status(tree):
             self._moving_file.touch()
         try:

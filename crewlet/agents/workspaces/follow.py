@@ -80,7 +80,8 @@ def move_of(found: Found, upstream: Upstream) -> Move:
 
 def notes_on(found: Found, upstream: Upstream, lacks: Distance, *, moved: bool) -> Iterator[str]:
     """Say what a turn would not expect of its checkout."""
-    remote, base = f"origin/{upstream.branch}", f"origin/{upstream.base_name}"
+    remote = f"origin/{upstream.branch}"
+    base = f"origin/{upstream.base_name}"
     before = f"It was at {found.head[:12]} before."
     if found.on != upstream.branch:
         yield f"An earlier turn left it on {found.on}, so it was not updated."

@@ -28,7 +28,8 @@ _MAX_LOG_BYTES: Final = 1024 * 1024
 def lend(git_dir: Path, refs: Mapping[str, str], *, branch: str, base: str, default: str) -> None:
     """Replace the remote refs by `refs`. The folder must be reclaimed. Raises OSError."""
     head = os.fsdecode((git_dir / "HEAD").read_bytes()).strip()
-    local, remote = f"refs/heads/{base}", ORIGIN + base
+    local = f"refs/heads/{base}"
+    remote = ORIGIN + base
 
     def replaced(old: dict[str, str]) -> dict[str, str]:
         new = {name: one for name, one in old.items() if not name.startswith((ORIGIN, PULLS))}

@@ -79,8 +79,11 @@ def confined(
     # The session bus in the runtime folder would start programs outside the sandbox. The sockets
     # in /run, such as Docker's, would be a way to the network.
     runtime = (os.environ.get("XDG_RUNTIME_DIR") or "/", f"/run/user/{os.getuid()}")
-    masked = existing([*hidden, *map(Path, runtime), *([Path("/run")] * offline)]) - private
-    readable, writable = list(readable), list(writable)
+    masked = (
+        existing([*hidden, *map(Path, runtime), *([Path("/run")] if offline else [])]) - private
+    )
+    readable = list(readable)
+    writable = list(writable)
     tools = [*_on_path(), *toolchains.installed(), *network.trust_paths()]
     named = existing(readable)
     installed = existing([*tools, Path(sys.prefix), Path(sys.base_prefix), *_packages()])
@@ -108,13 +111,14 @@ def confined(
     mounts |= dict.fromkeys(private | empty, ("--tmpfs",))
     mounts |= dict.fromkeys(masked - empty, ("--ro-bind", os.devnull))
     words = [shutil.which("bwrap") or "bwrap", *root, *_ISOLATION, "--setenv", "TMPDIR", _TMP]
-    words += ["--unshare-net"] * offline
+    if offline:
+        words.append("--unshare-net")
     words += ["--setenv", MARK, "1"]
     for path in sorted(mounts):  # a folder sorts before its contents
         words += [*mounts[path], str(path)]
     if closed is not None:
         words += _links_to([*readable, *writable, *tools], mounts)
-    for path in sorted(empty) + [Path("/")] * (closed is not None):
+    for path in sorted(empty) + ([Path("/")] if closed is not None else []):
         words += ["--remount-ro", str(path)]
     if "=" in argv[0] or not _env_sets_signals():
         return [*words, "--", *argv]

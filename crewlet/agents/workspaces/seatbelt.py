@@ -75,7 +75,8 @@ def command(
 
     The innermost of `paths` decides. `port` is a loopback port that is open even if `offline`.
     """
-    rules, parameters = [_BASE], []
+    rules = [_BASE]
+    parameters = []
     for number, path in enumerate(sorted(paths)):  # a folder sorts before its contents
         parameters += ["-D", f"P{number}={path}"]
         rules += _rules(f"P{number}", paths[path], sockets=path != Path("/"))

@@ -132,7 +132,8 @@ class Workspaces:
 
         The checkout of an adopted run stays as it is, because its program is at work there.
         """
-        url, record = self.url_of(spec.repo), self._record_of(turn, spec)
+        url = self.url_of(spec.repo)
+        record = self._record_of(turn, spec)
         env = credentials(url, await self.token_of(spec))
         repository = Repository(url, self._clone(url), env)
         if spec.per != "seat":
@@ -320,7 +321,9 @@ class Workspaces:
     async def _fetch(
         self, checkout: Checkout, record: Record, spec: WorkspaceSpec, env: dict[str, str]
     ) -> Fetched:
-        url, clone, is_new = record.origin.url, checkout.clone, not checkout.path.exists()
+        url = record.origin.url
+        clone = checkout.clone
+        is_new = not checkout.path.exists()
         async with clone.lock:
             clone.path.parent.mkdir(exist_ok=True)
             refs = await clone.fetch(url, env, record.pull_ref)
@@ -372,7 +375,8 @@ class Workspaces:
 
     async def _following_pull_request(self, turn: Turn, own: Record, env: dict[str, str]) -> Record:
         """A pull request is a new conversation, but its changes belong on the branch it has."""
-        url, records = own.origin.url, await asyncio.to_thread(self.records, own.seat)
+        url = own.origin.url
+        records = await asyncio.to_thread(self.records, own.seat)
         known = {one.origin.branch: one for one in records.values() if one.origin.url == url}
         branch = next((b for b, one in known.items() if own.conversation in one.pull_requests), "")
         if not branch and (pull := own_pull_request(turn)) is not None:

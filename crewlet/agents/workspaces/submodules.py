@@ -38,7 +38,8 @@ async def registered(parent: Tree) -> list[Submodule]:
     declared = await _declared(parent) if commits else {}
     found = []
     for name, commit in commits.items():
-        path, tree = parent.path / name, declared.get(name)
+        path = parent.path / name
+        tree = declared.get(name)
         if _is_plain_below(path, parent.path):
             own = (path / ".git").is_dir() or (path / ".git").is_symlink()
             found.append(Submodule(path, commit, None if own else tree))
@@ -90,7 +91,8 @@ async def _declared(parent: Tree) -> dict[str, Tree]:
     if not (parent.path / ".gitmodules").is_file():
         return {}
     await parent.succeeds("submodule", "--quiet", "init")  # it stops at an undeclared one
-    paths, urls = await _settings(parent, "--file=.gitmodules"), await _settings(parent, "--local")
+    paths = await _settings(parent, "--file=.gitmodules")
+    urls = await _settings(parent, "--local")
     trees = {}
     for key, path in paths.items():
         name = key.removesuffix(".path")
@@ -120,7 +122,8 @@ async def _update(tree: Tree, commit: str) -> bool:
         await _reclaim(tree)
         await tree.init("main")
     await _reclaim(tree)
-    head, filled = await tree.commit_of("HEAD"), (tree.path / ".git").is_file()
+    head = await tree.commit_of("HEAD")
+    filled = (tree.path / ".git").is_file()
     pushed = await tree.commit_of(PUSHED)
     if filled and head not in (commit, pushed):
         return False

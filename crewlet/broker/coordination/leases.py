@@ -71,7 +71,8 @@ class BucketLeases:
 
     async def write(self, lease: Lease) -> Lease:
         """Write the lease if `lease.revision` is still current, else raise LeaseConflict."""
-        key, value = lease_key(lease.resource), _value(lease)
+        key = lease_key(lease.resource)
+        value = _value(lease)
         reached("before_lease_cas")
         with _lease_errors():
             if lease.revision:

@@ -50,8 +50,10 @@ async def refuse_older_nodes(
     """
     if (least := least_peer(protocol)) <= FIRST_PROTOCOL:
         return
-    leases, check = BucketLeases(store), StartCheck(least, ttl_s, seal)
-    loop, log_at = asyncio.get_running_loop(), float("-inf")
+    leases = BucketLeases(store)
+    check = StartCheck(least, ttl_s, seal)
+    loop = asyncio.get_running_loop()
+    log_at = float("-inf")
     while True:
         older = tuple(older_nodes(await leases.nodes(), least))
         match Proceed(older) if alone else check.step(older, loop.time()):

@@ -130,7 +130,8 @@ class Announcements:
             self._replacing = asyncio.create_task(self._create_until_done())
 
     def _drop(self) -> None:
-        consumer, self._consumer = self._consumer, None
+        consumer = self._consumer
+        self._consumer = None
         if consumer is None:
             return
         if consumer.route is not None:
@@ -190,7 +191,8 @@ class Announcements:
 
     def _check(self) -> None:
         self._timer = asyncio.get_running_loop().call_later(HEARTBEAT_S, self._check)
-        before, self._large_reads = self._large_reads, self._connection.large_reads
+        before = self._large_reads
+        self._large_reads = self._connection.large_reads
         if (consumer := self._consumer) is not None:
             consumer.silent += 1
             if consumer.silent >= (SILENT_BEATS if before == self._large_reads else BUSY_BEATS):
@@ -215,7 +217,8 @@ class Announcements:
             if not consumer.left:
                 self._pull(consumer)
             if receipt.sequence > self.cursor:  # a replica that lags starts earlier than asked
-                self.cursor, self.receipt = receipt.sequence, message.reply
+                self.cursor = receipt.sequence
+                self.receipt = message.reply
                 if int(message.headers.get("Nats-Msg-Size", 0)) >= LARGE_BYTES:
                     self.on_large(message.subject)
                 self._announce(message.subject)

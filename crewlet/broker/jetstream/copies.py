@@ -81,7 +81,8 @@ class Copies:
     async def wait_until_copied(self, digest: str, position: int) -> None:
         """Return when the copy has stored the message at `position` or does not want it.
         Raises Unavailable if that takes longer than `WAIT_S`."""
-        deadline, waits = time.monotonic() + WAIT_S, Backoff(*POLL_S).waits()
+        deadline = time.monotonic() + WAIT_S
+        waits = Backoff(*POLL_S).waits()
         with as_port_errors():
             while not await self._has(digest, position):
                 if time.monotonic() >= deadline:
@@ -101,7 +102,8 @@ class Copies:
 
     async def _check_source(self, digest: str) -> dict[str, Any] | None:
         """The source consumer's info. A reset returns to the ack floor, so it loses nothing."""
-        source, now = names.copy_source(digest), time.monotonic()
+        source = names.copy_source(digest)
+        now = time.monotonic()
         info = await self._durables.info_of(names.AGENT, source)
         if info is None or not info["num_ack_pending"] or info["delivered"]["consumer_seq"] < 2:
             self._unacked.pop(digest, None)

@@ -44,7 +44,8 @@ def _nkey(settings: StreamSettings) -> tuple[str, str]:
     if importlib.util.find_spec("nkeys") is None:
         raise ConfigError(f"{key} needs the package nkeys: pip install 'crewlet[nkeys]'")
     text = read_private(Path(file), key)
-    seed, jwt = _SEED.search(text), _JWT.search(text)
+    seed = _SEED.search(text)
+    jwt = _JWT.search(text)
     if seed is None:
         raise ConfigError(f"{key} {file} has no user seed: 58 characters that begin with SU")
     if settings.creds_file and jwt is None:
@@ -56,7 +57,9 @@ def _nkey(settings: StreamSettings) -> tuple[str, str]:
 
 def _tls(settings: StreamSettings) -> ssl.SSLContext | None:
     """With `tls_ca`, only that authority is trusted; otherwise those of the system are."""
-    ca, cert, key = settings.tls_ca, settings.tls_cert, settings.tls_key
+    ca = settings.tls_ca
+    cert = settings.tls_cert
+    key = settings.tls_key
     if not ca and not cert:
         return None
     for name, file in (("tls_ca", ca), ("tls_cert", cert), ("tls_key", key)):

@@ -97,7 +97,8 @@ class Migration:
         """Return when the seats' stream is absent or needs no migration, which takes one request.
 
         Raises NodeRefused, BrokerRefused, or Unavailable; a later call continues the work."""
-        began, migrated = time.monotonic(), False
+        began = time.monotonic()
+        migrated = False
         while (info := await self._unmigrated()) is not None:
             migrated = True
             try:
@@ -178,7 +179,8 @@ class Migration:
 
     async def _convert(self, listed: Sequence[Durable]) -> None:
         """Store what the durables of one topic know in the way of format 2."""
-        own, others = None, []
+        own = None
+        others = []
         for durable in [await self._old.refresh(one) for one in listed]:
             await self._seats.mark(durable.mailbox)
             reached("migration_after_marker")
@@ -228,7 +230,8 @@ class Migration:
             try:
                 return await self._copies.wait_until_copied(topics.digest(other.mailbox), position)
             except Unavailable:
-                before, backlog = backlog, await self._copies.backlog(other.mailbox)
+                before = backlog
+                backlog = await self._copies.backlog(other.mailbox)
                 if backlog == before:
                     raise
 

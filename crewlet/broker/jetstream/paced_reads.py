@@ -74,7 +74,8 @@ class PacedReads:
             return await self._read(topic, read, wait_s)
 
     async def _read(self, topic: str, read: Read, wait_s: float) -> Sequence[Stored]:
-        at_start, deadline = self._connection.large_reads, asyncio.timeout(None)
+        at_start = self._connection.large_reads
+        deadline = asyncio.timeout(None)
         timer = _StallTimer(self._connection, deadline, wait_s)
         try:
             async with deadline:

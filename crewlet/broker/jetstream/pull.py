@@ -166,7 +166,9 @@ class Pull:
             raise NotLive(f"the attachment to {self._mailbox} was released")
         if self.fetching:
             raise RuntimeError(f"a second fetch on {self._mailbox}: one at a time")
-        self.fetching, self._recalled, self._wanted = True, False, max(1, most)
+        self.fetching = True
+        self._recalled = False
+        self._wanted = max(1, most)
         self._most = min(self._wanted, self._max_batch or self._wanted)
         try:
             await self._fill(time.monotonic() + wait_s)
@@ -176,7 +178,8 @@ class Pull:
             some = [] if self.released else self._some()
             self._busy = bool(some)
             if some:
-                self._backlog, self._refusals = True, 0
+                self._backlog = True
+                self._refusals = 0
             return some
         finally:
             self.fetching = False
@@ -212,12 +215,14 @@ class Pull:
 
     def _some(self) -> list[Delivery]:
         """Take as many arrived messages as were asked for; the next fetch gets the rest."""
-        some, self._arrived = self._arrived[: self._most], self._arrived[self._most :]
+        some = self._arrived[: self._most]
+        self._arrived = self._arrived[self._most :]
         return some
 
     def leftovers(self) -> list[Delivery]:
         """Take the messages that no fetch has returned. The caller must settle them."""
-        arrived, self._arrived = self._arrived, []
+        arrived = self._arrived
+        self._arrived = []
         return arrived
 
     @property
@@ -357,7 +362,8 @@ class Pull:
 
     async def _take_route(self) -> None:
         await self._grown()
-        route, self._route = self._route, None
+        route = self._route
+        self._route = None
         if route is None:
             return
         try:
@@ -402,7 +408,8 @@ class Pull:
         """Handle the final status: end the pull once all its messages have arrived."""
         if self._over_there.is_set() and (self._end is None or self._end.done()):
             return
-        number, reason = self._number, _reason(message)
+        number = self._number
+        reason = _reason(message)
         left = message.headers.get(_LEFT, "0" if reason == _COMPLETED else "")
         late = self._most - int(left) - len(self._arrived) if left.isdigit() else 0
         if late <= 0:

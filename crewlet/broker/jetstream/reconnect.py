@@ -67,7 +67,8 @@ class ReconnectRecovery:
         delivered.record_deliveries(deliveries)
 
     def record_verdicts(self, verdicts: Iterable[tuple[Delivery, Verdict]]) -> None:
-        mailbox, delivered = None, None
+        mailbox = None
+        delivered = None
         for delivery, verdict in verdicts:
             if delivery.mailbox is not mailbox:  # common case: one mailbox, so one lookup
                 mailbox = delivery.mailbox
@@ -109,7 +110,8 @@ class ReconnectRecovery:
 
     def came_up(self, pulls: Iterable[Pull]) -> None:
         self._connections += 1
-        since, self._down_since = self._down_since, None
+        since = self._down_since
+        self._down_since = None
         outage_s = time.monotonic() - since if since is not None else 0.0
         for pull in pulls:
             pull.came_up(repair=self._exclusive or outage_s < OURS_S)

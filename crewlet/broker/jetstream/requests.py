@@ -51,7 +51,8 @@ class RequestReply:
             raise Unavailable("the broker is not connected: the request was not sent")
         if wanted < 1:
             return []
-        answers, lost = ReplyCollector(wanted), self._connection.lost()
+        answers = ReplyCollector(wanted)
+        lost = self._connection.lost()
 
         def heard(message: NatsMessage) -> None:
             if status(message) == "503":
@@ -73,7 +74,8 @@ class RequestReply:
 
     async def end(self) -> None:
         """Cancel the replies under way, within `CUT_S`. Called when the client stops."""
-        served, self._served = self._served, set()
+        served = self._served
+        self._served = set()
         closing = [asyncio.create_task(one.end()) for one in served]
         if closing:
             await asyncio.wait(closing, timeout=CUT_S)

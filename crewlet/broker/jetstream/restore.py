@@ -62,7 +62,9 @@ class Restore:
     """`folder` is where `crewlet restore` leaves streams; without a plan in it, nothing is."""
 
     def __init__(self, api: Api, topology: Topology, folder: Path | None) -> None:
-        self._api, self._topology, self._folder = api, topology, folder
+        self._api = api
+        self._topology = topology
+        self._folder = folder
         self._plan: Plan | None = None
         self._answering: list[Route] = []
         self._address = f"{QUESTION}.{secrets.token_hex(8)}"

@@ -126,7 +126,8 @@ class RewindDetector:
         if self._checking is not None:
             self._checking.cancel()
             self._checking = None
-        self.api.seen, self.api.outdated = Seen(), False
+        self.api.seen = Seen()
+        self.api.outdated = False
 
     async def wait(self, wait_s: float) -> None:
         """Return when no check is due. Raises Unavailable after `wait_s`, or NotLive."""
@@ -163,7 +164,8 @@ class RewindDetector:
     async def _try(self) -> bool:
         """True if the store may go on."""
         self._connection.check_live()
-        doubts, api = self._doubts, self.api
+        doubts = self._doubts
+        api = self.api
         if not self._connection.connected:
             return False
         try:
@@ -197,7 +199,8 @@ class CheckedApi(Api):
     def on_delivery(self, stream: str, sequence: int, receipt: str) -> None:
         seen = self.seen
         if stream == STREAM and sequence > seen.delivered:
-            seen.delivered, seen.receipt = sequence, receipt
+            seen.delivered = sequence
+            seen.receipt = receipt
 
     def on_gap(self, stream: str) -> None:
         if stream == STREAM:  # one stream can be restored on a server that keeps running
@@ -211,7 +214,8 @@ class CheckedApi(Api):
         headers: Mapping[str, str] | None = None,
         wait_s: float = WAIT_S,
     ) -> dict[str, Any]:
-        seen, before = self.seen, self.seen.last
+        seen = self.seen
+        before = self.seen.last
         answer = await super().ask(subject, body, headers=headers, wait_s=wait_s)
         if subject.startswith(SUBJECTS) and not answer.get("duplicate"):
             if answer["seq"] <= before:

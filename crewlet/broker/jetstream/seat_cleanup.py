@@ -102,7 +102,8 @@ class SeatCleanup:
             del self._settled[topic]
 
     async def _remove_unowned(self, topic: str) -> None:
-        mailbox, position = mailbox_of(topic), self._unowned[topic]
+        mailbox = mailbox_of(topic)
+        position = self._unowned[topic]
         if mailbox is None or not await self._stream.has_marker(mailbox):
             await self._stream.remove_from(topic, Removal(position, ()))
         if self._unowned[topic] == position:

@@ -27,7 +27,8 @@ async def list_seats(
     (_, markers), (_, counts) = await asyncio.gather(
         stream.counts(f"{topics.EXISTS_PREFIX}{pattern}{digest}"), stream.counts(pattern)
     )
-    states, filled = [], []
+    states = []
+    filled = []
     for subject in markers:
         mailbox = mailbox_of(marked(subject, topics.EXISTS_PREFIX)[0])
         if mailbox is None or topics.exists_marker(mailbox) != subject or mailbox in leave_out:
@@ -47,7 +48,8 @@ async def peek_seat(api: Api, stream: SeatStream, mailbox: Mailbox, most: int) -
     if most <= 0 or not await stream.exists(mailbox):
         return []
     if (box := stream.leased.get(mailbox)) is not None and box.opened:
-        tried, settled = box.order.tried, box.order.settled
+        tried = box.order.tried
+        settled = box.order.settled
     else:
         tried = frozenset(one.position for one in await stream.load_attempts(mailbox))
         settled = frozenset()

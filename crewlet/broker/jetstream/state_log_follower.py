@@ -154,7 +154,8 @@ class JetStreamFollower:
         )
 
     def _on_status(self, message: NatsMessage) -> None:
-        code, words = status(message), message.headers.get("Description", "").lower()
+        code = status(message)
+        words = message.headers.get("Description", "").lower()
         if code == _HEARTBEAT:
             if message.headers.get("Nats-Last-Consumer") != str(self._deliveries):
                 self._give_up("the last delivery was lost")
@@ -171,7 +172,8 @@ class JetStreamFollower:
     def _check(self) -> None:
         """Notice a consumer that has vanished with its server, and pulls that ended unreported."""
         self._timer = self._loop.call_later(HEARTBEAT_S, self._check)
-        before, self._large_reads = self._large_reads, self._connection.large_reads
+        before = self._large_reads
+        self._large_reads = self._connection.large_reads
         expects_heartbeat = (
             self._pulls and self._connection.connected and before == self._large_reads
         )
@@ -184,7 +186,8 @@ class JetStreamFollower:
             self._pull()
 
     def _report(self) -> None:
-        entries, self._entries = self._entries, []
+        entries = self._entries
+        self._entries = []
         if not self.open:
             return
         try:

@@ -103,7 +103,8 @@ class LogRequests:
         if not self._connection.connected:
             raise LogUnreachable("the node has no connection to the broker")
         loop = asyncio.get_running_loop()
-        began, pause_s = loop.time(), SOON_S
+        began = loop.time()
+        pause_s = SOON_S
         ping = loop.call_later(within_s / 2, self._ping, began, within_s / 2)
         try:
             while True:

@@ -75,7 +75,8 @@ def _limit(config: Config, field: str) -> int:
 
 def state_of(info: Mapping[str, Any]) -> LogState:
     """Read a stream's info. A stream without `max_bytes` gets the largest number."""
-    state, config = info["state"], info["config"]
+    state = info["state"]
+    config = info["config"]
     return LogState(
         first=state["first_seq"] if state["messages"] else state["last_seq"] + 1,
         last=state["last_seq"],

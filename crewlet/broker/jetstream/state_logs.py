@@ -244,7 +244,8 @@ class JetStreamLogs:
         stored = await self._requests.run(stream, read, WAIT_S)
         if stored is None:
             return None
-        at_us, message_id = (stored.at - _1970) // _MICROSECOND, stored.headers.get(ID_HEADER, "")
+        at_us = (stored.at - _1970) // _MICROSECOND
+        message_id = stored.headers.get(ID_HEADER, "")
         return LogEntry(stored.sequence, stored.subject, stored.body, at_us, message_id)
 
     async def _try(

@@ -47,7 +47,8 @@ class History:
         state = await self._state(stream)
         if state is None or most <= 0 or state["messages"] == 0:
             return []
-        first, last = state["first_seq"], state["last_seq"]
+        first = state["first_seq"]
+        last = state["last_seq"]
         start = await self._start(stream, pattern, most, first, last)
         found: list[Stored] = []
         while start <= last:
@@ -77,14 +78,16 @@ class History:
         low = high = max(first, last - most + 1)
         # Down in growing steps until enough match, then halve the last step.
         while (count := await self._count(stream, pattern, low)) < most and low > first:
-            high, low = low, max(first, low - 4 * (last - low + 1))
+            high = low
+            low = max(first, low - 4 * (last - low + 1))
         while count > most and high - low > 1:
             middle = (low + high) // 2
             matching = await self._count(stream, pattern, middle)
             if matching < most:
                 high = middle
             else:
-                low, count = middle, matching
+                low = middle
+                count = matching
         return low
 
     async def _count(self, stream: str, pattern: str, start: int) -> int:
@@ -129,7 +132,8 @@ class History:
 
         first = "seq" if isinstance(start, int) else "start_time"
         request = {first: start, "next_by_subj": pattern, "batch": most, "max_bytes": max_bytes}
-        subject, body = f"$JS.API.DIRECT.GET.{stream}", msgspec.json.encode(request)
+        subject = f"$JS.API.DIRECT.GET.{stream}"
+        body = msgspec.json.encode(request)
         with self._connection.request_many(subject, body, deliver, lambda: end(-1)):
             deadline = loop.call_later(wait_s, end, -1)
             try:
@@ -194,11 +198,13 @@ async def peek_from(
         message = await api.message(stream, {"seq": sequence, "next_by_subj": topic})
         if message is None:
             break
-        position, message_id = message.sequence, message.headers.get(ID_HEADER, "")
+        position = message.sequence
+        message_id = message.headers.get(ID_HEADER, "")
         if position not in settled:
             out = position in handed_out
             found.append(Waiting(position, message.at, message_id, message.body, out))
-        sequence, size = position + 1, size + len(message.body)
+        sequence = position + 1
+        size = size + len(message.body)
     return found
 
 
@@ -217,13 +223,18 @@ async def stuck(api: Api, mailbox: Mailbox, info: Mapping[str, Any]) -> Sequence
     number = int(info["num_redelivered"])
     if info["num_ack_pending"] != 0 or number == 0:
         return []
-    last, seen, size, at = int(info["delivered"]["stream_seq"]), 0, 0, 0
+    last = int(info["delivered"]["stream_seq"])
+    seen = 0
+    size = 0
+    at = 0
     found: list[Delivery] = []
     while at < last:
         message = await _next(api, mailbox, at + 1)
         if message is None or message.sequence > last:
             break
-        at, seen, size = message.sequence, seen + 1, size + len(message.body)
+        at = message.sequence
+        seen = seen + 1
+        size = size + len(message.body)
         if seen > number:
             log.info("broker_sweep_postponed", mailbox=str(mailbox), stuck=number)
             return []
@@ -239,7 +250,8 @@ async def _next(api: Api, mailbox: Mailbox, sequence: int) -> Stored | None:
 
 def _delivery(mailbox: Mailbox, message: Stored, turn: int) -> Delivery:
     """A delivery with a receipt that can settle it: the server reads only the sequence."""
-    stream, consumer = names.stream_for(mailbox), names.consumer(mailbox)
+    stream = names.stream_for(mailbox)
+    consumer = names.consumer(mailbox)
     return Delivery(
         mailbox=mailbox,
         body=message.body,

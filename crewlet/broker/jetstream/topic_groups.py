@@ -45,7 +45,8 @@ class TopicGroups:
         return is_only if time.monotonic() < until else None
 
     async def _ask(self, mailbox: Mailbox) -> bool:
-        answers, until = self._answers, time.monotonic() + KEPT_S
+        answers = self._answers
+        until = time.monotonic() + KEPT_S
         stream = names.stream_for(mailbox)
         try:
             found = await self._api.call(f"CONSUMER.NAMES.{stream}")

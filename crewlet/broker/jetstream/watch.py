@@ -231,14 +231,16 @@ class JetStreamWatch:
             self._tell_all(one)
 
     def _tell_all(self, one: _Pass) -> None:
-        held, one.held = one.held, None
+        held = one.held
+        one.held = None
         for entry in held or ():
             self._tell(entry)
         self._caught_up.set()
 
     def _all_gone(self) -> None:
         """The stream was deleted and created again: report every known key as deleted."""
-        reported, self._reported = self._reported, {}
+        reported = self._reported
+        self._reported = {}
         for key, revision in reported.items():
             self._say(Entry(key, b"", revision, gone=True))
 

@@ -85,7 +85,8 @@ class MemoryAttachment:
     def abandon(self) -> None:
         """End the outstanding fetch and leave its messages in flight, after a crash or a lost
         lease. Does nothing after a release."""
-        self.abandoned, self._released = self.abandoned or not self._released, True
+        self.abandoned = self.abandoned or not self._released
+        self._released = True
         self.recall()
 
     async def _wait(self, waiter: Waiter, wait_s: float) -> None:
@@ -99,6 +100,7 @@ class MemoryAttachment:
     def _give_back(self, waiter: Waiter) -> None:
         if self.abandoned:
             return
-        sent, waiter.sent = waiter.sent, []
+        sent = waiter.sent
+        waiter.sent = []
         for delivery in sent:
             self._box.hand_back(delivery.position)

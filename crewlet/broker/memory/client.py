@@ -308,7 +308,8 @@ class MemoryClient:
             return []
         if (leased := self._leased.get(mailbox)) is None or not leased.opened:
             return box.peek(most)
-        tried, settled = leased.order.tried, leased.order.settled
+        tried = leased.order.tried
+        settled = leased.order.settled
         found = (one for one in box.peek(most + len(settled)) if one.position not in settled)
         return [replace(one, handed_out=one.position in tried) for one in found][:most]
 

@@ -75,7 +75,8 @@ class Held:
     def disarm(self) -> None:
         if self.timer is not None:
             self.timer.cancel()
-        self.timer, self.due = None, None
+        self.timer = None
+        self.due = None
 
 
 @dataclass(slots=True, eq=False)
@@ -246,7 +247,8 @@ class MemoryMailbox:
         A running client repeats its requeues, by position. The other requeued messages are in
         flight again until their ack window ends or they are reclaimed.
         """
-        lost, self._again = sorted(self._again), deque()
+        lost = sorted(self._again)
+        self._again = deque()
         self._forsaken = False
         for position in lost:
             held = self._held[position]

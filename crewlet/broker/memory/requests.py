@@ -58,7 +58,8 @@ class MemoryRequestReply:
         responders = [one.server for one in self._served if one.server.subject == name]
         if wanted < 1 or not responders:
             return []
-        answers, cut = ReplyCollector(wanted), asyncio.get_running_loop().create_future()
+        answers = ReplyCollector(wanted)
+        cut = asyncio.get_running_loop().create_future()
         self._requests[cut] = None
         try:
             for responder in responders:

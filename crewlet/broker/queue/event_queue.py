@@ -85,10 +85,12 @@ class EventQueue(Publisher):
     async def stop(self) -> None:
         """Detach everything and disconnect. Idempotent. Running handlers are cancelled and their
         messages requeued; call `pause_delivery` and `wait_for_handlers` first to let them end."""
-        runtime, self._runtime = self._runtime, None
+        runtime = self._runtime
+        self._runtime = None
         if runtime is None:
             return
-        failed, self._live = not self._live, False
+        failed = not self._live
+        self._live = False
         self._known.clear()
         self._early_holds.clear()
         try:
@@ -183,7 +185,8 @@ class EventQueue(Publisher):
         key: Key | None,
         options: Callable[[], BatchOptions],
     ) -> None:
-        runtime, mailbox = self._check_live(), Mailbox(topic, group)
+        runtime = self._check_live()
+        mailbox = Mailbox(topic, group)
         await self._broker.ensure(mailbox)
         run = self._counted(handler)
         consumed = ConsumerSpec(mailbox, reader(key), run, options, self._backoff)
@@ -209,7 +212,8 @@ class EventQueue(Publisher):
         No handler starts after this returns. A running handler is not waited for, and its outcome
         still applies.
         """
-        runtime, mailbox = self._check_live(), Mailbox(topic, group)
+        runtime = self._check_live()
+        mailbox = Mailbox(topic, group)
         if mailbox not in self._known:
             self._early_holds.pop(mailbox, None)
             return False
@@ -253,7 +257,8 @@ class EventQueue(Publisher):
         return before is not None and reason in before.holds
 
     async def _brake(self, topic: str, group: str, signal: signals.Brake) -> BoxState | None:
-        runtime, mailbox = self._check_live(), Mailbox(topic, group)
+        runtime = self._check_live()
+        mailbox = Mailbox(topic, group)
         if mailbox not in self._known:
             return None
         return await runtime.brake(str(mailbox), BOX, signal)

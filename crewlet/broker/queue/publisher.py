@@ -139,9 +139,11 @@ class Publisher:
         self, topic: str, body: bytes, message_id: str, within_s: float
     ) -> Receipt:
         """Repeat the publish under the same id until the broker answers or the time is up."""
-        loop, unknown = asyncio.get_running_loop(), False
+        loop = asyncio.get_running_loop()
+        unknown = False
         waits = Backoff(RETRY_S, LONGEST_RETRY_S).waits()
-        deadline, left_s = loop.time() + within_s, within_s
+        deadline = loop.time() + within_s
+        left_s = within_s
         while True:
             try_s = min(PUBLISH_S, left_s)
             try:

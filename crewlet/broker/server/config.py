@@ -123,7 +123,8 @@ class ServerPlan(Struct, frozen=True):
 
 def configuration(plan: ServerPlan, port: int) -> str:
     """Return the configuration text. It contains secrets, so its file must be private."""
-    users, member = {plan.user: plan.password}, plan.member
+    users = {plan.user: plan.password}
+    member = plan.member
     if member is not None and member.settings.client_port:
         users[MEMBER] = member.secret
     with_leaves = plan.leaf is not None or (member is not None and bool(member.leaf_secret))
@@ -159,7 +160,8 @@ def _member(member: ClusterMember) -> str:
 
 
 def _cluster(member: ClusterMember) -> str:
-    settings, password = member.settings, member.route_password
+    settings = member.settings
+    password = member.route_password
     return _CLUSTER.format(
         name=settings.name,
         host=settings.host,

@@ -295,7 +295,8 @@ class EmbeddedServer:
             code = await self._monitor(child)
             self._up = False
             if time.monotonic() - since > HEALTHY_S:
-                waits, self._failures = Backoff(*BACKOFF_S).waits(), 0
+                waits = Backoff(*BACKOFF_S).waits()
+                self._failures = 0
             delay_s = next(waits)
             if self._error or code > 0:  # a signal from outside is not the server's failure
                 self._failures += 1
@@ -320,7 +321,8 @@ class EmbeddedServer:
         After a write error the server does not resume writing, so it is terminated, to be
         restarted. On a full disk that waits until there is space again.
         """
-        disk, peers = DiskWatch(self.log, self._folder), PeerRefusals(LogTail(self.log))
+        disk = DiskWatch(self.log, self._folder)
+        peers = PeerRefusals(LogTail(self.log))
         ended = asyncio.ensure_future(child.wait())
         try:
             while True:
@@ -379,13 +381,15 @@ class EmbeddedServer:
     async def _respawn(self) -> bool:
         """Restart the server; False if it has failed too often. Prefer the old port, so that
         clients reconnect by themselves, and use a new one if that is taken."""
-        old, waits = self._port, Backoff(*BACKOFF_S).waits()
+        old = self._port
+        waits = Backoff(*BACKOFF_S).waits()
         for attempt, delay_s in zip(range(TRIES - self._failures), waits, strict=False):
             await self._wait_for_space()
             try:
                 await self._spawn(old if attempt % 2 == 0 else self._plan.wanted_port)
             except (BrokerRefused, OSError) as error:
-                self._failures, self._error = self._failures + 1, str(error)
+                self._failures = self._failures + 1
+                self._error = str(error)
                 log.error(
                     "broker_server_down",
                     folder=str(self._folder),
@@ -394,7 +398,8 @@ class EmbeddedServer:
                 )
                 await asyncio.sleep(delay_s if attempt > 0 and self._failures < TRIES else 0)
                 continue
-            self._error, self._full = "", False
+            self._error = ""
+            self._full = False
             log.warning("broker_server_restarted", pid=self.pid, port=self._port)
             if self._port != old and self.on_moved is not None:
                 self.on_moved(self.url)
@@ -405,7 +410,9 @@ class EmbeddedServer:
     async def _end_child(self) -> None:
         """A server that is still recovering has nothing to save, and is killed at once."""
         ready = self._child is not None and self._child.pid == self._listened
-        child, self._child, self._up = self._child, None, False
+        child = self._child
+        self._child = None
+        self._up = False
         if child is None or child.returncode is not None:
             return
         try:

@@ -115,7 +115,8 @@ def prepare_folder(folder: Path) -> None:
 def check_store(folder: Path) -> None:
     """Raise BrokerRefused if the store belongs to a standalone server. As a cluster member it would
     silently start with empty streams, hiding the stored messages (measured)."""
-    kept, shared = folder / "jetstream" / "$G" / "streams", folder / "jetstream" / "$SYS" / "_js_"
+    kept = folder / "jetstream" / "$G" / "streams"
+    shared = folder / "jetstream" / "$SYS" / "_js_"
     if kept.is_dir() and any(kept.iterdir()) and not shared.is_dir():
         raise BrokerRefused(
             f"{folder} has the messages of a standalone broker, and a cluster would start without "

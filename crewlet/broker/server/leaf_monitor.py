@@ -61,7 +61,8 @@ class LinkWatch:
             self._task = asyncio.create_task(self._follow())
 
     async def stop(self) -> None:
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         await cancel_and_wait(task)
 
     async def _follow(self) -> None:

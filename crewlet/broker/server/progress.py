@@ -48,6 +48,9 @@ class Progress:
             log.warning(self._event, pid=self._pid, for_s=round(now - self._began))
         if now - self._looked < self._patience_s:
             return False
-        before, self._work, self._looked = self._work, work_of(self._pid), now
-        cpu_s, moved = self._work[0] - before[0], self._work[1] - before[1]
+        before = self._work
+        self._work = work_of(self._pid)
+        self._looked = now
+        cpu_s = self._work[0] - before[0]
+        moved = self._work[1] - before[1]
         return cpu_s < BUSY * self._patience_s and moved <= 0

@@ -131,8 +131,10 @@ class Posting(Struct, frozen=True, kw_only=True):
 
 def read_posting(record: SectionValues, directory: Directory) -> Posting:
     """Read the keys, and report each token, account and URL that a post would lack."""
-    answers, report = directory.inherited(record, "answers"), directory.report
-    seats, tokens = set(), {}
+    answers = directory.inherited(record, "answers")
+    report = directory.report
+    seats = set()
+    tokens = {}
     for role, _ in directory.roles("human"):
         if role.has("tokens"):
             report.add(*role.at("tokens"), "a human has no tokens: this seat posts nothing")
@@ -203,7 +205,8 @@ def _tokens(
 
 def _check_tokens(role: SectionValues, seat: Seat, company: SectionValues, report: Report) -> None:
     """A posting seat needs a token for each vendor whose events can wake it."""
-    integrations, tokens = company.block("integrations"), role.block("tokens")
+    integrations = company.block("integrations")
+    tokens = role.block("tokens")
     routed = {
         route.line("event").partition("/")[0]
         for route in company.records("routes")

@@ -121,7 +121,8 @@ class ApprovalSettings(Struct, frozen=True, kw_only=True):
 
 def read_approvals(record: SectionValues, directory: Directory) -> ApprovalSettings:
     """Read the company's keys, and the `approvers` of all units and roles."""
-    times, notify = record.block("approvals"), record.block("notify")
+    times = record.block("approvals")
+    notify = record.block("notify")
     if "command" in notify.values and not notify.lines("command"):
         problem = "the command is empty; its first word is the program"
         directory.report.add(*notify.at("command"), problem)

@@ -85,10 +85,8 @@ def read_areas(record: SectionValues, directory: Directory, key: str) -> Mapping
     for level, (path, lead) in walk(record, top, enter):
         if not (written := level.line(key)):
             continue
-        name, (mark, where) = (
-            written.upper() if key == "project" else written.lower(),
-            level.at(key),
-        )
+        name = written.upper() if key == "project" else written.lower()
+        (mark, where) = level.at(key)
         if pattern.fullmatch(written) is None:
             directory.report.add(
                 mark, where, f"{level.written(key)} is not a {key} key: use {rule}"
@@ -112,7 +110,8 @@ def read_spaces(record: SectionValues, directory: Directory) -> Mapping[str, Are
     spaces = dict(read_areas(record, directory, "space"))
     if not (key := read_skill_space(record, directory)):
         return spaces
-    (pattern, rule), (mark, where) = _FORMS["space"], record.at(SKILL_SPACE)
+    (pattern, rule) = _FORMS["space"]
+    (mark, where) = record.at(SKILL_SPACE)
     if pattern.fullmatch(key) is None:
         problem = f"{record.written(SKILL_SPACE)} is not a space key: use {rule}"
         directory.report.add(mark, where, problem)

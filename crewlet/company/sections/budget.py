@@ -68,7 +68,8 @@ _FORMS: Final = "write `30 USD`, `500k tokens`, `2M tokens` or `30 USD and 2M to
 
 def read_budgets(record: SectionValues, directory: Directory) -> tuple[Budget, ...]:
     """Return all budgets of the file, each before those that it encloses."""
-    budgets, report = [], directory.report
+    budgets = []
+    report = directory.report
     for level, path in levels(record):
         if not (limits := _limits(level, report)):
             continue

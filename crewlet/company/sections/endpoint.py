@@ -154,7 +154,8 @@ def _needs_responses(endpoint: ModelEndpoint) -> bool:
 
 def check_access(record: SectionValues, report: Report) -> None:
     """Report the faults of `base_url` and `key`."""
-    url, key = record.line("base_url"), record.secret("key")
+    url = record.line("base_url")
+    key = record.secret("key")
     if url and (fault := url_fault(url, BASE_URL)):
         report.add(*record.at("base_url"), f"{record.written('base_url')} {fault}")
     if key is not None and _KEY.fullmatch(key.reveal()) is None:

@@ -72,7 +72,8 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     handler = record.record("handler")
     if handler is None:
         return None
-    python, command = handler.line("python"), handler.lines("command")
+    python = handler.line("python")
+    command = handler.lines("command")
     stated = [kind for kind in KINDS if handler.has(kind)]
     if len(stated) != 1:
         found = " and ".join(f"`{kind}`" for kind in stated) or "none"
@@ -85,7 +86,8 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
         )
     elif handler.has("command") and not command and "command" in handler.values:
         report.add(*handler.at("command"), "the command is empty; its first word is the program")
-    endpoint, agent = handler.record("openai"), handler.record("agent")
+    endpoint = handler.record("openai")
+    agent = handler.record("agent")
     for name in () if handler.has("program") else filter(handler.has, PROGRAM):
         report.add(*handler.at(name), f"`{name}` belongs to `program`{_where(handler, name)}")
     detached = handler.has("program") and handler.flag("detach", default=True)

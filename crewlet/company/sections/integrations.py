@@ -347,7 +347,8 @@ def _polled(record: SectionValues, report: Report) -> PolledIntegration | None:
         for key in filter(record.has, ("token", "every_s")):
             report.add(*record.at(key), f"`{key}` also needs `poll`")
         return None
-    repos, token = record.lines("poll"), record.secret("token")
+    repos = record.lines("poll")
+    token = record.secret("token")
     if not 0 < len(repos) <= MAX_POLLED or not all(map(_REPOSITORY.fullmatch, repos)):
         report.add(*record.at("poll"), f"list 1 to {MAX_POLLED} repositories, like acme/app")
     if not record.has("token"):
@@ -361,7 +362,8 @@ def _polled(record: SectionValues, report: Report) -> PolledIntegration | None:
 
 def _slack_socket(record: SectionValues, report: Report) -> SlackSocketIntegration | None:
     """Check Slack's keys. Return the integration if it uses Socket Mode."""
-    url, token = record.line("url"), record.secret("app_token")
+    url = record.line("url")
+    token = record.secret("app_token")
     if url and (fault := url_fault(url, SLACK_API)):
         report.add(*record.at("url"), f"{record.written('url')} {fault}")
     if record.has("url") and not record.has("app_token"):

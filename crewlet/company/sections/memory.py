@@ -20,7 +20,8 @@ MEMORY_KEY: Final = Key(
 
 def read_memory(record: SectionValues, directory: Directory) -> frozenset[str]:
     """Return the handles of the agents that have a memory."""
-    stated, handles = directory.inherited(record, "memory"), set()
+    stated = directory.inherited(record, "memory")
+    handles = set()
     for role, seat in directory.roles("agent"):
         handler = role.record("handler") or record.block("handler")
         if stated.get(seat.handle, handler.has("agent") or handler.has("program")):

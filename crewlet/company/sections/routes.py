@@ -82,7 +82,8 @@ def _routes(company: SectionValues, directory: Directory) -> tuple[Route, ...]:
 
 
 def _route(record: SectionValues, directory: Directory, sources: SectionValues) -> Route:
-    event, to = record.line("event"), record.line("to")
+    event = record.line("event")
+    to = record.line("to")
     if event and (fault := _event_fault(event, sources.named("generic"))):
         directory.report.add(*record.at("event"), fault.format(record.written("event")))
     elif event:
@@ -125,7 +126,8 @@ def warn_of_route(route: SectionValues, sources: SectionValues, directory: Direc
 
     `sources` is the `integrations` block. The route's `event` must have a valid form.
     """
-    report, event = directory.report, route.line("event")
+    report = directory.report
+    event = route.line("event")
     source, _, pattern = event.partition("/")
     if source not in sources.values and not is_native(source):
         report.warn(

@@ -76,7 +76,9 @@ def missing_extra(embeddings: Embeddings) -> str:
 
 
 def read_embeddings(record: SectionValues, directory: Directory) -> Embeddings | None:
-    search, report, model = record.block("search"), directory.report, None
+    search = record.block("search")
+    report = directory.report
+    model = None
     if (table := search.record("embeddings")) is not None:
         check_access(table, report)
         endpoint = table.onto(ModelEndpoint(model=table.line("openai")))

@@ -254,7 +254,8 @@ def _server(
         key: tuple(dict.fromkeys((*getattr(outer, key), *entry.lines(key))))
         for key in PATTERN_LISTS
     }
-    keys, max_calls = _entries(entry, "keys"), _entries(entry, "max_calls")
+    keys = _entries(entry, "keys")
+    max_calls = _entries(entry, "max_calls")
     spec = entry.onto(
         outer,
         address=_address(entry, outer.address, report),

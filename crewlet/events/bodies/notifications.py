@@ -35,7 +35,8 @@ class RawWebhook(Body, frozen=True, kw_only=True):
     @staticmethod
     def of(vendor: str, delivery: str, headers: Mapping[str, str], body: bytes) -> RawWebhook:
         try:
-            text, coded = body.decode(), ""
+            text = body.decode()
+            coded = ""
         except UnicodeDecodeError:
             text, coded = "", b64encode(body).decode()
         return RawWebhook(

@@ -45,7 +45,8 @@ class _OfTurn(Body, frozen=True, kw_only=True):
 
 def _started(event: Event, seat: str) -> str:
     verb = "resumed" if event.value("resumed", bool, False) else "started"
-    by, attempt = text_of(event, "woken_by"), event.value("attempt", int, 1)
+    by = text_of(event, "woken_by")
+    attempt = event.value("attempt", int, 1)
     again = f", attempt {attempt}" if attempt > 1 else ""
     return f"{seat or event.actor} {verb} a turn{by and f' for {by}'}{again}"
 

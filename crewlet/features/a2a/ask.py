@@ -54,7 +54,9 @@ class AskService:
     """Implements `Asks`. It reads the current company for each question."""
 
     def __init__(self, host: Host, channels: ChannelStore, closing: ChannelCloser) -> None:
-        self._company, self._queue, self._clock = host.company, host.queue, host.clock
+        self._company = host.company
+        self._queue = host.queue
+        self._clock = host.clock
         self._channels = channels
         self._closing = closing
 
@@ -118,7 +120,8 @@ class AskService:
             reason=reason,
             conversation_key=asker.conversation,
         )
-        id, trace = derived_id(asker.turn_id, body.guard), asker.trace.child()
+        id = derived_id(asker.turn_id, body.guard)
+        trace = asker.trace.child()
         event = Event.new(body.TYPE, id=id, at=self._clock.now(), trace=trace, body=body)
         self._queue.record_soon(event)
 

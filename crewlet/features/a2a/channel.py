@@ -164,7 +164,8 @@ def _owe_again(channel: Channel, given: Owed) -> Channel:
     An answer is final only once its turn has completed. Until then a rerun or the system may
     replace it. A reply from the system is always final.
     """
-    reply, stored = given.reply, channel.reply
+    reply = given.reply
+    stored = channel.reply
     assert stored is not None
     _check_participant(channel, reply)
     if not stored.by:

@@ -135,7 +135,8 @@ def message(channel: Channel) -> Event:
 
 def closed(channel: Channel) -> Event:
     """The closing event, with the times from the record. It names a turn only if one answered."""
-    reply, closed_at = channel.reply, channel.closed_at
+    reply = channel.reply
+    closed_at = channel.closed_at
     assert closed_at is not None
     turn_id, work_key = (reply.turn_id, reply.work_key) if reply else ("", "")
     body = A2AChannelClosed(

@@ -84,7 +84,9 @@ class ChannelMaintenance:
     """Sweeps the channels. `run` is a singleton."""
 
     def __init__(self, host: Host, channels: ChannelStore, answering: ReplyOutbox) -> None:
-        self._company, self._broker, self._clock = host.company, host.broker, host.clock
+        self._company = host.company
+        self._broker = host.broker
+        self._clock = host.clock
         self._ledger = host.ledger
         self._kept = timedelta(hours=host.settings.stream.channel_retention_hours)
         self._runs = RunStore(host.store)
@@ -156,7 +158,8 @@ class ChannelMaintenance:
     async def _facts(
         self, stored: StoredChannel, dead: Mapping[str, str], worked: Mapping[str, datetime]
     ) -> Facts:
-        channel, now = stored.channel, self._clock.now()
+        channel = stored.channel
+        now = self._clock.now()
         if channel.closed_at is not None:
             return Facts(now)
         proof = channel.reply.proof if channel.reply is not None else ""

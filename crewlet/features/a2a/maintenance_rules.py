@@ -73,7 +73,8 @@ def due(channel: Channel, facts: Facts, kept: timedelta = KEPT) -> Due:
 
 def _give_up_reason(channel: Channel, facts: Facts) -> str:
     """Why no answer will come, as a sentence for the asker; empty if one may still come."""
-    target, quiet = channel.target, facts.quiet(channel)
+    target = channel.target
+    quiet = facts.quiet(channel)
     if facts.dead is not None:
         return f"{target} could not work the question, and it became a dead letter: {facts.dead}."
     if facts.gone and quiet >= GONE:

@@ -83,7 +83,8 @@ class ReplyOutbox:
         stored = await self._channels.get(channel_id)
         if stored is None or stored.channel.target != handle:
             return ""
-        channel, reply = stored.channel, stored.channel.reply
+        channel = stored.channel
+        reply = stored.channel.reply
         if channel.state == "answered" and reply and reply.by and reply.proof not in worked:
             return ""  # the answer of a resumed turn that has not completed yet
         await self.go_on(channel)

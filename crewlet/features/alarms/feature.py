@@ -72,7 +72,8 @@ class NodeAlarms:
         return self._dated("fleet", rules.fleet_alarms(facts), facts.now)
 
     def of_unanswered(self, nodes: Iterable[str]) -> list[Alarm]:
-        now, what = self.host.clock.now(), "did not answer"
+        now = self.host.clock.now()
+        what = "did not answer"
         return self._dated("unanswered", [rules.silent(node, what, now) for node in nodes], now)
 
     def _dated(self, kind: str, alarms: list[Alarm], now: datetime) -> list[Alarm]:

@@ -23,19 +23,24 @@ class Lasting:
 
     def __init__(self, code: str, what: str, fix: str, clock: Clock) -> None:
         self.reason = ""
-        self._code, self._what, self._fix, self._clock = code, what, fix, clock
+        self._code = code
+        self._what = what
+        self._fix = fix
+        self._clock = clock
         self._since: datetime | None = None
 
     def failed(self, reason: str) -> None:
         reason = reason[:MAX_REASON_CHARS]
         if self._since is None:
             log.warning(self._code, what=self._what, reason=reason)
-        self.reason, self._since = reason, self._since or self._clock.now()
+        self.reason = reason
+        self._since = self._since or self._clock.now()
 
     def ended(self) -> None:
         if self._since is not None:
             log.info(f"{self._code}_ended", what=self._what)
-        self.reason, self._since = "", None
+        self.reason = ""
+        self._since = None
 
     @contextmanager
     def watching(self) -> Iterator[None]:

@@ -106,7 +106,8 @@ def may_stall(backlog: Backlog, now: datetime) -> bool:
 
 
 def _broker(facts: NodeFacts) -> Iterator[Alarm]:
-    trouble, now = facts.trouble, facts.now
+    trouble = facts.trouble
+    now = facts.now
     if trouble is not None:
         code = "storage_full" if trouble.code == STORAGE_FULL else "broker_away"
         yield Alarm(code=code, since=now, text=trouble.summary, fix=trouble.detail)

@@ -79,7 +79,8 @@ class Survey:
         return states
 
     async def of_node(self, mail: Mail | None, *, ages: bool = False) -> NodeFacts:
-        host, backlogs = self._host, None
+        host = self._host
+        backlogs = None
         seats = self.seats_of(host.node_id)
         if mail is not None:
             states = await self.states([seat for seat in seats if _has_mail(mail, seat.handle)])
@@ -103,7 +104,9 @@ class Survey:
         )
 
     async def of_fleet(self, mail: Mail, *, ages: bool = False) -> FleetFacts:
-        host, fleet, unowned = self._host, self._host.fleet, self.seats_of(None)
+        host = self._host
+        fleet = self._host.fleet
+        unowned = self.seats_of(None)
         barred = {seat.handle: "; ".join(fleet.barred(seat.demand)) for seat in unowned}
         states = {handle: "unplaceable" if why else "no_owner" for handle, why in barred.items()}
         backlogs = self._backlogs(mail, states)
@@ -121,7 +124,8 @@ class Survey:
 
     def _outages(self, seats: Sequence[Seat], mail: Mail) -> dict[str, Outage]:
         """An outage lasts while its hold is lifted for a try, or its alarm would come and go."""
-        outages, found = self._vitals.outages, {}
+        outages = self._vitals.outages
+        found = {}
         for seat in seats:
             outage = outages.known(seat.handle)
             if outage and (outages.holding(seat.handle) or _has_mail(mail, seat.handle)):
@@ -194,7 +198,8 @@ class Survey:
 
     async def _count_dead(self) -> None:
         """Count sparingly, because each dead letter is read with its body."""
-        broker, now = self._host.broker, self._host.clock.monotonic()
+        broker = self._host.broker
+        now = self._host.clock.monotonic()
         newest = await broker.dead_letters(1)
         if not newest:
             self._dead = None

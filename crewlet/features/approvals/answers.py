@@ -121,7 +121,9 @@ class TakeVerdicts:
             delivery=event.value("delivery", str, ""),
             recipients=(handle,),
         )
-        id, now, trace = derived_id(event.id, "skip"), self._clock.now(), event.trace.child()
+        id = derived_id(event.id, "skip")
+        now = self._clock.now()
+        trace = event.trace.child()
         self._queue.record_soon(
             Event.new(
                 types.NOTIFICATION_SKIPPED,

@@ -26,7 +26,9 @@ VERBS: Final = Verbs[Host]()
 
 
 async def setup(host: Host) -> Parts:
-    runs, company, clock = host.runs, host.company, host.clock
+    runs = host.runs
+    company = host.company
+    clock = host.clock
     dashboard = host.settings.dashboard.url if host.settings.dashboard else ""
     notifier = Notifier(company, host.folder, host.use(Poster), dashboard)
     reminders = Reminders(host, notifier)
@@ -85,7 +87,8 @@ def _check_person(host: Host, run: Run, caller: Caller) -> None:
 
 
 async def _decide(host: Host, run: Run, request: Request, text: str, caller: Caller) -> str:
-    said, now = wording.read_answer(text), host.clock.now()
+    said = wording.read_answer(text)
+    now = host.clock.now()
     if said.run_id not in ("", run.run_id):
         raise Refused("bad_args", f"the answer names another run: {said.run_id}", exit=2)
     words = text if said.answer == "text" else said.text

@@ -172,7 +172,8 @@ class LoopGuard:
         self, work: PendingTurn, conversation: str, wakes: dict[str, Wake]
     ) -> Run | Defer | None:
         """Return the run that holds the conversation, or None if the turn may run."""
-        own, replaced = Asker(work.seat.handle, self._clock.now()), None
+        own = Asker(work.seat.handle, self._clock.now())
+        replaced = None
         while (asker := await self._count(conversation, wakes, own, replaced)) is not None:
             if asker == own:
                 last = [one for one in work.messages if one.id in wakes][-1]
@@ -196,7 +197,8 @@ class LoopGuard:
         """Count the turn. Return the seat that asks if it may not run, which by default is `own`.
 
         If the store does not answer, the turn runs uncounted."""
-        limit, wakes = self._company().approvals.loop_guard, list(by_id.values())
+        limit = self._company().approvals.loop_guard
+        wakes = list(by_id.values())
         if limit and any(wake.by_bot for wake in wakes):
             answered = await last_comment(self._store, conversation)
             cause = answered and f"reply to {answered}"
@@ -247,7 +249,9 @@ class LoopGuard:
         return None
 
     async def _ask(self, work: PendingTurn, conversation: str, last: Event) -> Run:
-        company, seat, fence = self._company(), work.seat, work.partition.fence
+        company = self._company()
+        seat = work.seat
+        fence = work.partition.fence
         log.warning("loop_held", seat=seat.handle, conversation=conversation)
         origin = Origin(
             turn_id="",

@@ -59,7 +59,8 @@ class NotifyHook:
         return errors
 
     async def _run_command(self, company: Company, payload: dict[str, Any]) -> str:
-        folder, child = self._folder, ChildProcess(0, Lines(lambda line: None))
+        folder = self._folder
+        child = ChildProcess(0, Lines(lambda line: None))
         environment = child_environment("all", secrets=company.secrets())
         try:
             await child.start(argv(company.approvals.notify, folder), environment, folder)
@@ -86,7 +87,8 @@ class Notifier(NotifyHook):
     async def send(self, run: Run, request: Request) -> list[str]:
         """Try each way that is set up, and return its error or ''."""
         assert run.question is not None
-        company, key = self._company(), f"{run.question.id} {request.notices}"
+        company = self._company()
+        key = f"{run.question.id} {request.notices}"
         results = [
             "" if receipt.posted else f"the post failed: {receipt.reason}"
             for receipt in await self._post(run, partial(wording.notice, run, request), key, run.of)
@@ -96,7 +98,9 @@ class Notifier(NotifyHook):
 
     async def tell(self, person: str, change: Change, delivery: Delivery) -> list[str]:
         """Tell a person of a change in the tracker or the pages. Return the errors of the ways."""
-        company, sender, errors = self._company(), delivery.sender, []
+        company = self._company()
+        sender = delivery.sender
+        errors = []
         if self._poster.chat_with(sender, person):
             key = f"{delivery.position} {change.conversation}"
             receipt = await self._poster.direct(sender, person, change.text, key=key)
@@ -128,7 +132,8 @@ class Notifier(NotifyHook):
         """Post in the conversation. If that is impossible, write to each approver in a chat.
 
         The tracker sends people no mail, so a post there does not replace the chat."""
-        poster, conversation = self._poster, run.origin.conversation_identity
+        poster = self._poster
+        conversation = run.origin.conversation_identity
         receipts = []
         if poster.can_post(run.handle, conversation):
             text = words(in_conversation=True)

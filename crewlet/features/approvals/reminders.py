@@ -71,7 +71,8 @@ class Reminders:
         await cancel_and_wait(*(task for task, _ in self._tasks.values()))
 
     async def _watch(self, handle: str, changed: asyncio.Event) -> None:
-        elsewhere, node_id = 0, self._host.node_id
+        elsewhere = 0
+        node_id = self._host.node_id
         try:
             while runs := [run for run in self._host.runs.of(handle) if run.request is not None]:
                 changed.clear()
@@ -93,7 +94,8 @@ class Reminders:
 
     async def _tend(self, run: Run) -> float:
         """Do what is due, and return the seconds until the next look."""
-        request, now = run.request, self._host.clock.now()
+        request = run.request
+        now = self._host.clock.now()
         assert request is not None
         if run.end is not None:
             # The call that stored the verdict publishes it. This is for the case that it failed.

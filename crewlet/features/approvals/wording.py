@@ -82,7 +82,9 @@ def _bare(said: str) -> str:
 
 def is_notice(handle: str, said: str) -> bool:
     """Whether the node posted this text for the seat: a question, or what is said about one."""
-    seat, text = re.escape(handle), said.replace("\\", "")  # Jira's markup has escapes
+    # Jira's markup has escapes
+    seat = re.escape(handle)
+    text = said.replace("\\", "")
     start = rf"(?:Reminder: )?(?:{seat} asks|Agents woke one another|{STILL_OPEN})"
     command = f"run answer {seat} {_RUN_ID.pattern}"
     return bool(re.search(start, text[:_LONGEST_START]) and re.search(command, text))

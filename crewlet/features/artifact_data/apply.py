@@ -31,7 +31,8 @@ CLAIMED_BYTES: Final = 40 * 2**10
 
 
 def apply(tables: Tables, stored: Stored) -> Applied:
-    kind, body = stored.record.kind, stored.record.body
+    kind = stored.record.kind
+    body = stored.record.body
     if kind == WRITE:
         return _write(tables, json.decode(body, type=DataWrite), stored)
     if kind == DROP:
@@ -49,9 +50,11 @@ def _write(tables: Tables, record: DataWrite, stored: Stored) -> Applied:
         try:
             write.run(op)
         except Rejected as error:
-            where = f"ops[{number}]: " * (len(record.ops) > 1)
+            where = f"ops[{number}]: " if len(record.ops) > 1 else ""
             raise Rejected(error.reason, f"{where}{error}", op=number, **error.details) from None
-    store.version, store.author, store.changed = store.version + 1, write.author, stored.at_us
+    store.version = store.version + 1
+    store.author = write.author
+    store.changed = stored.at_us
     store.save(tables)
     own = {"store": store.name, "version": store.version, "row_count": store.rows}
     return Applied({**own, **write.result})
@@ -80,7 +83,9 @@ class _Write:
     """Runs the operations of one record. `result` lists new ids, sums and claimed rows."""
 
     def __init__(self, tables: Tables, store: Store, stored: Stored) -> None:
-        self._tables, self._store, self._now_us = tables, store, stored.at_us
+        self._tables = tables
+        self._store = store
+        self._now_us = stored.at_us
         self._by = stored.record.by
         self._places = {name: at for at, name in enumerate(store.columns)}
         self._claimed_bytes = 0
@@ -129,7 +134,8 @@ class _Write:
             raise Rejected("claimed", why, id=entry.id, by=entry.holder, until=until)
 
     def _set(self, entry: Entry, values: Mapping[str, Cell]) -> None:
-        store, cells = self._store, entry.cells()
+        store = self._store
+        cells = entry.cells()
         cells += [None] * (len(store.columns) - len(cells))
         for name, value in values.items():
             if name not in store.columns:
@@ -141,7 +147,8 @@ class _Write:
             raise Rejected("too_large", f"a row has at most {limits.MAX_ROW_BYTES // 2**10} KiB")
         if store.size > limits.MAX_STORE_BYTES:
             raise Rejected("too_large", f"a store has at most {limits.MAX_STORE_BYTES >> 20} MiB")
-        entry.data, entry.author = data, self.author
+        entry.data = data
+        entry.author = self.author
         entry.save(self._tables)
 
     def _add(self, id: str, column: str, amount: int) -> int:
@@ -166,7 +173,8 @@ class _Write:
         if (entry := find_entry(self._tables, self._store.name, id)) is not None:
             if self._by.role != OPERATOR:
                 self._check_claim(entry)
-            entry.holder, entry.until = "", 0
+            entry.holder = ""
+            entry.until = 0
             entry.save(self._tables)
 
     def _claim(self, claim: Claim) -> list[DataRow]:
@@ -176,7 +184,8 @@ class _Write:
         for entry in entries(self._tables, self._store.name):
             if entry.until > self._now_us or not matches(entry.id, entry.cells()):
                 continue
-            entry.holder, entry.until = self.author, self._now_us + claim.for_s * 10**6
+            entry.holder = self.author
+            entry.until = self._now_us + claim.for_s * 10**6
             view = entry.view(columns, self._now_us)
             size = len(json.encode(view))
             if self._claimed_bytes and self._claimed_bytes + size > CLAIMED_BYTES:

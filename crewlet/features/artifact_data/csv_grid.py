@@ -47,9 +47,12 @@ def bad_file(line: int, why: str) -> Rejected:
 
 def read_grid(text: str, delimiter: str = "", header_line: int = 0) -> Grid:
     """Blank rows are left out. Without `header_line`, titles above the header are recognised."""
-    text, first = text.rstrip("\x1a"), 1
+    text = text.rstrip("\x1a")
+    first = 1
     if hint := _HINT.match(text):
-        text, first, delimiter = text[hint.end() :], 2, delimiter or hint[1]
+        text = text[hint.end() :]
+        first = 2
+        delimiter = delimiter or hint[1]
     delimiter = delimiter or _delimiter_of(text)
     records = list(islice(_records(text, delimiter, first), MAX_ROWS + SAMPLE + 1))
     at = sum(one.line < header_line for one in records) if header_line else _header_at(records)

@@ -30,7 +30,7 @@ def _write(tables: Tables, args: DataWrite, deciding: Deciding) -> Draft:
         raise Rejected("too_many", f"a write has at most {MAX_CLAIMS} claims; raise their `limit`")
     if len(json.encode(args)) > MAX_WRITE_BYTES:
         raise Rejected("too_large", f"a write has at most {MAX_WRITE_BYTES >> 20} MiB; split it")
-    scope = (*store_scope(tables, args), *[COUNT] * bool(args.columns))
+    scope = (*store_scope(tables, args), *([COUNT] if args.columns else []))
     return Draft(kind=arguments.WRITE, id=args.store, scope=scope, body=args)
 
 

@@ -20,7 +20,7 @@ LOG: Final = StateLog(
     parts=_parts,
     word="data",
     path="/data",
-    areas=lambda company: ["all"] * company.artifacts,
+    areas=lambda company: ["all"] if company.artifacts else [],
     example="artifacts: true",
     tool_settings=lambda company: company.artifact_tools,
 )

@@ -131,7 +131,8 @@ def _text_of(data: bytes, encoding: str, notes: list[str]) -> str:
         raise Rejected("bad_file", "this is a workbook or an archive; save the sheet as CSV")
     if len(data) > MAX_FILE_BYTES:
         raise Rejected("too_large", f"a file to import has at most {MAX_FILE_BYTES >> 20} MiB")
-    even, odd = data[0:400:2].count(0), data[1:400:2].count(0)
+    even = data[0:400:2].count(0)
+    odd = data[1:400:2].count(0)
     fallback = "cp1252"
     if max(even, odd) > len(data[:400]) // 8:  # UTF-16 without a mark
         fallback = "utf-16-le" if odd > even else "utf-16-be"
@@ -322,7 +323,8 @@ class Column:
                 return None
             ways: list[Cell]
             if kind == "boolean":
-                ways, option = [spelling.truth(text, lenient=True)], ""
+                ways = [spelling.truth(text, lenient=True)]
+                option = ""
             elif kind == "date":
                 ways = [spelling.day(text, one) for one in _left(self.orders, order, DAY_ORDERS)]
                 option = "--dates dmy or --dates mdy"

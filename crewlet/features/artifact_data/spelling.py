@@ -82,7 +82,8 @@ def day(text: str, order: DayOrder) -> str | None:
             month = _MONTH.get((found[2] or found[3]).lower(), 0)
             return date(int(found[5]), month, int(found[1] or found[4])).isoformat()
         if found := _YEAR_LAST.fullmatch(text):
-            first, second = int(found[1]), int(found[3])
+            first = int(found[1])
+            second = int(found[3])
             month_first = order == "mdy" and found[2] != "."
             month, of_month = (first, second) if month_first else (second, first)
             return date(int(found[4]), month, of_month).isoformat()

@@ -64,7 +64,8 @@ class Entry(Struct, gc=False):
         tables.execute("REPLACE INTO entry VALUES (?, ?, ?, ?, ?, ?, ?)", structs.astuple(self))
 
     def view(self, columns: Columns, now_us: int) -> DataRow:
-        cells, claimed = zip(columns, self.cells(), strict=False), self.until > now_us
+        cells = zip(columns, self.cells(), strict=False)
+        claimed = self.until > now_us
         return DataRow(
             id=self.id,
             values={name: cell for name, cell in cells if cell is not None},
@@ -96,7 +97,8 @@ def find_entry(tables: Tables, store: str, id: str) -> Entry | None:
 
 def entries(tables: Tables, store: str) -> Iterator[Entry]:
     """In the order of their creation. The caller may save those that it has got."""
-    after, query = 0, "SELECT * FROM entry WHERE store = ? AND n > ? ORDER BY n LIMIT ?"
+    after = 0
+    query = "SELECT * FROM entry WHERE store = ? AND n > ? ORDER BY n LIMIT ?"
     while found := tables.all(query, (store, after, _READ_AT_ONCE)):
         yield from (Entry(*row) for row in found)
         after = found[-1][1]

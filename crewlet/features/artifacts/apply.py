@@ -101,7 +101,8 @@ def _release(tables: Tables, sha256: str, stored: Stored) -> None:
 
 
 def _share(tables: Tables, record: records.Share, stored: Stored) -> Applied:
-    this, by = (rows.require(tables, record.id).id,), stored.record.by
+    this = (rows.require(tables, record.id).id,)
+    by = stored.record.by
     tables.execute("DELETE FROM share WHERE artifact = ? AND expires <= ?", (*this, stored.at_us))
     [(count,)] = tables.all("SELECT count(*) FROM share WHERE artifact = ?", this)
     if not record.digest:

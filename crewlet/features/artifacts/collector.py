@@ -42,7 +42,8 @@ async def collect(service: StateLogService, blobs: Blobs) -> int:
             for id in result.get("freed", ()):
                 await blobs.delete(id)
                 deleted += 1
-            strays, more = (), result.get("more", False)
+            strays = ()
+            more = result.get("more", False)
     if deleted:
         log.info("blobs_collected", count=deleted)
     return deleted

@@ -32,7 +32,9 @@ def _version_scope(tables: Tables, args: AddVersion) -> tuple[str, ...]:
 def _add_version(tables: Tables, args: AddVersion, deciding: Deciding) -> Draft | Unchanged:
     exists = names.is_id(args.key) or args.base_version
     artifact = (rows.require if exists else rows.find)(tables, args.key)
-    title, item, item_id = args.title, args.item, args.item_id
+    title = args.title
+    item = args.item
+    item_id = args.item_id
     if artifact is None:
         artifact = Artifact(names.artifact_id(deciding.op_id), args.key)
         title = title or args.key or names.entry_of(args.files)
@@ -42,7 +44,8 @@ def _add_version(tables: Tables, args: AddVersion, deciding: Deciding) -> Draft 
             "SELECT title, item, item_id FROM version WHERE artifact = ? AND number = ?",
             (artifact.id, artifact.head),
         )
-        title, (item, item_id) = title or head[0], (item, item_id) if item else head[1:]
+        title = title or head[0]
+        (item, item_id) = (item, item_id) if item else head[1:]
         same_files = rows.files_of(tables, artifact.id, artifact.head) == args.files
         if same_files and (title, item_id) == (head[0], head[2]):
             return Unchanged(artifact.receipt())
@@ -60,7 +63,8 @@ def _add_version(tables: Tables, args: AddVersion, deciding: Deciding) -> Draft 
 
 
 def _check_head(artifact: Artifact, args: AddVersion, author: str) -> None:
-    name, head = artifact.name, artifact.head
+    name = artifact.name
+    head = artifact.head
     if artifact.trashed:
         raise Rejected("trashed", f"{name} is in the trash; restore it, or choose another key")
     if args.base_version not in (0, head):

@@ -74,7 +74,8 @@ async def _stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Writt
             for sha256, given in wanted.items():
                 known = found.known.get(sha256)
                 if known is not None and all([await blobs.has(id) for id in known.pieces]):
-                    staged += [known] * (sha256 in found.unnamed)
+                    if sha256 in found.unnamed:
+                        staged.append(known)
                 elif isinstance(given, Content):
                     staged.append(given)
                 else:
@@ -93,7 +94,8 @@ async def _stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Writt
 
 
 async def _put(access: Access, blobs: Blobs, data: bytes, stored: list[str]) -> tuple[str, ...]:
-    first, now_us = len(stored), int(access.clock.now().timestamp() * 10**6)
+    first = len(stored)
+    now_us = int(access.clock.now().timestamp() * 10**6)
     for start in range(0, len(data), blobs.piece_bytes):
         stored.append(names.blob_id(now_us, secrets.token_hex(12)))
         await blobs.put(stored[-1], data[start : start + blobs.piece_bytes])

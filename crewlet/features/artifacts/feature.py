@@ -33,7 +33,7 @@ LOG: Final = StateLog(
     parts=_parts,
     word="artifact",
     path="/artifacts",
-    areas=lambda company: ["all"] * company.artifacts,
+    areas=lambda company: ["all"] if company.artifacts else [],
     example="artifacts: true",
     tool_settings=lambda company: company.artifact_tools,
 )

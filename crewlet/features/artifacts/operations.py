@@ -49,7 +49,8 @@ class FilePart(Struct, frozen=True):
 
 async def publish(access: Access, args: Publish) -> Written:
     """The bytes are stored first, so a version never names any that are missing."""
-    key, title = names.checked_key(args.key), " ".join(args.title.split())
+    key = names.checked_key(args.key)
+    title = " ".join(args.title.split())
     names.check_paths([file.path for file in args.files])
     item, item_id = await _item(access, args.item)
     files: dict[str, str] = {}
@@ -164,7 +165,8 @@ async def share(access: Access, args: NewShare) -> Written:
     if not (url := access.use(Hosting).files_url):
         why = "this node shows no artifacts; use a node whose node file has `dashboard`"
         raise Rejected("no_listener", why)
-    token, valid_s = secrets.token_urlsafe(24), max(1, round(args.days * 86_400))
+    token = secrets.token_urlsafe(24)
+    valid_s = max(1, round(args.days * 86_400))
     login = access.caller.person if access.caller and access.company.iam else ""
     if not (holder := login and await _holder(access, login, "linearizable")) and login:
         raise Rejected("forbidden", f"a link lasts while its author may share, and {login} may not")
@@ -211,7 +213,8 @@ async def _holder(access: Access, login: str, level: Level) -> str:
         return ""
     from crewlet.features.identity import arguments, domain
 
-    asked, freshness = arguments.Find(by="login", value=login), Freshness(level=level)
+    asked = arguments.Find(by="login", value=login)
+    freshness = Freshness(level=level)
     answer = await access.service.read(domain.FIND, asked, surface="rest", freshness=freshness)
     person = answer.value.person
     if person is None or person.state != "active" or not includes(person.role, "operator"):

@@ -50,14 +50,15 @@ def _list(tables: Tables, args: ListArtifacts) -> ArtifactList:
     """`item` is the item's id here. Each row then has the latest version for that item."""
     if args.after and not (args.after.isascii() and args.after.isdigit() and len(args.after) < 19):
         raise Rejected("bad_cursor", "`after` must be the `next` of an earlier answer")
-    source, values = "artifact JOIN version ON artifact = id AND number = head", list[Value]()
+    source = "artifact JOIN version ON artifact = id AND number = head"
+    values = list[Value]()
     if args.item:
-        source, values = (
+        source = (
             "(SELECT artifact AS of, max(number) AS latest FROM version WHERE item_id = ?"
             " GROUP BY artifact) CROSS JOIN artifact ON id = of"
-            " CROSS JOIN version ON artifact = id AND number = latest",
-            [args.item],
+            " CROSS JOIN version ON artifact = id AND number = latest"
         )
+        values = [args.item]
     found = tables.all(
         f"SELECT artifact.*, {_VERSION} FROM {source} WHERE trashed = ? AND stamp < ?"
         " AND ? IN ('', owner) ORDER BY stamp DESC LIMIT ?",

@@ -62,7 +62,8 @@ async def _get(access: Access, args: ReadFile) -> Answer[Any]:
     for name in ("versions", "shares", "entry", "file_count"):
         del reply[name]
     try:
-        text, end = decoded(data), args.offset + PIECE_CHARS
+        text = decoded(data)
+        end = args.offset + PIECE_CHARS
     except UnicodeDecodeError:
         return operations.holding(answer, reply)
     if "\0" not in text:

@@ -72,7 +72,8 @@ VERBS: Final = Verbs["Backups"]()
 
 class Backups:
     def __init__(self, host: Host, retention: NodeRetention) -> None:
-        self._host, self._retention = host, retention
+        self._host = host
+        self._retention = retention
         self._busy = False
         self._storing: asyncio.Task[dict[str, str]] | None = None
 
@@ -144,7 +145,9 @@ class Backups:
         from crewlet.storage.statelog.retention import backup  # it imports SQLite's driver
         from crewlet.storage.statelog.schema import UnusableFile
 
-        host, began, finished = self._host, self._host.clock.now(), False
+        host = self._host
+        began = self._host.clock.now()
+        finished = False
         logs: list[BackedUpLog] = []
         streams: list[StreamCopy] = []
         days: list[BackedUpDay] = []

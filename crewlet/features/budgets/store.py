@@ -39,7 +39,8 @@ class AccountStore:
             account = _decoded(entry)
             return account, edit(account)
 
-        key, what = key_of(budget), f"the budget of {budget.scope}"
+        key = key_of(budget)
+        what = f"the budget of {budget.scope}"
         async with self._locks[key]:
             row = await update_row(self._store, BUDGETS, key, changed, tries=TRIES, what=what)
         return row.written

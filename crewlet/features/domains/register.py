@@ -83,9 +83,11 @@ def storage_fault(
 
     `logs` is called only for such a broker, because it imports the node."""
     if stream.type == "memory":
-        setting, fix = "stream.type: memory", "use `embedded` or `nats`"
+        setting = "stream.type: memory"
+        fix = "use `embedded` or `nats`"
     elif stream.type == "embedded" and stream.leaf is None and not stream.folder:
-        setting, fix = 'stream.store_dir: ""', "name a folder, or remove that key"
+        setting = 'stream.store_dir: ""'
+        fix = "name a folder, or remove that key"
     else:
         return ""
     names = " and ".join(one.name for one in logs() if one.areas(company))

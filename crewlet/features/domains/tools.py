@@ -44,7 +44,8 @@ class SeatTools:
         return sorted(offered, key=lambda tool: tool.name)
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
-        handle, outsider = turn.seat.handle, not from_insiders(turn.events, self._domains.company())
+        handle = turn.seat.handle
+        outsider = not from_insiders(turn.events, self._domains.company())
         by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
         tool = next((tool for tool, *_ in self._allowed(by.seat) if tool.name == name), None)
         if tool is None or (tool.writes and not by.turn):
@@ -53,7 +54,8 @@ class SeatTools:
 
     def _allowed(self, handle: str) -> list[tuple[DomainTool, str, bool]]:
         """Each tool, the seat's setting for it, and whether its domain has several areas."""
-        company, allowed = self._domains.company(), []
+        company = self._domains.company()
+        allowed = []
         for domain in self._domains.used_by(company):
             setting = domain.tool_settings(company).get(handle, "all")
             for tool in () if setting == "none" else domain.parts().tools:
@@ -102,7 +104,9 @@ async def _call(
     surface: Surface,
     turn: Turn | None = None,
 ) -> ToolResult:
-    given, service, company = dict(arguments), domains.service, domains.company()
+    given = dict(arguments)
+    service = domains.service
+    company = domains.company()
     is_model = turn is not None and not arguments.get(EXACT) and company.has_model(by.seat)
     if not (given.pop(EXACT, False) and surface == "seat"):
         required = described(tool).parameters.get("required", ())

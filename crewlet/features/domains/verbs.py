@@ -53,7 +53,9 @@ def state_verbs(domains: Domains) -> dict[str, AnyOperation]:
 
 
 async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller) -> Rows:
-    company, given, domain = domains.company(), dict(call.args), domains.of_verb(call.verb)
+    company = domains.company()
+    given = dict(call.args)
+    domain = domains.of_verb(call.verb)
     verb = None if domain is None else domains.parts_in_use(domain).verbs.get(call.verb)
     if verb is None or verb.acts != writes:
         kind = "write" if writes else "read"
@@ -78,7 +80,8 @@ async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller)
 def refused(error: LogRefusal | Rejected | BadParams) -> Refused:
     """The exit code is 1 if a retry may help, 2 for invalid input, and otherwise 3."""
     details = refusal_of(error)
-    code, _ = details.pop("refused"), details.pop("message")
+    code = details.pop("refused")
+    _ = details.pop("message")
     if isinstance(error, LogRefusal):
         exit = 1 if error.refusal.retry else 3
     else:

@@ -55,7 +55,8 @@ class Directory:
     async def sign_in(self, visitor: Visitor) -> Person:
         from crewlet.features.identity import arguments, domain, rules
 
-        email, subject = rules.folded(visitor.email), visitor.subject
+        email = rules.folded(visitor.email)
+        subject = visitor.subject
         by: Lookup = "subject" if subject else "email"
         person = await self.find(by, subject or email, fresh=bool(subject))
         if person is None or person.state != "active":
@@ -92,7 +93,8 @@ class Directory:
         service = self._service
         period = (service.clock.monotonic() // CACHE_S, service.floors.of(STREAM))
         if period != self._period:
-            self._period, self._cache = period, {}
+            self._period = period
+            self._cache = {}
         return self._cache
 
     def _access(self, surface: Surface, name: str) -> Access:

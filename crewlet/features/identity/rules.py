@@ -101,7 +101,8 @@ def end_all(tables: Tables, args: EndAll, op_id: str) -> list[Effect]:
 def adopt(tables: Tables, args: Adopt, op_id: str) -> list[Effect]:
     """A seat whose login or seat is taken gets no person; a taken or invalid address is dropped."""
     effects: list[Effect] = []
-    room, emails = MAX_PEOPLE - rows.count(tables), set[str]()
+    room = MAX_PEOPLE - rows.count(tables)
+    emails = set[str]()
     for one in () if rows.is_adopted(tables) else args.people:
         email = folded(one.email)
         if email in emails or not _is_email(email) or rows.find(tables, "email", email):

@@ -19,8 +19,11 @@ from crewlet.turns.hooks import TurnHooks
 
 
 async def setup(host: Host) -> Parts:
-    lessons, opening, auxiliary = Lessons(host), Opening(host), Auxiliary(host)
-    in_turn, episodes = TurnLessons(host, lessons), Episodes(host)
+    lessons = Lessons(host)
+    opening = Opening(host)
+    auxiliary = Auxiliary(host)
+    in_turn = TurnLessons(host, lessons)
+    episodes = Episodes(host)
     subject = verbs.Subject(host, lessons)
     opening.parts.append(in_turn.part)
     return Parts(

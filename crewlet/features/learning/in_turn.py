@@ -91,7 +91,8 @@ class TurnLessons:
 
     async def learn_from_people(self, turn: Turn) -> Turn:
         """Keep each line `remember:` before the turn starts, whatever its handler then does."""
-        company, handle = self._host.company(), turn.seat.handle
+        company = self._host.company()
+        handle = turn.seat.handle
         for one in teachings(turn, company) if handle in company.remembering else ():
             if not one.is_whole:
                 continue
@@ -151,7 +152,8 @@ class TurnLessons:
         from crewlet.agents.session import agent_session  # most handlers never need it
 
         log = (await agent_session(turn)).log
-        start, earlier = log.state.start, log.state.earlier
+        start = log.state.start
+        earlier = log.state.earlier
         if not log.note(PROGRAM_SESSION) or not earlier or start is None:
             return
         # Only between two turns, and once: a rerun goes on with the session of its first attempt.
@@ -195,7 +197,8 @@ class TurnLessons:
     async def _change(self, turn: Turn, key: str, new: Version) -> tuple[Lesson, bool]:
         from crewlet.agents.session import agent_session
 
-        company, handle = self._host.company(), turn.seat.handle
+        company = self._host.company()
+        handle = turn.seat.handle
         session = await agent_session(turn)
         workspace = company.workspaces.get(handle)
         is_exposed = session.exposed or bool(workspace and workspace.repo)

@@ -88,7 +88,8 @@ def lesson_in(
         raise Refused("invalid", "the answer is not the JSON that was asked for") from None
     if found.lesson is None:
         return None
-    key, text = checked_key(found.lesson.key), checked("text", found.lesson.text, MAX_TEXT)
+    key = checked_key(found.lesson.key)
+    text = checked("text", found.lesson.text, MAX_TEXT)
     quote = one_line(found.lesson.quote)
     tool = checked("tool", found.lesson.tool, MAX_SCOPE, required=False)
     if len(quote) < MIN_QUOTE or quote.casefold() not in one_line(evidence.text).casefold():

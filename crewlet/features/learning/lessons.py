@@ -85,7 +85,8 @@ class Lessons:
 
     async def proposals(self) -> list[Lesson]:
         """The rows of all seats that have an open proposal."""
-        found, now = [], self._host.clock.now()
+        found = []
+        now = self._host.clock.now()
         for mark in await self._store.list(MEMORY, OPEN):
             handle, _, name = mark.key.removeprefix(OPEN).partition(".")
             entry = await self._store.get(MEMORY, f"{handle}.lessons.{name}")
@@ -188,11 +189,15 @@ def _events(old: Lesson, new: Lesson, by: str) -> Iterator[Body]:
     changed = [one for one in (*new.versions, new.proposal) if one and one not in before]
     if not changed:
         return
-    version, active = changed[-1], new.active
+    version = changed[-1]
+    active = new.active
     state = version.state
     if version.undone_by:
-        version, state = active or version, "active" if active else "removed"
-    handle, turn_id, id = new.handle, version.turn_id, new.id
+        version = active or version
+        state = "active" if active else "removed"
+    handle = new.handle
+    turn_id = version.turn_id
+    id = new.id
     yield LessonChanged(
         agent_role=handle,
         turn_id=turn_id,

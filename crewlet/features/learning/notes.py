@@ -31,7 +31,8 @@ def lesson_of_note(handle: str, entry: Entry) -> Lesson | None:
     except msgspec.MsgspecError as error:
         log.warning("memory_row_skipped", key=entry.key, error=str(error))
         return None
-    key, text = one_line(note.key), one_line(note.text)
+    key = one_line(note.key)
+    text = one_line(note.text)
     if key != note.key:  # it must not take the place of a note whose key looks the same
         key = f"{key[: MAX_KEY - 9]}-{digest(note.key)[:8]}"
     version = Version(state="active", text=text, source="unknown", at=note.at, turn_id=note.turn_id)
@@ -40,7 +41,8 @@ def lesson_of_note(handle: str, entry: Entry) -> Lesson | None:
 
 async def write_as_note(store: Store, row: Lesson) -> None:
     """Raises Refused for a row that a note cannot express."""
-    key, active = f"{row.handle}.notes.{digest(row.key)}", row.active
+    key = f"{row.handle}.notes.{digest(row.key)}"
+    active = row.active
     if row.proposal is not None or (active is not None and any(active.scope)):
         why = "proposals and lessons with a scope are kept once every node runs this version"
         raise Refused("not_now", why)

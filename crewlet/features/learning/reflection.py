@@ -67,7 +67,8 @@ class Reflection:
             log.exception("reflection_failed", seat=handle, turn=turn.turn_id)
 
     async def _learn(self, turn: Turn, completed: TurnCompleted) -> None:
-        host, handle = self._host, turn.seat.handle
+        host = self._host
+        handle = turn.seat.handle
         record = await record_of(host, turn, completed)
         evidence = list(evidence_in(record))
         episode = _episode(host, turn, completed, record, evidence)
@@ -79,7 +80,8 @@ class Reflection:
             if not (skipped := await self._count(handle, episode, record)):
                 skipped = await self._ask(turn, completed.tools, record, evidence[0])
         if evidence:
-            signal, what = evidence[0].signal, f"skipped ({skipped})" if skipped else "completed"
+            signal = evidence[0].signal
+            what = f"skipped ({skipped})" if skipped else "completed"
             done = ReflectionCompleted(
                 agent_role=handle,
                 turn_id=turn.turn_id,

@@ -78,5 +78,6 @@ def _recovery(calls: Sequence[MadeCall]) -> tuple[MadeCall, ...]:
 
 def _described(call: MadeCall) -> str:
     outcome = "failed" if call.failed else "succeeded"
-    arguments, result = shortened(call.arguments, PART_CHARS), shortened(call.result, PART_CHARS)
+    arguments = shortened(call.arguments, PART_CHARS)
+    result = shortened(call.result, PART_CHARS)
     return f"The call {call.tool} {arguments} {outcome}: {result}"

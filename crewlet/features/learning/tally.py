@@ -42,12 +42,14 @@ async def count(host: Host, handle: str, change: Callable[[Tally, Week], None]) 
     def changed(entry: Entry | None) -> tuple[Tally, bool]:
         tally = _decoded(entry)
         if tally.day != windows["day"].label:
-            tally.day, tally.requests = windows["day"].label, 0
+            tally.day = windows["day"].label
+            tally.requests = 0
         change(tally, tally.weeks.setdefault(windows["week"].label, Week()))
         tally.weeks = dict(sorted(tally.weeks.items())[-KEPT_WEEKS:])
         return tally, True
 
-    key, what = f"{handle}.tally", f"the counts of {handle}"
+    key = f"{handle}.tally"
+    what = f"the counts of {handle}"
     return (await update_row(host.store, MEMORY, key, changed, tries=8, what=what)).value
 
 

@@ -42,7 +42,8 @@ async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
 
 async def _rows_of(host: Host, turn: Turn) -> Numbered:
     logs = Transcripts(host.store, host.clock, host.upgrade.is_complete)
-    conversation, searched = (await origin_of(host.store, turn)).conversation, 0
+    conversation = (await origin_of(host.store, turn)).conversation
+    searched = 0
     async with aclosing(turns_back(logs, turn.seat.handle, conversation)) as spans:
         async for span in spans:
             rows = span.decoded()

@@ -208,8 +208,10 @@ def _its_seat(args: Reject | Undo) -> str:
 
 @VERBS.add("lesson.add", AddLesson, target=the_handle, about="Teach a seat a lesson", **_ACT)
 async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
-    host, handle = subject.host, args.handle
-    by, text = teacher(host, handle, caller), checked("text", args.text, MAX_TEXT)
+    host = subject.host
+    handle = args.handle
+    by = teacher(host, handle, caller)
+    text = checked("text", args.text, MAX_TEXT)
     if handle not in host.company().remembering:
         raise Refused("not_so", f"{handle} reads no lessons; give its role `memory: true`")
     new = Version(state="active", text=text, source="person", at=host.clock.now(), by=by)
@@ -220,8 +222,10 @@ async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
 
 @VERBS.add("lesson.accept", Accept, target=_its_seat, about="Accept a proposed lesson", **_ACT)
 async def accept(subject: Subject, args: Accept, caller: Caller) -> Rows:
-    (host, lessons), row = subject, await _find(subject, args.id)
-    by, proposal = teacher(host, row.handle, caller), row.open_proposal(args.version)
+    (host, lessons) = subject
+    row = await _find(subject, args.id)
+    by = teacher(host, row.handle, caller)
+    proposal = row.open_proposal(args.version)
     if not proposal.draft:
         text = checked("text", args.text, MAX_TEXT, required=False)
     elif lessons.drafts is None or len(text := args.text or proposal.text) > MAX_DRAFT:
@@ -241,7 +245,8 @@ async def accept(subject: Subject, args: Accept, caller: Caller) -> Rows:
 
 @VERBS.add("lesson.reject", Reject, target=_its_seat, about="Reject a proposed lesson", **_ACT)
 async def reject(subject: Subject, args: Reject, caller: Caller) -> Rows:
-    row, now = await _find(subject, args.id), subject.host.clock.now()
+    row = await _find(subject, args.id)
+    now = subject.host.clock.now()
     by = teacher(subject.host, row.handle, caller)
     yield await _changed(
         subject, row.handle, row.key, lambda row: row.rejected(by, now, args.version), by
@@ -256,7 +261,8 @@ async def remove(subject: Subject, args: Reject, caller: Caller) -> Rows:
 
 async def _remove(subject: Subject, handle: str, key: str, by: str) -> Done:
     def removed(row: Lesson) -> Lesson:
-        text, now = row.active.text if row.active else "", subject.host.clock.now()
+        text = row.active.text if row.active else ""
+        now = subject.host.clock.now()
         return row.written(Version(state="removed", text=text, source="person", at=now, by=by))
 
     return await _changed(subject, handle, key, removed, by)
@@ -272,7 +278,9 @@ async def _remove(subject: Subject, handle: str, key: str, by: str) -> Done:
 async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
     if sum(map(bool, structs.astuple(args))) != 1:
         raise Refused("bad_args", "give exactly one of ID, --turn and --conversation", exit=2)
-    host, by, now = subject.host, caller.person or caller.user, subject.host.clock.now()
+    host = subject.host
+    by = caller.person or caller.user
+    now = subject.host.clock.now()
 
     def is_chosen(one: Version) -> bool:
         return one.turn_id == args.turn if args.turn else one.conversation == args.conversation
@@ -336,7 +344,9 @@ async def notes(subject: Subject, args: OfSeat, caller: Caller) -> Rows:
 
 @VERBS.add("seat.forget", ForgetNote, target=the_handle, people_only=True)
 async def forget(subject: Subject, args: ForgetNote, caller: Caller) -> Rows:
-    host, handle, key = subject.host, args.handle, args.key[:SHOWN]
+    host = subject.host
+    handle = args.handle
+    key = args.key[:SHOWN]
     by = teacher(host, handle, caller)
     if not (await _remove(subject, handle, one_line(args.key), by)).changed:
         remedy = f"`crewlet seat memory {handle}` lists its notes"

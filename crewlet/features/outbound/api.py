@@ -130,7 +130,8 @@ class VendorApi:
 
     def _failure(self, response: httpx.Response, detail: str, writes: bool) -> PostFailed:
         """Classify by status. A vendor's module corrects the verdict on 403 and 404."""
-        status, headers = response.status_code, response.headers
+        status = response.status_code
+        headers = response.headers
         reason = f"{self.vendor} answered {status}{detail and ': '}{detail[:MAX_DETAIL]}"
         if status == 429 or (status in (400, 403, 422) and is_throttled(detail)):
             return PostFailed("outage", reason, retry_after_s=self._wait_s(headers) or THROTTLED_S)

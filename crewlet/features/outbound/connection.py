@@ -163,8 +163,10 @@ async def connect(
     reveal: HeaderValue = as_written,
 ) -> AsyncIterator[Connection]:
     """Raises PostFailed if the seat has no token, or the token would go to the wrong server."""
-    vendor, seat = place.vendor, company.seat(handle)
-    token, url = company.posting.token(handle, vendor), server_of(company.posting, place)
+    vendor = place.vendor
+    seat = company.seat(handle)
+    token = company.posting.token(handle, vendor)
+    url = server_of(company.posting, place)
     if seat is None or token is None:
         fix = f"add `tokens.{vendor}` to its role, or write `answers: record`"
         raise PostFailed("setup", f"{handle} has no {vendor} token", fix=fix)
@@ -174,10 +176,8 @@ async def connect(
         f"Basic {b64encode(secret.encode()).decode()}" if is_basic else f"Bearer {secret}"
     )
     async with open_client(url, transport) as http:
-        api, mention = (
-            VendorApi(vendor, url, authorization, http, clock),
-            _form(vendor, url, secret),
-        )
+        api = VendorApi(vendor, url, authorization, http, clock)
+        mention = _form(vendor, url, secret)
         yield Connection(api, vendor, seat, mention, may_use_threads=transport is None)
 
 

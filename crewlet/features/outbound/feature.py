@@ -33,7 +33,8 @@ async def setup(host: Host) -> Parts:
 
 
 async def post_answer(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped:
-    context, agents = node_context(turn), agents_of(turn)
+    context = node_context(turn)
+    agents = agents_of(turn)
     if context is None or agents is None or not posts_answer(agents.company(), turn):
         return await call(turn)
     from crewlet.features.outbound.answers import PostingTurn  # most companies never need it

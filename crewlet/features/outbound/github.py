@@ -31,7 +31,8 @@ class GitHubThread:
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api
         self._repo, number, sha = parsed(ITEM, place.item).groups()
-        repo, thread = f"/repos/{self._repo}", parsed(_NUMBER, place.thread)[0]
+        repo = f"/repos/{self._repo}"
+        thread = parsed(_NUMBER, place.thread)[0]
         own = f"{repo}/commits/{sha}/comments" if sha else f"{repo}/issues/{number}/comments"
         self._pull = pull = f"{repo}/pulls/{number}"
         self._comments = own

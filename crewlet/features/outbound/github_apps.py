@@ -63,7 +63,8 @@ class AppTokens:
             return known.text
 
     async def _mint(self, name: str, app: GitHubApp, url: str, transport: Any) -> _Token:
-        now, what = self._clock.now(), f"the GitHub App {name} got no token"
+        now = self._clock.now()
+        what = f"the GitHub App {name} got no token"
         fix = f"check `id`, `installation` and `key` of `github_apps.{name}`, and the node's clock"
         try:
             signed = _jwt(app, now) if transport else await asyncio.to_thread(_jwt, app, now)
@@ -84,7 +85,8 @@ class AppTokens:
                         "outage", reason, retry_after_s=failure.retry_after_s
                     ) from None
                 raise PostFailed("setup", reason, fix=fix) from None
-        text, expires = fields.text(answer, "token"), moment(fields.text(answer, "expires_at"))
+        text = fields.text(answer, "token")
+        expires = moment(fields.text(answer, "expires_at"))
         if not text or expires is None:
             raise api.wrong_url("answered without an installation token")
         redaction.register_renewed(f"token of {name}", [text])

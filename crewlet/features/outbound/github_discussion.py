@@ -56,7 +56,8 @@ class GitHubDiscussion:
         return fields.obj(data, "repository", "discussion")
 
     async def _call(self, query: str, variables: Mapping[str, Any], *, writes: bool) -> object:
-        body, base = {"query": query, "variables": variables}, self._api.url.removesuffix("/v3")
+        body = {"query": query, "variables": variables}
+        base = self._api.url.removesuffix("/v3")
         answer = await self._api.post("/graphql", body, writes=writes, base=base)
         for error in fields.items(answer, "errors"):
             kind = fields.text(error, "type")

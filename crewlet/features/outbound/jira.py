@@ -45,7 +45,10 @@ class JiraThread:
         return found
 
     async def post(self, text: str, marker: str) -> Comment:
-        properties = [{"key": _PROPERTY, "value": {"id": marker}}, *[_INTERNAL] * self._internal]
+        properties = [
+            {"key": _PROPERTY, "value": {"id": marker}},
+            *([_INTERNAL] if self._internal else []),
+        ]
         body: dict[str, object] = {"body": text, "properties": properties}
         if self._answered:  # the answer to a restricted comment is restricted in the same way
             answered = await self._api.get(f"{self._path}/{self._answered}")

@@ -24,7 +24,8 @@ async def with_line_comments(poster: Poster, call: Call, turn: Turn) -> Outcome 
     if turn.desk is None or not any(map(_is_review, turn.events)):
         return await call(turn)
     seen: set[int] = set()
-    events, digest = [], turn.digest
+    events = []
+    digest = turn.digest
     for event in turn.events:
         try:
             more = await _read(poster, turn, event, seen) if _is_review(event) else ""
@@ -43,7 +44,8 @@ def _is_review(event: TurnEvent) -> bool:
 
 
 async def _read(poster: Poster, turn: Turn, event: TurnEvent, seen: set[int]) -> str:
-    facts, place = event.metadata, place_of(turn.conversation.conversation_identity, [event])
+    facts = event.metadata
+    place = place_of(turn.conversation.conversation_identity, [event])
     if place is None:
         return ""
     text = event.body.partition("\n\n")[2]  # below the line with the verdict

@@ -56,7 +56,8 @@ def structure(text: str, *, html: bool) -> list[Token]:
 
 def blocks(text: str, *, html: bool) -> Iterator[Block]:
     """Cut the source into paragraphs, tables and code. A fence that is still open is closed."""
-    lines, done = text.split("\n"), 0
+    lines = text.split("\n")
+    done = 0
     for token in structure(text, html=html):
         is_table = token.type == "table_open" and not token.level
         if token.map is None or not (is_table or token.type in CODE_BLOCKS):
@@ -80,7 +81,8 @@ def _table(lines: Sequence[str], gap: str) -> Block:
 
 def _code(token: Token, lines: Sequence[str], gap: str) -> Block:
     """The parts of long code are fenced, and stand outside of any list or quote."""
-    body, source = token.content.removesuffix("\n"), "\n".join(lines)
+    body = token.content.removesuffix("\n")
+    source = "\n".join(lines)
     fence = token.markup or "`" * max([3, *(len(run) + 1 for run in re.findall("`+", body))])
     inside = body.count("\n") + 1 if token.content else 0
     if token.type == "fence" and not token.level and len(lines) < inside + 2:
@@ -112,7 +114,8 @@ def _literal(text: str, pattern: re.Pattern[str], *, inline: bool, html: bool) -
     ends = [found.end() for found in pattern.finditer(text)]
     if not ends:
         return set()
-    tag, numbers = "z" + hashlib.sha256(text.encode()).hexdigest()[:8], count()
+    tag = "z" + hashlib.sha256(text.encode()).hexdigest()[:8]
+    numbers = count()
     tagged = pattern.sub(lambda found: f"{found[0]}{tag}{next(numbers)}z", text)
     tokens = parser(html=html).parse(tagged) if inline else structure(tagged, html=html)
     spans = [span for token in tokens for span in token.children or ()]

@@ -49,12 +49,16 @@ class Markup(ABC):
     def table(self, rows: Sequence[Sequence[Token]]) -> Block: ...
 
     def blocks(self, text: str) -> Iterator[Block]:
-        tokens, lines = parser(html=False).parse(text), text.split("\n")
+        tokens = parser(html=False).parse(text)
+        lines = text.split("\n")
         if any(token.level >= MAX_DEPTH - 1 for token in tokens):
             yield self.code(text, "")
             return
         lists: list[Token] = []
-        quotes, bullet, gap, rest = 0, "", "\n\n", iter(tokens)
+        quotes = 0
+        bullet = ""
+        gap = "\n\n"
+        rest = iter(tokens)
         for token in rest:
             if token.type.startswith("blockquote"):
                 quotes += token.nesting
@@ -67,10 +71,12 @@ class Markup(ABC):
                 bullet = self.bullet(lists, token.info)
             elif (block := self._leaf(token, rest, lines)) is not None or bullet:
                 if block is not None and not block.opening:
-                    block, bullet = Block(bullet + block.text), ""
+                    block = Block(bullet + block.text)
+                    bullet = ""
                 if bullet and token.type != "paragraph_open":
                     yield Block(bullet.rstrip(), gap)
-                    bullet, gap = "", "\n"
+                    bullet = ""
+                    gap = "\n"
                 if block is not None:
                     yield replace(self._quoted(block) if quotes else block, gap=gap)
                     gap = "\n" if lists else "\n\n"
@@ -89,7 +95,8 @@ class Markup(ABC):
             case "definition":
                 return Block(self.escaped(f"[{token.meta['label']}]: {token.meta['url']}"))
             case "table_open":
-                rows, source = _rows(rest), lines[start:end]
+                rows = _rows(rest)
+                source = lines[start:end]
                 widest = max(len(_CELL_BORDER.split(row.strip(" >|"))) for row in source)
                 # The parser drops the cells for which the header has no column.
                 is_whole = widest <= len(rows[0])

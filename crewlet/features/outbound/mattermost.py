@@ -26,7 +26,8 @@ class MattermostThread:
         self._root = ""
 
     async def comments(self, since: datetime) -> Sequence[Comment]:
-        root, path = await self._find_root(), f"/api/v4/channels/{self._channel}/posts"
+        root = await self._find_root()
+        path = f"/api/v4/channels/{self._channel}/posts"
         answer = await self._api.get(path, since=int(since.timestamp() * 1000))
         posts = fields.obj(answer, "posts").values()
         return [_comment(post) for post in posts if fields.text(post, "root_id") == root]

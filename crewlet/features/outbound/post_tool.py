@@ -68,7 +68,8 @@ class PostTool:
         owed = self._owed
         try:
             if owed.place.vendor == TRACKER and (items := self._poster.items) is not None:
-                key, turns = owed.place.item, (owed.turn_id, turn.turn_id)
+                key = owed.place.item
+                turns = (owed.turn_id, turn.turn_id)
                 posted = await items.answer(
                     turn.seat.handle, key, arguments["text"], owed.marker, owed.since, turns
                 )
@@ -81,7 +82,8 @@ class PostTool:
             return ToolResult(redacted(str(failure)), failed=True, unknown=unknown)
 
     async def _post(self, connection: Connection, text: str) -> str:
-        owed, posts = self._owed, await connection.posts(text)
+        owed = self._owed
+        posts = await connection.posts(text)
         found = await self._search(connection)
         own = [
             one

@@ -126,7 +126,8 @@ class Poster:
 
     async def direct(self, handle: str, person: str, text: str, *, key: str) -> Receipt:
         """Like `post`, as a direct message in the first chat that both seats use."""
-        to, vendor = self._company().seat(person), self.chat_with(handle, person)
+        to = self._company().seat(person)
+        vendor = self.chat_with(handle, person)
         if to is None or not vendor:
             return Receipt(posted=False, reason=f"{handle} has no token of a chat of {person}")
         try:
@@ -150,7 +151,8 @@ class Poster:
         except PostFailed as failure:
             if failure.kind == "outage":  # else the token may be allowed to write and not to read
                 raise
-        posts, marker = await connection.posts(text, people), derived_id("notice", *key)
+        posts = await connection.posts(text, people)
+        marker = derived_id("notice", *key)
         return Receipt(posted=True, url=await connection.post(place, posts, marker, found))
 
     @asynccontextmanager
@@ -175,7 +177,8 @@ class Poster:
             raise blocked from None
 
     async def _text(self, value: Secret) -> str:
-        text, posting = value.reveal(), self._company().posting
+        text = value.reveal()
+        posting = self._company().posting
         for found in APP_REFERENCE.finditer(text):
             if (app := posting.apps.get(found[1])) is None:
                 fix = "add it to `github_apps`"

@@ -75,7 +75,8 @@ def _checked(api: VendorApi, answer: Any, *, writes: bool = False) -> Any:
     """Slack reports an error with the status 200."""
     if fields.flag(answer, "ok"):
         return answer
-    error, needed = fields.short(answer, "error"), fields.short(answer, "needed")
+    error = fields.short(answer, "error")
+    needed = fields.short(answer, "needed")
     reason = f"slack answered {error or 'an error'}{f' (needed: {needed})' if needed else ''}"
     if error in _OF_THE_TOKEN:
         raise api.refused(reason)

@@ -55,19 +55,26 @@ def _pieces(block: Block, room: int, left: int, size: Size) -> Iterator[tuple[st
     if size(block.text) <= room:
         yield block.gap, block.text
         return
-    opening, body, closing, gap = block.opening, block.body, block.closing, block.gap
+    opening = block.opening
+    body = block.body
+    closing = block.closing
+    gap = block.gap
     if not body or size(opening + closing) > room // 2:
-        opening, body, closing = "", block.text, ""
+        opening = ""
+        body = block.text
+        closing = ""
     elif opening:
         gap = "\n\n"
-    frame, start = size(opening + closing), 0
+    frame = size(opening + closing)
+    start = 0
     space = (left - size(gap) if left > room * 3 // 4 else room) - frame
     while start < len(body):
         part = _first_part(body[start : start + space + 1], space, size)
         start += len(part) + body.startswith("\n", start + len(part))
         if part.strip() or opening:
             yield gap, opening + part + closing
-        gap, space = "", room - frame
+        gap = ""
+        space = room - frame
 
 
 def _first_part(text: str, space: int, size: Size) -> str:

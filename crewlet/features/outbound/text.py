@@ -44,7 +44,8 @@ class Posts(Struct, frozen=True):
 
 def posts_for(vendor: str, text: str, mentions: str = "") -> Posts:
     """Convert Markdown, and cut it into posts. `mentions` is markup, which goes first."""
-    blocks, room = _blocks(vendor, text, mentions), LIMITS[vendor] - RESERVE
+    blocks = _blocks(vendor, text, mentions)
+    room = LIMITS[vendor] - RESERVE
     if _units(whole := joined(blocks)) <= room and _units(whole := _inert(vendor, whole)) <= room:
         return Posts((whole,))
     texts = packed(blocks, room * 3 // 4 if vendor in _GROWS else room, _units)

@@ -20,7 +20,8 @@ _PUT_PAGE: Final = f"REPLACE INTO page VALUES ({', '.join('?' * len(Page.__struc
 
 
 def apply(tables: Tables, stored: Stored) -> Applied:
-    kind, body = stored.record.kind, stored.record.body
+    kind = stored.record.kind
+    body = stored.record.body
     if kind == records.PAGE:
         return _page(tables, json.decode(body, type=PageRecord), stored)
     if kind == records.PURGE:
@@ -85,7 +86,8 @@ def _revise(
     tables: Tables, old: Page, new: Page, record: PageRecord, stored: Stored
 ) -> tuple[Page, str]:
     """Write the next version. Return it, and the passage of the text that changed."""
-    by, passage = stored.record.by, ""
+    by = stored.record.by
+    passage = ""
     new = replace(
         new,
         version=old.version + 1,

@@ -41,7 +41,8 @@ def _create_scope(tables: Tables, args: CreatePage) -> tuple[str, ...]:
 
 
 def _create(tables: Tables, args: CreatePage, deciding: Deciding) -> Draft:
-    page, space = Page(names.page_id(deciding.op_id)), names.space_key(args.space)
+    page = Page(names.page_id(deciding.op_id))
+    space = names.space_key(args.space)
     text = _text(tables, "", args.body)
     record = PageRecord(
         id=page.id,
@@ -58,7 +59,8 @@ def _create(tables: Tables, args: CreatePage, deciding: Deciding) -> Draft:
 
 
 def _change_scope(tables: Tables, args: ChangePage) -> tuple[str, ...]:
-    paths, page = rows.scope_of(tables, args.page), rows.find(tables, args.page)
+    paths = rows.scope_of(tables, args.page)
+    page = rows.find(tables, args.page)
     if page is None or not isinstance(args.parent, str):
         return paths
     return (*paths, *_parent_scope(tables, names.space_key(args.space or page.space), args.parent))

@@ -36,7 +36,8 @@ def detail(tables: Tables, args: GetPage) -> PageDetail:
     if args.offset > len(body):
         raise Rejected("bad_offset", f"the text has only {len(body)} characters")
     end = _end_of_piece(body, args.offset, args.max_bytes)
-    children, links = _children(tables, latest), _links(tables, latest)
+    children = _children(tables, latest)
+    links = _links(tables, latest)
     linking = [PageName(each.id, each.address) for each in backlinks(tables, latest)]
     counts = {"children": len(children), "links": len(links), "backlinks": len(linking)}
     return PageDetail(
@@ -125,10 +126,13 @@ def _authors(tables: Tables, page: Page, body: str, start: int, end: int) -> lis
         for (offset, text), version in zip(paragraphs(body), json.decode(origins), strict=True)
         if start < offset + len(text) and offset < end
     ]
-    found, line, counted = [], 1, 0
+    found = []
+    line = 1
+    counted = 0
     for version, run in groupby(within, key=lambda each: each[0]):
         _, offset, text = next(run)
-        line, counted = line + body.count("\n", counted, offset), offset
+        line = line + body.count("\n", counted, offset)
+        counted = offset
         [(by, turn, at)] = tables.all(
             "SELECT author, turn, at FROM revision WHERE page = ? AND version = ?",
             (page.id, version),

@@ -19,10 +19,12 @@ class _ByUniqueLines(SequenceMatcher[str]):
 
     def __init__(self, old: list[str], new: list[str]) -> None:
         super().__init__()
-        self._old, self._new = old, new
+        self._old = old
+        self._new = new
 
     def get_matching_blocks(self) -> list[Match]:
-        old, new = self._old, self._new
+        old = self._old
+        new = self._new
         blocks: list[Match] = []
         i = j = 0
         for to_i, to_j in [*_anchors(old, new), (len(old), len(new))]:
@@ -32,7 +34,8 @@ class _ByUniqueLines(SequenceMatcher[str]):
             tail = next((n for n in range(room) if old[to_i - n - 1] != new[to_j - n - 1]), room)
             _extend(blocks, Match(i, j, head))
             _extend(blocks, Match(to_i - tail, to_j - tail, tail))
-            i, j = to_i, to_j
+            i = to_i
+            j = to_j
         return [*blocks, Match(len(old), len(new), 0)]
 
 
@@ -46,7 +49,8 @@ def _extend(blocks: list[Match], block: Match) -> None:
 
 def _anchors(old: list[str], new: list[str]) -> list[tuple[int, int]]:
     """Return the longest rising sequence of index pairs of lines that are unique in both."""
-    in_old, in_new = Counter(old), Counter(new)
+    in_old = Counter(old)
+    in_new = Counter(new)
     place = {line: j for j, line in enumerate(new) if in_new[line] == in_old[line] == 1}
     ends: list[tuple[int, int]] = []
     previous: dict[tuple[int, int], tuple[int, int] | None] = {}
@@ -54,7 +58,8 @@ def _anchors(old: list[str], new: list[str]) -> list[tuple[int, int]]:
         length = bisect_left(ends, pair[1], key=lambda end: end[1])
         previous[pair] = ends[length - 1] if length else None
         ends[length : length + 1] = [pair]
-    found, last = [], ends[-1] if ends else None
+    found = []
+    last = ends[-1] if ends else None
     while last is not None:
         found.append(last)
         last = previous[last]
@@ -65,12 +70,14 @@ def unified(before: str, after: str, old_name: str, new_name: str) -> str:
     """Return the diff in the form that `patch` reads, or "" if the texts are equal."""
     if before == after:
         return ""
-    old, new = _LINE.findall(before), _LINE.findall(after)
+    old = _LINE.findall(before)
+    new = _LINE.findall(after)
     small = len(old) * len(new) < EXACT_BELOW
     matcher = SequenceMatcher(None, old, new) if small else _ByUniqueLines(old, new)
     lines = [f"--- {old_name}\n", f"+++ {new_name}\n"]
     for hunk in matcher.get_grouped_opcodes():
-        first, last = hunk[0], hunk[-1]
+        first = hunk[0]
+        last = hunk[-1]
         lines.append(f"@@ -{_range(first[1], last[2])} +{_range(first[3], last[4])} @@\n")
         for tag, i, to_i, j, to_j in hunk:
             lines += ((" " if tag == "equal" else "-") + line for line in old[i:to_i])

@@ -26,7 +26,8 @@ def replaced(body: str, edits: Sequence[Edit], version: int) -> str:
     for (start, first, edit), (following, second, _) in pairwise(spans):
         if start + len(edit.old) > following:
             raise Rejected("edits_overlap", f"edits {first} and {second} overlap; make them one")
-    parts, at = [], 0
+    parts = []
+    at = 0
     for start, _, edit in spans:
         parts += [body[at:start], edit.new]
         at = start + len(edit.old)

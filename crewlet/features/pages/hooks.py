@@ -60,7 +60,8 @@ class PageHooks:
             phase=phase.name if phase else "",
             query=redacted(query).encode(errors="replace")[:QUERY_BYTES].decode(errors="ignore"),
         )
-        now, trace = self._host.clock.now(), Trace.joined(turn.traceparent)
+        now = self._host.clock.now()
+        trace = Trace.joined(turn.traceparent)
         self._host.queue.record_soon(Event.new(body.TYPE, at=now, trace=trace, body=body))
 
 

@@ -77,7 +77,9 @@ async def _check_reviewer(access: Access) -> None:
 
 async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:
     await _check_readable(access, args.space)
-    company, by, name = access.company, access.by, args.owner.removeprefix("@")
+    company = access.company
+    by = access.by
+    name = args.owner.removeprefix("@")
     owner = name and (known_handle(company, name, by) or name)
     answer = await access.read(questions.LIST, replace(args, owner=owner))
     if owner and not answer.value.pages and not args.after:
@@ -145,7 +147,8 @@ def _default_space(access: Access) -> str:
 
 def _with_handles(access: Access, args: Write) -> Write:
     """Replace each name of a seat by its handle. A seat that has left can still be removed."""
-    company, by = access.company, access.by
+    company = access.company
+    by = access.by
 
     def handle(name: str) -> str:
         return handle_of(company, name.removeprefix("@"), by)

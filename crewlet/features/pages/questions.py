@@ -186,13 +186,15 @@ def _diff(tables: Tables, args: DiffPage) -> PageDiff:
 
 def _search(tables: Tables, args: SearchPages, search: Search) -> PageHits:
     space = names.space_key(args.space)
-    found, hits = search(args.query, space, args.limit), []
+    found = search(args.query, space, args.limit)
+    hits = []
     for match in found.matches:
         # The index may still hold a page that was trashed, purged or moved a moment ago.
         page = rows.by_id(tables, match.id)
         if page is None or page.trashed or space not in ("", page.space):
             continue
-        body, by_meaning = rows.body(tables, page.id, page.text_version), match.matched == "meaning"
+        body = rows.body(tables, page.id, page.text_version)
+        by_meaning = match.matched == "meaning"
         passage = snippet_at(body, match.offset) if by_meaning else snippet(body, args.query)
         hits.append(
             PageHit(

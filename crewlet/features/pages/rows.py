@@ -116,7 +116,8 @@ def spaces(tables: Tables) -> list[str]:
 
 def _address(reference: str) -> tuple[str, str] | None:
     space, slash, title = reference.partition("/")
-    key, canonical = names.space_key(space), names.canonical(title)
+    key = names.space_key(space)
+    canonical = names.canonical(title)
     return (key, canonical) if slash and key and canonical else None
 
 
@@ -139,7 +140,8 @@ def require(tables: Tables, reference: str) -> Page:
     page = find(tables, reference)
     if page is not None:
         return page
-    address, known = _address(reference), spaces(tables)
+    address = _address(reference)
+    known = spaces(tables)
     if namesakes := _with_title(tables, known, address[1] if address else reference):
         hint = f"did you mean {' or '.join(namesakes)}?"
     elif address is None and not names.is_id(reference.strip().lower()):
@@ -158,7 +160,8 @@ def _with_title(tables: Tables, known: list[str], title: str) -> list[str]:
 
 def require_current(tables: Tables, reference: str) -> Page:
     """Like `require`, but refuses a former title, so that a write never hits another page."""
-    page, address = require(tables, reference), _address(reference)
+    page = require(tables, reference)
+    address = _address(reference)
     if address is not None and address != (page.space, page.canonical):
         raise Rejected(
             "renamed",
@@ -172,7 +175,8 @@ def scope_of(tables: Tables, reference: str) -> tuple[str, ...]:
     """Return the paths of the records that could change which page a reference names, or it.
 
     An id without a row could be created in any space, also in one that has no row yet."""
-    page, address = find(tables, reference), _address(reference)
+    page = find(tables, reference)
+    address = _address(reference)
     paths = () if page is None else (names.page_path(page.space, page.id),)
     if address is not None:
         return (*paths, names.title_path(*address))

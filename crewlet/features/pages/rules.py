@@ -93,7 +93,8 @@ def _height(tables: Tables, page: Page) -> int:
 
 
 def _check_parent(tables: Tables, page: Page, height: int) -> None:
-    above, depth = page.parent, height
+    above = page.parent
+    depth = height
     while above:
         if above == page.id:
             raise Rejected("circle", f"{page.address} cannot be below itself or its own children")
@@ -105,6 +106,7 @@ def _check_parent(tables: Tables, page: Page, height: int) -> None:
             raise Rejected(
                 "bad_parent", f"the parent {above} is in the trash or not in the space {page.space}"
             )
-        above, depth = row[0], depth + 1
+        above = row[0]
+        depth = depth + 1
     if depth > names.MAX_DEPTH:
         raise Rejected("too_deep", f"pages can be nested at most {names.MAX_DEPTH} levels deep")

@@ -90,7 +90,8 @@ class PageWrite(Arguments, frozen=True, kw_only=True):
 
 
 async def _get(access: Access, args: PageGet) -> Answer[Any]:
-    page, version = args.page, args.version
+    page = args.page
+    version = args.version
     if args.diff_from is not None:
         diff = DiffPage(page=page, old=args.diff_from, new=version)
         return await access.read(questions.DIFF, diff)

@@ -44,7 +44,8 @@ def read(tables: Tables, page: str, version: int) -> tuple[str, str]:
             (page, version, later),
         ):
             of_origins, of_text = _PIECES.decode(stored)
-            origins, text = rebuilt(of_origins, origins), rebuilt(of_text, text)
+            origins = rebuilt(of_origins, origins)
+            text = rebuilt(of_text, text)
     return origins, text
 
 

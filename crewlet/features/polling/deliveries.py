@@ -54,7 +54,8 @@ def seconds(entry: object, key: str) -> float:
 
 def of_gitea(entry: Payload, reviews: Sequence[Payload]) -> Payload:
     """Return an entry of Gitea's timeline as GitHub's would have it."""
-    kind, removed = fields.text(entry, "type"), bool(entry.get("removed_assignee"))
+    kind = fields.text(entry, "type")
+    removed = bool(entry.get("removed_assignee"))
     new = {**entry, "event": _OF_GITEA.get(kind, ""), "actor": entry.get("user")}
     if kind == "assignees":
         new["event"] = "unassigned" if removed else "assigned"

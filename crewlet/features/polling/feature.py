@@ -83,7 +83,8 @@ class VendorPoller:
         from crewlet.features.polling.poller import RepositoryPoller
         from crewlet.features.polling.received import Received
 
-        host, login = self._host, f"Bearer {settings.token.reveal()}"
+        host = self._host
+        login = f"Bearer {settings.token.reveal()}"
         url = host.company().posting.url(self.vendor)
         received = Received(host, self.vendor) if settings.secret else None
         for repo in settings.poll:
@@ -100,7 +101,7 @@ class VendorPoller:
                     else:
                         await poller.skip()
             except PostFailed as failure:
-                fix = f"; check `integrations.{self.vendor}`" * (failure.kind != "outage")
+                fix = f"; check `integrations.{self.vendor}`" if failure.kind != "outage" else ""
                 self._report(repo, f"{failure}{fix}")
                 if failure.retry_after_s:
                     return min(max(failure.retry_after_s, settings.every_s), 3600.0)
@@ -118,7 +119,9 @@ class VendorPoller:
             await self._publish(one)
 
     async def _publish(self, one: Delivery) -> None:
-        vendor, now, id = self.vendor, self._host.clock.now(), f"poll-{one.id}"
+        vendor = self.vendor
+        now = self._host.clock.now()
+        id = f"poll-{one.id}"
         headers = {f"x-{vendor}-event": one.event, f"x-{vendor}-delivery": id}
         headers[RECEIVED] = f"{now.timestamp():.3f}"
         body = sources.published(vendor, msgspec.json.encode(one.payload))
@@ -140,7 +143,8 @@ class VendorPoller:
         log.warning("poll_failed", repo=repo, reason=reason)
         detail = f"{repo} cannot be polled: {reason}"
         body = NotificationSkipped(reason=SOURCE_DISCONNECTED, detail=detail, source_type=vendor)
-        now, kind = self._host.clock.now(), types.NOTIFICATION_SKIPPED
+        now = self._host.clock.now()
+        kind = types.NOTIFICATION_SKIPPED
         self._host.queue.record_soon(
             Event.new(kind, at=now, trace=Trace.root(), source=vendor, body=body)
         )

@@ -60,8 +60,11 @@ class RepositoryPoller:
         clock: Clock,
         publish: Callable[[Delivery], Awaitable[None]],
     ) -> None:
-        self._api, self._path = api, f"/repos/{repo}"
-        self._store, self._clock, self._publish = store, clock, publish
+        self._api = api
+        self._path = f"/repos/{repo}"
+        self._store = store
+        self._clock = clock
+        self._publish = publish
         self._key = hashlib.sha256(f"{api.url} {repo.casefold()}".encode()).hexdigest()[:24]
         self._is_gitea = api.url.endswith(GITEA_API)
 
@@ -103,8 +106,10 @@ class RepositoryPoller:
             await self._advance(cursor, self._clock.now().timestamp())
 
     async def _history(self, issue: Payload, since: str) -> list[Delivery]:
-        number, is_pull = fields.number(issue, "number"), bool(issue.get("pull_request"))
-        timeline, pulls = f"/issues/{number}/timeline", f"/pulls/{number}"
+        number = fields.number(issue, "number")
+        is_pull = bool(issue.get("pull_request"))
+        timeline = f"/issues/{number}/timeline"
+        pulls = f"/pulls/{number}"
         try:
             pull = await self._api.get(self._path + pulls) if is_pull else {}
             if not self._is_gitea:

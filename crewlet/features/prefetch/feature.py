@@ -28,7 +28,8 @@ async def setup(host: Host) -> Parts:
 
 
 async def _part(host: Host, turn: Turn) -> Part:
-    company, handle = host.company(), turn.seat.handle
+    company = host.company()
+    handle = turn.seat.handle
     settings = company.learning.get(handle)
     if settings is None or not settings.prefetch or company.page_tools.get(handle) == "none":
         return Part()

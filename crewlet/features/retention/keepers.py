@@ -31,7 +31,8 @@ class NodeRetention:
     ) -> None:
         self.service = service
         self.rows = RetentionRows(broker.store)
-        self._broker, self._settings = broker, settings
+        self._broker = broker
+        self._settings = settings
         self._keepers: dict[str, LogKeeper] = {}
         service.add_companion(self._keep)
 

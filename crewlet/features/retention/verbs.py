@@ -109,8 +109,10 @@ class RetentionVerbs:
         node_id: str,
         alive: Callable[[], Awaitable[Sequence[str]]],
     ) -> None:
-        self._retention, self._service = retention, retention.service
-        self._node_id, self._alive = node_id, alive
+        self._retention = retention
+        self._service = retention.service
+        self._node_id = node_id
+        self._alive = alive
 
     @VERBS.add(
         "retention.status",
@@ -124,7 +126,8 @@ class RetentionVerbs:
             yield status
 
     async def _status(self, domain: Domain) -> LogStatus:
-        retention, keeper = self._retention, self._retention.keeper(domain.name)
+        retention = self._retention
+        keeper = self._retention.keeper(domain.name)
         status = await log_status(
             retention.logs,
             retention.rows,
@@ -193,7 +196,9 @@ class RetentionVerbs:
         self, keepers: Sequence[LogKeeper], args: OfNode, caller: Caller, *, evicted: bool
     ) -> Rows:
         """Each log has its own ledger, so one operation id serves all of them."""
-        unsure, op_id, by = False, args.op_id, Author(name=caller.user, role=OPERATOR)
+        unsure = False
+        op_id = args.op_id
+        by = Author(name=caller.user, role=OPERATOR)
         for keeper in keepers:
             replica = keeper.replica
             write = replica.evict if evicted else replica.readmit

@@ -75,7 +75,8 @@ def fired(fire: Fire, claim: Claim, *, kept: bool) -> Event:
 
 def skipped(entry: Schedule, fires: Sequence[Fire], at: datetime, *, more: bool) -> Event:
     """The log event for fires that are too old to catch up."""
-    first, last = fires[0].label, fires[-1].label
+    first = fires[0].label
+    last = fires[-1].label
     count = f"{len(fires)}{' and more' if more else ''} fires" if len(fires) > 1 else "the fire"
     body = ScheduledTaskFired(
         schedule=entry.name,
@@ -106,7 +107,8 @@ def task_id(claim: Claim) -> str:
 
 def _trace(key: str, child: str = "") -> Trace:
     """Derive a trace from the fire's key, so that every node builds the same one."""
-    trace_id, span_id = _digits(key, 32), _digits(f"{key}/", 16)
+    trace_id = _digits(key, 32)
+    span_id = _digits(f"{key}/", 16)
     parent = span_id if child else ""
     return Trace(trace_id, _digits(f"{key}/{child}", 16), parent, is_sampled(trace_id))
 

@@ -104,7 +104,8 @@ class Scheduler:
 
     async def tick(self, lease: SeatLease) -> bool:
         """Check once. False if something failed: the next check then covers the same period."""
-        company, now = self._company(), self._clock.now()
+        company = self._company()
+        now = self._clock.now()
         if self._last is not None and self._last.nothing_since(company, now):
             return True
         try:

@@ -62,10 +62,12 @@ class ScheduleState(Struct, frozen=True, kw_only=True):
         """The state after `found` is handled. `without` lists seats without an inbox, by entry."""
         entries = dict(self.entries)
         for missed in found.missed:
-            id, last = missed.entry.id, missed.fires[-1].label
+            id = missed.entry.id
+            last = missed.fires[-1].label
             entries[id] = EntryState(since=entries[id].since, last=last, outcome=SKIPPED_CATCHUP)
         for fire in found.due:
-            id, whose = fire.entry.id, without.get(fire.entry.id, ())
+            id = fire.entry.id
+            whose = without.get(fire.entry.id, ())
             entries[id] = EntryState(
                 since=entries[id].since,
                 last=fire.label,

@@ -59,7 +59,8 @@ async def uses_of(host: Host, handle: str) -> Uses:
 
 async def update(host: Host, turn: Turn, skills: Mapping[str, Skill], loaded: str = "") -> Uses:
     """Age the seat's skills, count the load of one, and publish the changes. Raises nothing."""
-    handle, now = turn.seat.handle, host.clock.now()
+    handle = turn.seat.handle
+    now = host.clock.now()
     old: Uses = {}
     new: Uses = {}
 

@@ -74,7 +74,8 @@ class Drafts:
         if len(seats := {one.seat for one in turns.values()}) > 1:
             why = f"the turns must be of one seat, and are of {', '.join(sorted(seats))}"
             raise Refused("bad_args", why, exit=2)
-        handle, share = seats.pop(), EVIDENCE_CHARS // len(turns)
+        handle = seats.pop()
+        share = EVIDENCE_CHARS // len(turns)
         origin = Version(
             state="proposed",
             text="",

@@ -55,16 +55,21 @@ class Editor:
         if file != SKILL_MD and not is_reference(file):
             why = "`file` must be the path of a Markdown file inside the skill's folder"
             raise Refused("bad_args", why, exit=2)
-        host, space = self._host, self._host.company().skill_space
+        host = self._host
+        space = self._host.company().skill_space
         hooks = [host.use(PageHooks)]
         access = Access(service=host.state_logs, company=host.company(), by=by, provided=hooks)
         with refusals():
             if file == SKILL_MD:
                 skill = (await self._library.current(exact=True)).get(name)
-                id, title, parent = skill and skill.id, name, None
+                id = skill and skill.id
+                title = name
+                parent = None
             else:
                 skill = await self._library.require(name)
-                id, title, parent = skill.references.get(file), f"{name}/{file}", skill.id
+                id = skill.references.get(file)
+                title = f"{name}/{file}"
+                parent = skill.id
             if not id:
                 new = CreatePage(
                     space=space, title=title, parent=parent, body=text, note=note, quiet=True

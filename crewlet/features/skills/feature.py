@@ -39,7 +39,8 @@ SKILL_LOAD: Final = Tool(
 
 
 async def setup(host: Host) -> Parts:
-    skills, lessons = Skills(host), host.use(Lessons)
+    skills = Skills(host)
+    lessons = host.use(Lessons)
     host.use(Opening).parts.append(skills.catalogue)
     host.use(PageHooks).guards.append(skills)
     lessons.activated.append(skills.on_lesson)

@@ -102,7 +102,8 @@ def _read(folder: Path, main: str, encoding: str) -> LocalSkill:
         name = skill_file.parse(text).name
     except BadSkill as error:
         raise BadSkill(f"{main}: {error}") from None
-    texts, skipped = {SKILL_MD: text}, []
+    texts = {SKILL_MD: text}
+    skipped = []
     for path in sorted(folder.rglob("*")):
         relative = path.relative_to(folder).as_posix()
         if relative == main or "/." in f"/{relative}" or (path.is_dir() and not path.is_symlink()):

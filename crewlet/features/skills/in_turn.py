@@ -100,7 +100,8 @@ class TurnSkills:
         return "\n\n".join(filter(None, parts))
 
     async def load(self, turn: Turn, arguments: Mapping[str, Any]) -> ToolResult:
-        skills, name = await self._library.of_turn(turn), str(arguments.get("name") or "")[:80]
+        skills = await self._library.of_turn(turn)
+        name = str(arguments.get("name") or "")[:80]
         if (skill := skills.get(name)) is None:
             return ToolResult(
                 f"You have no skill {name!r}{nearest(name, list(skills))}", failed=True

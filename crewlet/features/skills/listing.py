@@ -30,7 +30,8 @@ class Listing:
         return [self._row(one, [u[one.id] for u in uses.values() if one.id in u]) for one in wanted]
 
     def _row(self, skill: Skill, uses: list[ageing.Use]) -> SkillRow:
-        file, now = skill.file, self._host.clock.now()
+        file = skill.file
+        now = self._host.clock.now()
         ages = (ageing.aged(skill, use, now).age for use in uses)
         youngest = min(ages, key=get_args(ageing.Age).index, default="active")
         return SkillRow(

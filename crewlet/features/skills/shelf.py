@@ -89,7 +89,8 @@ class Library:
         async with self._reading:
             state = space, await self._read(questions.STATE, OfSpace(space=space), exact=exact)
             if state != self._state:
-                self._known, self._state = await self._skills(space), state
+                self._known = await self._skills(space)
+                self._state = state
                 self._index = None
             return self._known
 
@@ -164,7 +165,8 @@ class Library:
         while after is not None:
             args = ListPages(space=space, unreviewed=unreviewed, after=after, limit=MAX_ROWS)
             found = await self._read(questions.LIST, args)
-            pages, after = pages | {one.id: one for one in found.pages}, found.next
+            pages = pages | {one.id: one for one in found.pages}
+            after = found.next
         return pages
 
     async def _parsed(self, listed: PageSummary) -> tuple[PageDetail, SkillFile | None, str]:

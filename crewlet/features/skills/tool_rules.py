@@ -104,9 +104,11 @@ class ToolRules:
     ) -> tuple[list[Rule], list[Rule]]:
         """A program has read a result once it has asked its model again. If its requests do not
         pass the gateway, only the repeat of a withheld call shows that."""
-        state, sent = state_of(turn), self._sent.setdefault(turn.desk, _Sent())
+        state = state_of(turn)
+        sent = self._sent.setdefault(turn.desk, _Sent())
         assert state.session is not None
-        noted, asked = state.session.log.note(PROGRAM_HAS_READ).split(), state.program_requests
+        noted = state.session.log.note(PROGRAM_HAS_READ).split()
+        asked = state.program_requests
         if not asked and (call.name, call.arguments) in sent.calls:
             sent.requests.clear()
         on_the_way = [one for one in rules if sent.requests.get(one.digest) == asked]
@@ -122,7 +124,8 @@ class ToolRules:
         """A program that loads a tool skill need not be shown it again."""
         if turn.turn_id and self._runs_program(turn):
             rule = Rule(text=text)
-            sent, asked = self._sent.setdefault(turn.desk, _Sent()), state_of(turn).program_requests
+            sent = self._sent.setdefault(turn.desk, _Sent())
+            asked = state_of(turn).program_requests
             sent.requests |= {rule.digest: asked} if asked else {}
             await _note(turn, sent, [rule])
 

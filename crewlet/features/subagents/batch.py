@@ -51,7 +51,8 @@ async def run_batch(
     turn: Turn, spec: AgentSpec, models: Sequence[ModelSpec], tasks: Sequence[str], without: str
 ) -> list[Report]:
     """`without` names the tool that no helper gets. Raises TurnStopped and the log's errors."""
-    session, chain = await agent_session(turn), ModelChain(models)
+    session = await agent_session(turn)
+    chain = ModelChain(models)
     offered = await session.tools()
     tools = [one for one in offered if not (one.writes or one.approve or one.name == without)]
     batch = _Batch(turn, session, chain, spec, tools)
@@ -90,7 +91,8 @@ class _Batch:
 
     def _is_spent(self) -> bool:
         """The rest of the turn's limits is kept for the seat's own answer."""
-        now, limits = self._spend(), self._limits
+        now = self._spend()
+        limits = self._limits
         tokens = self._used.tokens + now.tokens - self._spent.tokens
         usd = self._used.usd + now.cost_usd - self._spent.cost_usd
         return (
@@ -102,7 +104,8 @@ class _Batch:
             try:
                 status, text = await self._work(task)
             except SeatBlocked as error:  # the seat's own next request meets it too
-                status, text = "budget", str(error)
+                status = "budget"
+                text = str(error)
             if status not in ("done", "parked"):
                 phase.fail(status, text)
         if len(text) > MAX_REPORT_CHARS:
@@ -111,7 +114,8 @@ class _Batch:
         return Report(ended, text, self._parked)
 
     async def _work(self, task: str) -> tuple[str, str]:
-        messages, definitions = [hint(task)], list(self._tools.values())
+        messages = [hint(task)]
+        definitions = list(self._tools.values())
         for left in reversed(range(MAX_ROUNDS)):
             self._turn.checkpoint()
             if self._is_spent():

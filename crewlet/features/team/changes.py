@@ -71,7 +71,8 @@ def _edit(data: dict[str, Data], change: Change, env: Variables) -> None:
     if level.kind == "role" and {"handle", "kind"} & change.set.keys():
         why = "a seat keeps its handle and its kind, because its messages and notes belong to them"
         raise Refused("locked", f"{why}; hire a new seat instead", exit=3)
-    handle, name = level.handle, level.name
+    handle = level.handle
+    name = level.name
     _set_all(level, change)
     if level.kind == "role" and level.data.get("name") and level.name != name:
         if level.handle != handle:
@@ -96,7 +97,8 @@ def _add(data: dict[str, Data], change: Change, env: Variables) -> None:
 
 
 def _move(data: dict[str, Data], change: Change, env: Variables) -> None:
-    role, unit = _find(data, env, change.seat, None), _find(data, env, "", change.unit)
+    role = _find(data, env, change.seat, None)
+    unit = _find(data, env, "", change.unit)
     if role.outer[-1].data is not unit.data:
         _take_out(role)
         unit.data["roles"] = [*(unit.data.get("roles") or ()), role.data]

@@ -77,7 +77,8 @@ class Editor:
 
     async def _edit(self, edit: Edit, by: str) -> Edited:
         async with self._lock:
-            old, file = await self._revisions.company_at(edit.revision), self.file
+            old = await self._revisions.company_at(edit.revision)
+            file = self.file
             if file is not None and not company_file.has_text(file, old.source_text):
                 why = (
                     f"{file.name} differs from the active revision, and this change would "
@@ -139,4 +140,4 @@ def _refuse(found: Sequence[str]) -> None:
 
 def diff_of(old: str, new: str) -> list[str]:
     lines = difflib.unified_diff(old.splitlines(), new.splitlines(), lineterm="", n=2)
-    return list(lines)[2:] or ["@@ only the line ends differ @@"] * (old != new)
+    return list(lines)[2:] or (["@@ only the line ends differ @@"] if old != new else [])

@@ -34,7 +34,8 @@ class Service:
 
     async def chart(self) -> Chart:
         """Parses the file once for each revision."""
-        company, number = self.company(), self.revisions.number
+        company = self.company()
+        number = self.revisions.number
         key = company.source_text, number, self.editor.file
         if self._drawn is None or self._drawn[0] != key:
             saved: Final = "download" if key[2] is None else "file"

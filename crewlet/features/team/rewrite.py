@@ -86,7 +86,8 @@ class _Pass:
         return len(self._edits) - 1
 
     def _joined(self) -> str:
-        parts, done = [], 0
+        parts = []
+        done = 0
         for start, end, new in sorted(self._edits, key=lambda edit: edit[:2]):
             parts += [self._text[done:start], new]
             done = max(done, end)
@@ -128,7 +129,8 @@ class _Pass:
 
     def _change_text(self, span: Span, wanted: str, column: int) -> None:
         as_block = self._blocks and writing.fits_block(wanted)
-        lines, inner = wanted.split("\n"), column + writing.STEP
+        lines = wanted.split("\n")
+        inner = column + writing.STEP
         header = _HEADER.match(self._text, span.start) if span.style in ("|", ">") else None
         if header is None:
             if as_block and len(lines) > 1:
@@ -201,7 +203,8 @@ class _Pass:
 
     def _remove_lines(self, start: int, value: Span, following: int | None) -> None:
         self._remember(start, value)
-        first, last = line_start(self._text, start), line_end(self._text, value.end)
+        first = line_start(self._text, start)
+        last = line_end(self._text, value.end)
         if first and not self._text[first:start].strip():
             self._edit(self._break_before(first), last)
         elif following is not None and not self._text[last:following].strip():
@@ -221,7 +224,11 @@ class _Pass:
         for edit, data, column, spaced in self._new_items:
             lines = self._moved(data) or writing.item_lines(data, blocks=self._blocks)
             at = self._edits[edit][0]
-            self._edits[edit] = at, at, self._below([""] * spaced + writing.indented(lines, column))
+            self._edits[edit] = (
+                at,
+                at,
+                self._below(([""] if spaced else []) + writing.indented(lines, column)),
+            )
 
     def _moved(self, data: Data) -> list[str]:
         """Return the lines of an item that was removed elsewhere, with the comments above it."""
@@ -270,7 +277,8 @@ class _Pass:
             assert spaces is not None
             has_comment = self._text.startswith("#", spaces.end())
             self._edit(comma.end() - 1, comma.end() if has_comment else spaces.end())
-        first, last = line_start(self._text, start), line_end(self._text, end)
+        first = line_start(self._text, start)
+        last = line_end(self._text, end)
         if self._text[first:start].strip() or self._text[end:last].strip(", \t"):
             self._edit(start, end)
         else:

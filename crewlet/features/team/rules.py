@@ -81,8 +81,10 @@ def has_references(value: Data) -> bool:
 
 def violations(old: Company, new: Company, env: Variables = os.environ) -> list[str]:
     """Return each way in which `new` differs from `old` by more than a browser may change."""
-    before, after = data_of(old.source_text), data_of(new.source_text)
-    was, now = roles_of(before, env), roles_of(after, env)
+    before = data_of(old.source_text)
+    after = data_of(new.source_text)
+    was = roles_of(before, env)
+    now = roles_of(after, env)
     if was.keys() != {s.handle for s in old.seats} or now.keys() != {s.handle for s in new.seats}:
         return ["the roles of the file could not be matched to the seats"]
     found = list(
@@ -175,7 +177,8 @@ def _effects(old: Company, was: Seat, new: Company, now: Seat) -> Iterator[str]:
     if kind_of(old.handler_of(was)) != kind_of(new.handler_of(now)):
         yield f"the kind of handler of {now.handle}"
     if now.is_agent:
-        before, after = set(old.approvers_of(was.handle)), set(new.approvers_of(now.handle))
+        before = set(old.approvers_of(was.handle))
+        after = set(new.approvers_of(now.handle))
         if any(map(old.seat, after - before)) or (before and not after):
             yield f"who approves for {now.handle}"
 
@@ -185,7 +188,8 @@ def kind_of(handler: HandlerSpec | None) -> str:
 
 
 def _sandbox(company: Company, seat: Seat) -> str:
-    plain, spec = WorkspaceSpec(), company.workspaces.get(seat.handle)
+    plain = WorkspaceSpec()
+    spec = company.workspaces.get(seat.handle)
     checkout = {key: getattr(plain, key) for key in ("repo", "per", "base", "token", "keep_days")}
     return repr(structs.replace(spec or plain, **checkout))
 

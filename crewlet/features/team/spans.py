@@ -60,7 +60,8 @@ def spans_of(text: str) -> Span:
 
 
 def _span(event: Any, events: Iterator[Any], text: str, anchors: dict[str, Data]) -> Span:
-    start, end = event.start_mark.index, event.end_mark.index
+    start = event.start_mark.index
+    end = event.end_mark.index
     if isinstance(event, yaml.AliasEvent):
         return Span(kind="alias", start=start, end=end, data=anchors.get(event.anchor or "", LOST))
     if isinstance(event, yaml.ScalarEvent):
@@ -73,17 +74,21 @@ def _span(event: Any, events: Iterator[Any], text: str, anchors: dict[str, Data]
         end = closing.end_mark.index if event.flow_style else inner[-1].end
         span = Span(kind="items", start=start, end=end, data=None, flow=bool(event.flow_style))
         if isinstance(event, yaml.MappingStartEvent):
-            span.kind, span.keys, span.values = "table", inner[::2], inner[1::2]
+            span.kind = "table"
+            span.keys = inner[::2]
+            span.values = inner[1::2]
             span.data = {k.data: v.data for k, v in zip(span.keys, span.values, strict=True)}
         else:
-            span.values, span.data = inner, [one.data for one in inner]
+            span.values = inner
+            span.data = [one.data for one in inner]
     if event.anchor:
         anchors[event.anchor] = span.data
     return span
 
 
 def _text(event: yaml.ScalarEvent, text: str, start: int, end: int) -> Span:
-    style, value = event.style or "", event.value
+    style = event.style or ""
+    value = event.value
     if block := style in ("|", ">"):
         end = line_end(text, start + len(text[start:end].rstrip()))
     elif not style and (typed := text[end - len(value) : end]).replace("\t", " ") == value:

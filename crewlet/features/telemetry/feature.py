@@ -36,7 +36,8 @@ log = structlog.get_logger(__name__)
 
 async def setup(host: Host) -> Parts:
     telemetry = Telemetry(host)
-    tracing, metrics = telemetry.tracing, NodeMetrics(host, telemetry.meter, host.use(NodeAlarms))
+    tracing = telemetry.tracing
+    metrics = NodeMetrics(host, telemetry.meter, host.use(NodeAlarms))
     return Parts(
         listeners=(*([tracing.on_publish] if tracing else []), metrics.counts.on_publish),
         follow=(metrics.counts.follow,),

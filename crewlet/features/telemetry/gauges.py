@@ -91,7 +91,8 @@ class NodeMetrics:
         await asyncio.shield(self._reading)
 
     async def _take_reading(self) -> None:
-        host, survey = self._host, self._alarms.survey
+        host = self._host
+        survey = self._alarms.survey
         mail = await survey.mail()
         own, fleet, states = await asyncio.gather(
             survey.of_node(mail, ages=True),
@@ -99,7 +100,8 @@ class NodeMetrics:
             survey.states(survey.seats_of(host.node_id)),
         )
         seats = Counter({"idle": 0, "working": 0, **Counter(states.values())})
-        alarms, backlogs = list(self._alarms.of_node(own)), list(own.backlogs or ())
+        alarms = list(self._alarms.of_node(own))
+        backlogs = list(own.backlogs or ())
         shared: Values = {}
         if fleet is not None:
             unowned = (seat.handle for seat in survey.seats_of(None))
@@ -139,7 +141,8 @@ class NodeMetrics:
 
     def _totals(self) -> Values:
         """Return the counters that other parts of the node keep."""
-        vitals, logs = self._host.vitals, self._host.state_logs
+        vitals = self._host.vitals
+        logs = self._host.state_logs
         record = vitals.record.health()
         return {
             names.REFUSED: {(row.source, row.code): row.count for row in vitals.refusals.rows()},

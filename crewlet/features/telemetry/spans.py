@@ -95,7 +95,8 @@ def turn_spans(
     Both are children of the first trigger's span: an event names one parent, and that of
     `agent_turn_started` is its trigger (docs/internals/contract.md 202).
     """
-    handle, error = turn.seat.handle, end.outcome if end.failed else ""
+    handle = turn.seat.handle
+    error = end.outcome if end.failed else ""
     inbox = topics.inbox_of(handle)
     delivery = _below(trace, "process")
     process = Span(

@@ -113,16 +113,19 @@ class Tracing:
     def _turn_ended(self, attempt: Attempt, result: Settlement | BaseException) -> None:
         try:
             triggers = [event_of(message) for message in attempt.work.messages]
-            turn, end = attempt.turn, self._end_of(attempt, result)
+            turn = attempt.turn
+            end = self._end_of(attempt, result)
             text = turn.text if self._content else ""
-            agent_id, trace = attempt.work.seat.agent_id, attempt.trace
+            agent_id = attempt.work.seat.agent_id
+            trace = attempt.trace
             for span in turn_spans(turn, agent_id, trace, triggers, attempt.started, end, text):
                 self._write(span)
         except Exception:  # a span processor of the embedding program must not fail the turn
             log.exception("span_not_written", turn=attempt.turn.turn_id)
 
     def _end_of(self, attempt: Attempt, result: Settlement | BaseException) -> TurnEnd:
-        at, spend = self._clock.now(), attempt.context.state.spend()
+        at = self._clock.now()
+        spend = attempt.context.state.spend()
         if isinstance(result, asyncio.CancelledError):
             return TurnEnd(at=at, outcome="defer", spend=spend)
         if isinstance(result, BaseException):

@@ -41,7 +41,8 @@ class ItemComments:
 
         with _as_post_failure():
             shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
-        parts, comments = _parts(text), shown.value.comments
+        parts = _parts(text)
+        comments = shown.value.comments
         own = [
             one.text
             for one in comments

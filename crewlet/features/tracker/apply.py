@@ -29,7 +29,8 @@ from crewlet.storage.statelog.domain import Applied, Stored, Tables
 
 
 def apply(tables: Tables, stored: Stored) -> Applied:
-    kind, body = stored.record.kind, stored.record.body
+    kind = stored.record.kind
+    body = stored.record.body
     if kind == ITEM:
         return _item(tables, stored, msgspec.json.decode(body, type=ItemRecord))
     if kind == COMMENT:

@@ -33,7 +33,8 @@ class ListEdit(Arguments, kw_only=True):
     set: Texts | None = None
 
     def checked(self, name: str, check: Callable[[str], str]) -> ListEdit:
-        add, remove = fields.each(name, self.add, check), fields.each(name, self.remove, check)
+        add = fields.each(name, self.add, check)
+        remove = fields.each(name, self.remove, check)
         if self.set is not None:
             if add or remove:
                 raise ValueError(f"{name}: give either `set`, or `add` and `remove`")

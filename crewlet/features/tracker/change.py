@@ -50,7 +50,8 @@ class Change:
         save(tables, self.item)
 
     def write_history(self, tables: Tables) -> None:
-        item, stored = self.item, self.stored
+        item = self.item
+        stored = self.stored
         rows = [(name, old, new) for name, (old, new) in self.fields.items()]
         if self.created:
             later = (row for row in rows if row[0] not in ("title", "body", "key"))

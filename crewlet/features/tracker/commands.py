@@ -138,7 +138,8 @@ def _update(tables: Tables, args: UpdateItem, deciding: Deciding) -> Draft | Unc
     tags = _tag_edits(args)
     if not (changed or added or removed or args.comment or _tags_differ(tables, item, tags)):
         return Unchanged(result_of(item))
-    related, scope = added + removed, list(item.paths)
+    related = added + removed
+    scope = list(item.paths)
     if related:
         changed["blocked_by"] = SetEdit(add=_ids(added), remove=_ids(removed))
         scope.append(BLOCKERS)
@@ -172,7 +173,8 @@ def _parent_follows(
     """Let the assignee of an open parent follow a part that ends, which wakes that seat.
 
     The record says so, because nodes of every release must derive the same wakes from it."""
-    parent, edit = by_id(tables, parent_id) if parent_id else None, tags.get("followers", SetEdit())
+    parent = by_id(tables, parent_id) if parent_id else None
+    edit = tags.get("followers", SetEdit())
     if parent is None or not parent.open or parent.assignee in ("", deciding.by.seat):
         return {}
     if len(edit.applied_to(tags_of(tables, part, "followers"))) >= MAX_ENTRIES:
@@ -279,7 +281,8 @@ def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
 
 
 def _turn(tables: Tables, args: TurnCost, deciding: Deciding) -> Draft:
-    item, spent = by_key(tables, args.key), structs.asdict(args)
+    item = by_key(tables, args.key)
+    spent = structs.asdict(args)
     del spent["key"]
     if args.outcome == "interrupted":  # a later attempt of that turn may have ended already
         sql = "SELECT outcome FROM cost WHERE item = ? AND turn = ?"

@@ -15,9 +15,11 @@ from crewlet.storage.statelog.domain import Rejected, Tables
 
 def add_comment(tables: Tables, change: Change, comment: CommentRecord) -> None:
     """Insert the comment under the item's next number. Raises Rejected."""
-    item, by = change.item, change.by
+    item = change.item
+    by = change.by
     [(last,)] = tables.all("SELECT max(number) FROM comment WHERE item = ?", (item.id,))
-    change.comment, change.number = comment, (last or 0) + 1
+    change.comment = comment
+    change.number = (last or 0) + 1
     change.mentions += comment.mentions
     if comment.answers:
         change.asker = check_answer(tables, item, comment)

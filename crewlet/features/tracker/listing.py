@@ -56,7 +56,8 @@ def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
     if (named := find(tables, args.text.upper())) is not None:
         # The index has no keys. After the item itself come only those that mention its key.
         others = (one.id for one in found.matches if one.id != named.id and one.matched == "all")
-        ids, partial = [named.id, *others], False
+        ids = [named.id, *others]
+        partial = False
     where, values = _where(_conditions(tables, args))
     rows = tables.all(
         "SELECT item.* FROM (SELECT key AS place, value AS found FROM json_each(?))"

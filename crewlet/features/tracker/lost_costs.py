@@ -54,7 +54,8 @@ class LostCosts:
                     log.warning("costs_postponed", error=str(error))
 
     async def _sweep(self, broker: Retaining) -> None:
-        until, found = self._clock.now() - GRACE, False
+        until = self._clock.now() - GRACE
+        found = False
         since = await self._swept() or until - FIRST_WINDOW
         async for event in _events(broker, since, types.AGENT_TURN_COMPLETED):
             if since <= event.timestamp < until:

@@ -144,7 +144,8 @@ def _page(
     tables: Tables, where: str, values: list[Value], args: ItemHistory | Changes, whole: bool
 ) -> History:
     """Return the entries of at most `limit` records. A page never ends within a record."""
-    start, where = start_of(args.since), f"WHERE {where} AND position > ?"
+    start = start_of(args.since)
+    where = f"WHERE {where} AND position > ?"
     positions = tables.all(
         f"SELECT DISTINCT position FROM history {where} ORDER BY position LIMIT ?",
         (*values, start, args.limit + 1),

@@ -72,7 +72,8 @@ def _said(change: Change) -> dict[str, str]:
 
 
 def _concerned(change: Change, followers: Iterable[str]) -> dict[str, str]:
-    item, comment = change.item, change.comment
+    item = change.item
+    comment = change.comment
     before, assigned = change.fields.get("assignee", ("", ""))
     only_followers = set(change.fields) == {"followers"} and comment is None
     named = (

@@ -118,7 +118,8 @@ class SeatCount:
         empty = SeatDay[Entries](day=day, seat=seat, through=0, total=NOTHING, by={})
         self._published = published or empty
         self._through = self._published.through
-        self._earlier, self._later = _Sums(), _Sums()
+        self._earlier = _Sums()
+        self._later = _Sums()
 
     def add(self, event: Added) -> None:
         sums = self._earlier if event.at <= self._published.through else self._later

@@ -52,7 +52,10 @@ class UsagePublisher:
     def __init__(
         self, log: DerivedLog, store: EventStore, node_id: str, zone: Callable[[], str]
     ) -> None:
-        self._log, self._store, self._node_id, self._zone = log, store, node_id, zone
+        self._log = log
+        self._store = store
+        self._node_id = node_id
+        self._zone = zone
         self._subject = log.subject(node_id, PROGRESS)
         self._lock = asyncio.Lock()
         self._days: dict[date, _Day] = {}
@@ -65,7 +68,8 @@ class UsagePublisher:
         """Raises the errors of the log and of the event store. Cancelling it loses nothing."""
         async with self._lock:
             await self._store.flush()
-            written, entry = self._store.health().written, await self._log.get(self._subject)
+            written = self._store.health().written
+            entry = await self._log.get(self._subject)
             body = b"" if entry is None else entry.body
             if body != self._progress:
                 self._days.clear()
@@ -108,7 +112,8 @@ class UsagePublisher:
             del self._days[day]
         for seat in self._days[day].seats.values():
             if seat.changed and (body := seat.count.encoded(MAX_RECORD_BYTES)) != seat.body:
-                seat.seq, seat.body = await self._log.put(seat.subject, body, seat.seq), body
+                seat.seq = await self._log.put(seat.subject, body, seat.seq)
+                seat.body = body
             seat.changed = False
             calendar.fix(day)
 
@@ -128,7 +133,8 @@ class UsagePublisher:
                         counted.seats[event.seat] = await self._seat(day, event.seat)
                     counted.seats[event.seat].count.add(event)
                     counted.seats[event.seat].changed = True
-                counted.cursors[file], more = page.cursor, page.more
+                counted.cursors[file] = page.cursor
+                more = page.more
                 await asyncio.sleep(0)  # a store without threads answers without yielding
         return True
 

@@ -30,7 +30,9 @@ class Usage:
     """The copy starts with the first read, so a node that is not asked keeps none."""
 
     def __init__(self, host: Host, log: DerivedLog, failure: Lasting) -> None:
-        self._host, self._log, self._failure = host, log, failure
+        self._host = host
+        self._log = log
+        self._failure = failure
         self._publisher = UsagePublisher(
             log, host.vitals.record, host.node_id, lambda: host.company().timezone
         )
@@ -54,7 +56,8 @@ class Usage:
         self._log.check_level(args.read_level)
         company = self._host.company()
         today = self._host.clock.now().astimezone(zone_of(company.timezone)).date()
-        first, until = first_kept(today), args.until or today
+        first = first_kept(today)
+        until = args.until or today
         if until < first:
             raise BadParams(f"usage is kept from {first} on, and {until} is earlier")
         since = max(first, args.since or until - (args.days - 1) * ONE_DAY)

@@ -54,7 +54,9 @@ class EndpointEmbedder:
     """Each request is reserved before it is sent, and recorded as spend without a seat."""
 
     def __init__(self, spec: ModelSpec, host: Host, budgets: Budgets) -> None:
-        self._spec, self._host, self._budgets = spec, host, budgets
+        self._spec = spec
+        self._host = host
+        self._budgets = budgets
         self._url = f"{spec.endpoint.base_url.rstrip('/')}/embeddings"
         self.model = spec.endpoint.model
         self._connections = Connections()
@@ -118,7 +120,8 @@ class EndpointEmbedder:
     def _record(self, used: Round) -> None:
         if not used.tokens:
             return
-        now, spend = self._host.clock.now(), Spend.of([used])
+        now = self._host.clock.now()
+        spend = Spend.of([used])
         started_at = used.started_at or now
         body = AuxiliarySpend(
             turn_id="",

@@ -75,7 +75,8 @@ class LocalEmbedder:
         return child
 
     async def _kill(self) -> None:
-        child, self._child = self._child, None
+        child = self._child
+        self._child = None
         if child is not None:
             with suppress(ProcessLookupError):
                 child.kill()

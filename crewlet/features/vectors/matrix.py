@@ -144,7 +144,8 @@ class Matrix:
 
     async def scan(self, query: Floats, floor: float) -> Scan:
         """`query` must have the size of the vectors that fit."""
-        scanned, numbers = {}, 0
+        scanned = {}
+        numbers = 0
         for number in range(SHARDS):
             if number not in self._packed:
                 members = [one for one in self._members[number].values() if one.size == len(query)]
@@ -166,7 +167,9 @@ class Scan:
     def __init__(
         self, matrix: Matrix, shards: Mapping[int, tuple[_Shard, Floats]], floor: float
     ) -> None:
-        self._matrix, self._shards, self.floor = matrix, shards, floor
+        self._matrix = matrix
+        self._shards = shards
+        self.floor = floor
 
     def of(self, id: str) -> Near | None:
         if (found := self._shards.get(_shard_of(id))) is None or id not in found[0].places:
@@ -174,7 +177,8 @@ class Scan:
         shard, values = found
         at = shard.places[id]
         own = values[shard.starts[at] : shard.starts[at + 1]]
-        best, record = int(own.argmax()), shard.records[at]
+        best = int(own.argmax())
+        record = shard.records[at]
         return Near(float(own[best]), record.offsets[best], record.digest)
 
     def best_first(self) -> Iterator[str]:

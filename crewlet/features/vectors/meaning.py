@@ -27,7 +27,9 @@ class Meaning:
     ) -> None:
         self.table = VectorTable(embedder.model, changed)
         self.usable = False
-        self._embedder, self._failure, self._changed = embedder, failure, changed
+        self._embedder = embedder
+        self._failure = failure
+        self._changed = changed
         self._copy = DerivedCopy(log, self.table)
         self.refill = Refill(log, self._copy, self.table, embedder)
         self._tasks = Tasks()

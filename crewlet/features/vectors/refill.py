@@ -40,7 +40,10 @@ class Refill:
     def __init__(
         self, source: DerivedLog, copy: DerivedCopy, table: VectorTable, embedder: Embedder
     ) -> None:
-        self._log, self._copy, self._table, self._embedder = source, copy, table, embedder
+        self._log = source
+        self._copy = copy
+        self._table = table
+        self._embedder = embedder
         self._unstored: dict[bytes, Vector | None] = {}
         """By window. A write that fails must not make its windows cost again."""
 
@@ -58,7 +61,8 @@ class Refill:
         documents = await indexer.documents()
         if documents is None or not await self._copy.catch_up(CATCH_UP_S):
             return True
-        matrix, batch = self._table.matrices[domain], []
+        matrix = self._table.matrices[domain]
+        batch = []
         lacking = matrix.lacking(documents)
         for id in reversed(lacking[-PASS_DOCUMENTS:]):
             row = await indexer.document(id)
@@ -73,7 +77,8 @@ class Refill:
         return len(lacking) > PASS_DOCUMENTS
 
     async def _store(self, domain: str, documents: Sequence[_Document]) -> None:
-        matrix, known = self._table.matrices[domain], dict[bytes, Vector | None]()
+        matrix = self._table.matrices[domain]
+        known = dict[bytes, Vector | None]()
         for one in documents:
             if one.id in matrix.digests:
                 known |= matrix.records[one.id].vectors()

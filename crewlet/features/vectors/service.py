@@ -67,7 +67,8 @@ class Coverage(Struct, frozen=True, kw_only=True):
 
 class Vectors:
     def __init__(self, host: Host, log: DerivedLog) -> None:
-        self._host, self._log = host, log
+        self._host = host
+        self._log = log
         alarm = partial(host.use(NodeAlarms).lasting, "search_degraded")
         fix = "correct the cause, or remove `search.embeddings`; the node tries again by itself"
         self._no_queries = alarm("search ranks by words only", fix)
@@ -79,7 +80,8 @@ class Vectors:
         host.state_logs.add_companion(self._attach)
 
     async def follow(self, company: Company) -> None:
-        host, old = self._host, self._settings
+        host = self._host
+        old = self._settings
         has_logs = host.state_logs.has_data and bool(company.spaces or company.projects)
         self._settings = new = company.embeddings if has_logs else None
         await self._discarding.stop()
@@ -101,9 +103,11 @@ class Vectors:
         await self._end_meaning()
 
     async def coverage(self) -> list[Coverage]:
-        rows, meaning = [], self._meaning
+        rows = []
+        meaning = self._meaning
         for domain, indexer in self._indexers().items() if self._settings else ():
-            documents, lacking = await indexer.documents(), None
+            documents = await indexer.documents()
+            lacking = None
             if meaning is not None and documents is not None:
                 lacking = len(meaning.table.matrices[domain].lacking(documents))
             usable = meaning is not None and meaning.usable
@@ -121,7 +125,9 @@ class Vectors:
 
     async def run(self, lease: SeatLease) -> None:
         """The duty. A holder that has lost its lease can at worst embed a window twice."""
-        clock, waits, caught_up = self._host.clock, RETRIES.waits(), set[str]()
+        clock = self._host.clock
+        waits = RETRIES.waits()
+        caught_up = set[str]()
         worked_s = clock.monotonic()
         try:
             while True:
@@ -147,7 +153,9 @@ class Vectors:
 
     async def _pass(self, lease: SeatLease, caught_up: set[str]) -> bool:
         """Return whether work is left."""
-        meaning, host, more = self._meaning, self._host, False
+        meaning = self._meaning
+        host = self._host
+        more = False
         if meaning is None or host.settings.retention.mode != "normal":
             return False
 
@@ -193,7 +201,8 @@ class Vectors:
         return LocalEmbedder(folder and str(Path(folder).expanduser().absolute()))
 
     async def _end_meaning(self) -> None:
-        meaning, self._meaning = self._meaning, None
+        meaning = self._meaning
+        self._meaning = None
         if meaning is not None:
             await meaning.stop()
         self._no_queries.ended()

@@ -34,7 +34,8 @@ class Window(NamedTuple):
 
 def windows(title: str, body: str) -> list[Window]:
     """Return the first MAX_WINDOWS windows, and at least one."""
-    found, offset = [], 0
+    found = []
+    offset = 0
     for part in _parts(body[: 2 * MAX_WINDOWS * SIZE]):
         if part.strip():
             found.append(Window(offset, f"{title}\n{part.strip()}"))

@@ -71,7 +71,8 @@ class Cursor:
             new = _Row(max(row.through, through), self._fence)
             return new, new != row
 
-        known, self._known = self._known or msgspec.UNSET, None
+        known = self._known or msgspec.UNSET
+        self._known = None
         done = await update_row(
             self._store, CONFIG, self._key, change, tries=TRIES, what="the wake cursor", known=known
         )

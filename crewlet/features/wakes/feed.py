@@ -120,7 +120,8 @@ class WakeFeed:
         if not replica.health().following:
             # A restored broker has an older cursor and ledger, so seats would hear wakes twice.
             return False, AGAIN_S
-        page, sent = await replica.wakes(self._through, BATCH), False
+        page = await replica.wakes(self._through, BATCH)
+        sent = False
         retained = page.first_retained
         ready = [row for row in page.rows if retained is None or row.position < retained]
         for row in ready:

@@ -103,7 +103,8 @@ def _lines(old: Mapping[str, object], new: Mapping[str, object]) -> tuple[str, .
 def _settings(old: Company, new: Company) -> Iterator[str]:
     """Only numbers are shown with their values: any text may hold the value of a variable."""
     for name in Company.__struct_fields__:
-        before, after = getattr(old, name), getattr(new, name)
+        before = getattr(old, name)
+        after = getattr(new, name)
         if name in _NOT_SETTINGS or not _differ(before, after):
             continue
         entries = FIELDS[name].entries if name in FIELDS else None

@@ -78,11 +78,13 @@ class Roster:
         return any(known is not None and known.record.state != "retired" for known in others)
 
     async def _present(self, handle: str, entry: Entry | None) -> None:
-        marked, until = -1, 0.0
+        marked = -1
+        until = 0.0
         while not _is_present(entry):
             known = None if entry is None else _known(entry)
             if known is not None and known.stored != marked:
-                marked, until = known.stored, self._clock.monotonic() + WAIT_S
+                marked = known.stored
+                until = self._clock.monotonic() + WAIT_S
             if _is_retiring(known) and self._clock.monotonic() < until:
                 await asyncio.sleep(LOOK_S)
             elif await self._is_written(handle, entry):

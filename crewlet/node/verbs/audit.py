@@ -26,7 +26,8 @@ def record_act(
     target = node.node_id if target is None else target
     named = target if all(map(topics.is_handle, target.split(","))) else ""
     facts = reply if isinstance(reply, Mapping) else {}
-    actor, by_tool = caller.token or caller.person or caller.user, caller.transport == "mcp"
+    actor = caller.token or caller.person or caller.user
+    by_tool = caller.transport == "mcp"
     tool = verb.replace(".", "_") if by_tool else ""
     # A listing has only the summary, so that names the seat and the tool too.
     who = f"{actor} as {caller.seat}" if caller.seat not in ("", actor) else actor
@@ -47,5 +48,6 @@ def record_act(
         position=str(facts.get("position") or "") if "op_id" in facts else "",
         refusal=str(facts.get("refused") or ""),
     )
-    now, trace = node.clock.now(), Trace.current()
+    now = node.clock.now()
+    trace = Trace.current()
     node.queue.record_soon(Event.new(types.OPERATOR_ACTED, at=now, trace=trace, body=body))

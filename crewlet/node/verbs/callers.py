@@ -43,7 +43,8 @@ def has_insiders_tools(company: Company) -> bool:
 
 def _checkout_tools(company: Company) -> Iterator[str]:
     for seat in company.agents():
-        handler, spec = company.handler_of(seat), company.workspaces.get(seat.handle)
+        handler = company.handler_of(seat)
+        spec = company.workspaces.get(seat.handle)
         if handler is not None and handler.agent and spec is not None and spec.repo:
             yield spec.tools
 

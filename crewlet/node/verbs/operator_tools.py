@@ -50,7 +50,8 @@ def _tool(verb: str, operation: AnyOperation) -> Tool:
         schema["properties"] = {k: {**fields[k], "description": v} for k, v in offered.items()}
     if verb == "send":
         del schema["properties"]["sender"]
-    about, name = operation.tool or ACTS[verb], verb.replace(".", "_")
+    about = operation.tool or ACTS[verb]
+    name = verb.replace(".", "_")
     return Tool(name=name, description=about, parameters=schema, writes=operation.acts)
 
 
@@ -104,7 +105,8 @@ class OperatorTools:
             return ToolResult(failure.message, failed=True)
 
     async def _rows(self, verb: str, arguments: Mapping[str, Any]) -> str:
-        text, args = bytearray(), msgspec.Raw(msgspec.json.encode(arguments))
+        text = bytearray()
+        args = msgspec.Raw(msgspec.json.encode(arguments))
         async with aclosing(self._verbs[verb].start(args, self._caller)) as rows:
             async for row in rows:
                 text += as_shown_to(self._caller, msgspec.json.encode(_coverage_first(row))) + b"\n"
@@ -135,11 +137,13 @@ class _DomainTools:
         return [tool for tool in offered if self._writes or not tool.writes]
 
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
-        node, caller = self._node, await self._caller()
+        node = self._node
+        caller = await self._caller()
         by = author_of(node.company, caller)
         tools = AssistantTools(node.domains, caller.user, of_turn=self._of_turn, by=by)
         writes = any(tool.name == name and tool.writes for tool in await self.tools())
-        outcome, reply = "failed", None
+        outcome = "failed"
+        reply = None
         try:
             result = await tools.call(name, arguments)
             outcome = "left" if result.unknown else "refused" if result.failed else "done"
@@ -160,7 +164,8 @@ def assistant_tools(
 ) -> OperatorTools:
     """The tools for the socket's user, or for a token's role."""
     caller = msgspec.structs.replace(caller, transport="mcp", is_person=False)
-    dispatcher, local = VerbDispatcher(node, operations), is_local(caller)
+    dispatcher = VerbDispatcher(node, operations)
+    local = is_local(caller)
     writes = local or includes(caller.role, "operator")
     more = _DomainTools(node, lambda: dispatcher.identified(caller), of_turn=of_turn, writes=writes)
     allowed = {

@@ -58,15 +58,19 @@ async def prompt(node: NodeParts, args: OfTurn, caller: Caller) -> Rows:
 
 
 async def _text(node: NodeParts, turn: Turn) -> str:
-    company, handle = node.company, turn.seat.handle
-    spec, posts = company.handler_of(agent_seat(node, handle)), posts_answer(company, turn)
+    company = node.company
+    handle = turn.seat.handle
+    spec = company.handler_of(agent_seat(node, handle))
+    posts = posts_answer(company, turn)
     if spec is not None and spec.program:
         has_repo = handle in company.workspaces and bool(company.workspaces[handle].repo)
         return role_text(turn, spec.program.system, posted=posts, workspace=has_repo)
     if spec is not None and spec.agent:
-        system, tools = spec.agent.system, company.models[spec.agent.models[0]].endpoint.tools
+        system = spec.agent.system
+        tools = company.models[spec.agent.models[0]].endpoint.tools
     elif spec is not None and spec.openai:
-        system, tools = spec.openai.system, spec.openai.tools
+        system = spec.openai.system
+        tools = spec.openai.tools
     else:
         return ""
     offered = await AgentSession(turn, stored=False).tools() if tools else ()

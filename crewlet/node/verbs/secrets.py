@@ -44,7 +44,8 @@ VERBS: Final = Verbs[NodeParts]()
     row=SecretRow,
 )
 async def ls(node: NodeParts, args: Nothing, caller: Caller) -> Rows:
-    own, values = env_file.inherited(), node.current.variables()
+    own = env_file.inherited()
+    values = node.current.variables()
     for name, seats in (await asyncio.to_thread(_keys_of, node.company, values)).items():
         stored: Literal[".env", "unset"] = ".env" if values.get(name) else "unset"
         yield SecretRow(name, "environment" if name in own else stored, seats)
@@ -61,7 +62,10 @@ async def ls(node: NodeParts, args: Nothing, caller: Caller) -> Rows:
     row=Done,
 )
 async def set_(node: NodeParts, args: SetSecret, caller: Caller) -> Rows:
-    folder, company, name, value = node.current.folder, node.company, args.name, args.value.strip()
+    folder = node.current.folder
+    company = node.company
+    name = args.name
+    value = args.value.strip()
     env_file.check(name, value)
     if name in env_file.inherited():
         why = f"{name} is set in the environment of node {node.node_id}, which .env cannot replace"
@@ -93,7 +97,8 @@ def _keys_of(company: Company, values: Mapping[str, str]) -> dict[str, tuple[str
     # A key in PEM form is checked when the file is read.
     markers = {name: secrets.token_hex(16) for name in names if "-----" not in values[name]}
     marked = parse_company(company.source_text, env={**values, **markers})
-    hidden, shown = " ".join(marked.secrets()), repr(structs.replace(marked, source_text=""))
+    hidden = " ".join(marked.secrets())
+    shown = repr(structs.replace(marked, source_text=""))
     needs = {seat.handle: " ".join(_secrets_of_seat(marked, seat)) for seat in marked.agents()}
     for name, marker in markers.items():
         if marker in shown:

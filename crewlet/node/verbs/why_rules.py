@@ -179,7 +179,8 @@ def _releasing(facts: Facts) -> Reason:
 
 
 def _hold(facts: Facts, hold: str) -> Reason:
-    handle, pause = facts.handle, facts.pause
+    handle = facts.handle
+    pause = facts.pause
     match hold:
         case _ if hold == PAUSED:
             who = f"{pause.by} paused it at {pause.at:%Y-%m-%d %H:%M:%S} UTC" if pause else "paused"
@@ -216,7 +217,8 @@ def _hold(facts: Facts, hold: str) -> Reason:
 
 def _running(facts: Facts) -> str:
     """Describe the oldest run that holds the seat, and count the others."""
-    handle, runs = facts.handle, [run for run in facts.runs if run.holds_inbox]
+    handle = facts.handle
+    runs = [run for run in facts.runs if run.holds_inbox]
     if not runs:
         return f"a run holds it: `crewlet run ls {handle}`"
     first = runs[0]
@@ -280,7 +282,8 @@ def _loop(facts: Facts) -> Iterator[Reason]:
 
 def _people(facts: Facts) -> Iterator[Reason]:
     for run in facts.runs:
-        request, question = run.request, run.question
+        request = run.request
+        question = run.question
         if run.state is not RunState.ASKING or question is None or not (request or run.of):
             continue
         code = "question" if request is None else _REQUESTS[request.kind]

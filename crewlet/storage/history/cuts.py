@@ -28,7 +28,8 @@ def fitting(items: Iterable[object], room: int) -> int:
 
 def lightened(events: Sequence[StoredEvent], room: int) -> list[StoredEvent]:
     """Drop the largest bodies until the events fit, and then events from the middle."""
-    kept, excess = list(events), size(events) - room
+    kept = list(events)
+    excess = size(events) - room
     for at in sorted(range(len(kept)), key=lambda at: -len(kept[at].body)):
         if excess <= 0:
             return kept

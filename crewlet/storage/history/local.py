@@ -184,7 +184,8 @@ class LocalHistory:
     async def _all(self, wanted: Filter, question: Question) -> list[Mark]:
         """Return the marks of all turns that started in one conversation."""
         marks: dict[Key, Mark] = {}
-        before, until = None, self._monotonic() + 4 * SUMS_S
+        before = None
+        until = self._monotonic() + 4 * SUMS_S
         while self._monotonic() < until:
             keys, before = await self._store.turn_starts(wanted, before, MAX_ROWS, question.floor)
             found = await self._marks_of([key.id for key in keys], question.floor)
@@ -216,7 +217,8 @@ class LocalHistory:
         return Reply(version=VERSION, tallies=tuple(tallies))
 
     async def _find(self, question: Question) -> Reply:
-        id, kinds = question.ids[0], []
+        id = question.ids[0]
+        kinds = []
         for kind, wanted in (
             ("turn", Filter(turn=id)),
             ("trace", Filter(trace=id)),

@@ -60,7 +60,8 @@ def bar_starts(since: int, until: int, step_s: int) -> range:
 
 
 def merge_counts(buckets: Iterable[Bucket], starts: range) -> tuple[Bar, ...]:
-    counts, failures = Counter[int](), Counter[int]()
+    counts = Counter[int]()
+    failures = Counter[int]()
     for bucket in buckets:
         counts[bucket.microseconds] += bucket.count
         failures[bucket.microseconds] += bucket.failed

@@ -79,7 +79,8 @@ class FleetHistory:
         return len(recent), sum(recent)
 
     async def events(self, args: EventsArgs) -> answers.EventPage:
-        read, before = self._begin(), key_of("events", args.cursor)
+        read = self._begin()
+        before = key_of("events", args.cursor)
         wanted = _filter(args, read)
         replies = await read.ask("rows", filter=wanted, before=before, limit=args.limit)
         rows, edge = _rows(replies, args.limit)
@@ -94,8 +95,11 @@ class FleetHistory:
         """Return a page with payloads. With `most`, join pages until they have that many events.
 
         `refill_suffices`: a gap that was refilled from the broker does not make it partial."""
-        read, before = self._begin(), key_of("events", args.cursor)
-        wanted, edge, ends = _filter(args, read), before, self._monotonic() + WALK_S
+        read = self._begin()
+        before = key_of("events", args.cursor)
+        wanted = _filter(args, read)
+        edge = before
+        ends = self._monotonic() + WALK_S
         events: list[StoredEvent] = []
         while True:
             limit = min(MAX_PAGE, most - len(events)) if most else args.limit
@@ -118,7 +122,8 @@ class FleetHistory:
         if not events:
             coverage = self._not_found(read, "event", args.id)
             return answers.EventAnswer(row=None, event=NO_BODY, coverage=coverage)
-        found, at = events[0], micros(events[0].row.at)
+        found = events[0]
+        at = micros(events[0].row.at)
         coverage = self._coverage(read, at, at)
         return answers.EventAnswer(row=found.row, event=found.body, coverage=coverage)
 
@@ -156,7 +161,8 @@ class FleetHistory:
     async def turns(self, args: TurnsArgs) -> answers.TurnPage:
         """List the turns of a page first, then fetch every node's share of exactly those."""
         listing = "failed turns" if args.failed else "turns"
-        read, before = self._begin(), key_of(listing, args.cursor)
+        read = self._begin()
+        before = key_of(listing, args.cursor)
         wanted = _filter(args, read)
         listed, edge = await _listed_turns(read, wanted, before, args.limit)
         ids = tuple(dict.fromkeys(id for _, id in listed))
@@ -209,7 +215,8 @@ class FleetHistory:
 
     async def conversations(self, args: ConversationsArgs) -> answers.ConversationPage:
         """Find the conversations of the latest starts first, then sum each on every node."""
-        read, before = self._begin(), key_of("conversations", args.cursor)
+        read = self._begin()
+        before = key_of("conversations", args.cursor)
         wanted = _filter(args, read)
         starts = replace(wanted, type=types.AGENT_TURN_STARTED)
         replies = await read.ask(
@@ -246,8 +253,10 @@ class FleetHistory:
         )
 
     async def integrations(self, args: Window) -> answers.Integrations:
-        read, sources = self._begin(), tuple(self._sources())
-        since, until = _period(_filter(args, read), read)[0], _until(args, read)
+        read = self._begin()
+        sources = tuple(self._sources())
+        since = _period(_filter(args, read), read)[0]
+        until = _until(args, read)
         wanted = Filter(since=moment(since), until=moment(until))
         replies = await read.ask("deliveries", filter=wanted, ids=sources)
         rows = integrations.rows_of((one for reply in replies for one in reply.tallies), sources)

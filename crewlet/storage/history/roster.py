@@ -24,7 +24,8 @@ class Departures:
     def members(self, ended: Iterable[tuple[str, int, int]]) -> list[Member]:
         """Return a member for each (node, session, time at which its end was seen)."""
         known = self._load() if self._left is None else self._left
-        self._left, members = {}, []
+        self._left = {}
+        members = []
         for node, session, seen in ended:
             left = self._left[f"{node} {session}"] = known.get(f"{node} {session}", seen)
             members.append(Member(node, left))

@@ -92,7 +92,8 @@ class Scatter:
         return coverage_of(self._members, replies, max(since, self.floor), until)
 
     async def _ask(self, node: str, question: Question, within_s: float) -> Reply:
-        began, late = self._clock.monotonic(), f"within the budget of {BUDGET_S:.0f} s"
+        began = self._clock.monotonic()
+        late = f"within the budget of {BUDGET_S:.0f} s"
         try:
             if node == self._own:
                 async with asyncio.timeout(within_s):

@@ -61,7 +61,9 @@ def added(
     """Return the next events of these types and times; None if `after` is not of this file."""
     if last_row(db, after.no) != after:
         return None
-    last, events, size = last_row(db, after.no + STEP_ROWS), [], 0
+    last = last_row(db, after.no + STEP_ROWS)
+    events = []
+    size = 0
     values = {"after": after.no, "last": last.no, "since": span.start, "until": span.stop}
     rows: Any = db.execute(_EVENTS, values | {"types": msgspec.json.encode(types).decode()})
     for no, id, at, type, seat, item, stored in rows:

@@ -99,7 +99,8 @@ class CustodyReader:
 
     async def release(self) -> None:
         """Return a fetch in progress to the mailbox, after `run` has ended."""
-        attachment, self._attachment = self._attachment, None
+        attachment = self._attachment
+        self._attachment = None
         if attachment is not None:
             with contextlib.suppress(BrokerError, TimeoutError):
                 async with asyncio.timeout(STOP_S):
@@ -130,7 +131,8 @@ class CustodyReader:
     async def _requeue_overdue(self) -> None:
         """Spare the batches of a dead node the ack window of 30 minutes."""
         held = await self._broker.outstanding(self._mailbox)
-        overdue, self._held = held & self._held, held
+        overdue = held & self._held
+        self._held = held
         self._looked_at = self._clock.monotonic()
         if overdue:
             await self._broker.reclaim(self._mailbox, only=overdue)

@@ -44,10 +44,12 @@ class Gaps:
             self.dropped += dropped
             others = []
             for gap in self.all:
-                start, end = micros(gap.since), micros(gap.until)
+                start = micros(gap.since)
+                end = micros(gap.until)
                 near = start - JOIN_WITHIN <= until and since <= end + JOIN_WITHIN
                 if near and gap.reason == reason:
-                    since, until = min(since, start), max(until, end)
+                    since = min(since, start)
+                    until = max(until, end)
                 else:
                     others.append(gap)
             if len(others) >= MAX_GAPS:  # the oldest are joined, so that none is forgotten
@@ -65,14 +67,16 @@ class Gaps:
 
     def refill_from(self, since: int) -> None:
         with self._lock:
-            was_due, self._due = self._due is not None, _earlier(self._due, since)
+            was_due = self._due is not None
+            self._due = _earlier(self._due, since)
         if not was_due:
             self.on_refill_due()
 
     def begin_refill(self) -> int | None:
         """Return the time to refill from. It stays due until `end_refill`."""
         with self._lock:
-            self._refilling, self._due = _earlier(self._refilling, self._due), None
+            self._refilling = _earlier(self._refilling, self._due)
+            self._due = None
             return self._refilling
 
     def end_refill(self) -> None:

@@ -35,7 +35,8 @@ class ReadPool:
     def lent(self, day: int, path: Path) -> Iterator[apsw.Connection | None]:
         """Yield a connection, or None if the file does not exist."""
         with self._lock:
-            idle, closings = self._idle.pop(day, None), self._closings
+            idle = self._idle.pop(day, None)
+            closings = self._closings
         db = None if idle is None else idle.db
         try:
             try:
@@ -53,7 +54,8 @@ class ReadPool:
             with self._lock:
                 # After a `close`, the file may be deleted, and a connection would keep its space.
                 if closings == self._closings and day not in self._idle:
-                    self._idle[day], db = _Idle(db, inode, time.monotonic()), None
+                    self._idle[day] = _Idle(db, inode, time.monotonic())
+                    db = None
         finally:
             if db is not None:
                 db.close(True)

@@ -73,7 +73,8 @@ class Reader:
     def page(
         self, wanted: Filter, before: Key | None, limit: int, floor: int
     ) -> tuple[list[EventRow], Key | None]:
-        where, rows = conditions_of(wanted), list[EventRow]()
+        where = conditions_of(wanted)
+        rows = list[EventRow]()
         low, high = span_of(wanted, before, floor)
         days = self._between(low, high.microseconds)[::-1]
         for day in days:
@@ -103,7 +104,8 @@ class Reader:
         """
         if "node" in where.values and not _has_origin(db, where.values["node"]):
             return None
-        source, window = f"FROM event INDEXED BY {where.index} WHERE {where.indexed}", FIRST_WINDOW
+        source = f"FROM event INDEXED BY {where.index} WHERE {where.indexed}"
+        window = FIRST_WINDOW
         while True:
             values = where.values | {"low": low, "at": high.microseconds, "id": high.id}
             edge = None
@@ -118,7 +120,8 @@ class Reader:
             rows += [read_row(one) for one in db.execute(sql, values)]
             if edge is None or len(rows) > limit:
                 return None
-            high, window = Key(edge, ""), min(4 * window, LARGEST_WINDOW)
+            high = Key(edge, "")
+            window = min(4 * window, LARGEST_WINDOW)
             if self._late():
                 return high
 
@@ -145,10 +148,8 @@ class Reader:
         )
 
         def ids(select: str) -> tuple[str, ...]:
-            sql, values = (
-                f"{select} AND at >= :floor LIMIT {MATCHES}",
-                {"id": start, "floor": floor},
-            )
+            sql = f"{select} AND at >= :floor LIMIT {MATCHES}"
+            values = {"id": start, "floor": floor}
             days = self._between(floor)[::-1]
             found = (id for day in days for (id,) in self._select(day, sql, values, tuple))
             return tuple(dict.fromkeys(found))[:MATCHES]
@@ -212,7 +213,8 @@ class Reader:
                 return whole, None
             if edge < high and self._late():
                 return whole, edge
-            cursor, size = stop, min(4 * size, FIRST_WINDOW)
+            cursor = stop
+            size = min(4 * size, FIRST_WINDOW)
 
     def _first_starts(self, keys: set[Key], wanted: Filter, low: int) -> set[Key]:
         """Return the keys that are the earliest start of a turn which has the wanted events."""
@@ -259,7 +261,8 @@ class Reader:
         tallied = where.values.keys() <= {"type", "category", "failed"}
         tallies = [table for table, unit in TALLIES.items() if tallied and step % unit == 0]
         parts = _parts(low, high.microseconds, tallies, f"event INDEXED BY {where.index}")
-        counts, failures = Counter[int](), Counter[int]()
+        counts = Counter[int]()
+        failures = Counter[int]()
         for each, table, since, until in parts:
             sql = (
                 f"SELECT at / :step, sum({each}), sum({each} * failed) FROM {table} WHERE "
@@ -378,8 +381,10 @@ def _parts(
     """Split a period into (count of a row, table, since, until), using the coarsest tables."""
     if not tallies:
         return [("1", rows, since, until)]
-    unit, finer = TALLIES[tallies[0]], tallies[1:]
-    first, last = -(-since // unit) * unit, until // unit * unit
+    unit = TALLIES[tallies[0]]
+    finer = tallies[1:]
+    first = -(-since // unit) * unit
+    last = until // unit * unit
     if first >= last:
         return _parts(since, until, finer, rows)
     edges = _parts(since, first, finer, rows) + _parts(last, until, finer, rows)

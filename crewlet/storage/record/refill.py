@@ -47,11 +47,9 @@ class Refill:
             self._store.gaps.refill_from(micros(event.timestamp) - OVERLAP)
 
     async def run(self) -> None:
-        loop, due, backoff = (
-            asyncio.get_running_loop(),
-            asyncio.Event(),
-            Backoff(RETRY_S, LONGEST_RETRY_S),
-        )
+        loop = asyncio.get_running_loop()
+        due = asyncio.Event()
+        backoff = Backoff(RETRY_S, LONGEST_RETRY_S)
         waits = backoff.waits()
 
         def wake() -> None:
@@ -79,7 +77,8 @@ class Refill:
 
     async def _refill(self, since: int) -> bool:
         """Return whether all was copied. A day that cannot be written does not hold up the rest."""
-        added, failure = 0, ""
+        added = 0
+        failure = ""
         try:
             async for page in self._broker.retained(topics.EVENTS, moment(since)):
                 try:

@@ -23,7 +23,8 @@ class Retention:
 
     def jump(self, now: int, steady_s: float) -> int:
         """Return how far the wall clock has jumped since the last call; 0 for small steps."""
-        (then, then_s), self._seen = self._seen, (now, steady_s)
+        (then, then_s) = self._seen
+        self._seen = (now, steady_s)
         jump = now - then - round((steady_s - then_s) * 1e6)
         if abs(jump) < JUMP:
             return 0

@@ -243,7 +243,8 @@ def row_of(event: Event) -> EventRow | None:
     )
     if event.type == types.TURN_COMPLETED and "turn" in event.body:
         turn = event.value("turn", _Turn, _Turn())
-        seat, turn_id = (turn.seat or _Handle()).handle, turn.turn_id
+        seat = (turn.seat or _Handle()).handle
+        turn_id = turn.turn_id
         conversation = (turn.conversation or _Conversation()).conversation_identity
     return EventRow(
         id=event.id,

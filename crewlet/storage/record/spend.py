@@ -56,7 +56,9 @@ class Period:
     """The sums of one seat, or of all if `seat` is empty. One thread uses it at a time."""
 
     def __init__(self, seat: str, since: int, until: int) -> None:
-        self.seat, self.since, self.until = seat, since, until
+        self.seat = seat
+        self.since = since
+        self.until = until
         self.days: dict[int, Counted] = {}
         self.sums: dict[tuple[str, str], Sum] = {}
 
@@ -149,7 +151,8 @@ class Periods:
             if nearest is None or distance(nearest) > min(DAY, until - since):
                 return Period(seat, since, until)
             self._kept.remove(nearest)
-        nearest.since, nearest.until = since, until
+        nearest.since = since
+        nearest.until = until
         return nearest
 
     def keep(self, period: Period) -> None:

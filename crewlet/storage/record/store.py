@@ -196,7 +196,8 @@ class EventStore:
 
         The sums are in no order. Raises ReadTooSlow.
         """
-        low, high = micros(since), micros(until)
+        low = micros(since)
+        high = micros(until)
         return await self._read(lambda reader: reader.spend(self._periods, seat, low, high))
 
     async def heads(self) -> dict[int, Cursor]:
@@ -218,7 +219,8 @@ class EventStore:
     async def _read(self, read: Callable[[Reader], T]) -> T:
         if self._stopped:
             raise NoEventStore("the event store has stopped")
-        deadline, failed = time.monotonic() + READ_S, dict[int, BaseException]()
+        deadline = time.monotonic() + READ_S
+        failed = dict[int, BaseException]()
         if self._backlog.waiting:
             await self._within(CATCH_UP_S, lambda: None)
         if self._stopped:

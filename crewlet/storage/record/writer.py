@@ -66,7 +66,8 @@ class Writer:
 
     def open(self) -> None:
         """Find out from when to refill. Call it before the first write."""
-        killed, now = self._gaps.load(), self._now()
+        killed = self._gaps.load()
+        now = self._now()
         newest = self._newest(now)
         if killed and newest is not None:
             self._gaps.lost(newest, now, KILLED)
@@ -255,13 +256,15 @@ class Writer:
     def _stop_writing(self, detail: str) -> None:
         if not self._full:
             log.error("record_full", detail=detail)
-        self._full, self._full_until_s = detail, self._clock.monotonic() + RETRY_S
+        self._full = detail
+        self._full_until_s = self._clock.monotonic() + RETRY_S
 
     # -- upkeep -----------------------------------------------------------------------
 
     def tidy(self) -> None:
         """Watch the clock and the disk, delete expired days and save the gaps."""
-        now, steady_s = self._now(), self._clock.monotonic()
+        now = self._now()
+        steady_s = self._clock.monotonic()
         self._tidied_s = steady_s
         if jump := self._retention.jump(now, steady_s):
             self._note_jump(now, jump)

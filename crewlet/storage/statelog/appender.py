@@ -33,7 +33,9 @@ BARRIER_BODY: Final = b"{}"
 
 class Appender:
     def __init__(self, domain: Domain, logs: StateLogs, applier: Applier) -> None:
-        self._domain, self._logs, self._applier = domain, logs, applier
+        self._domain = domain
+        self._logs = logs
+        self._applier = applier
         self._subject = topics.state_barrier(domain.name)
         self._flights: barrier.Flights[asyncio.Future[Mark | Refuse]] = barrier.Flights()
         self._flying: list[asyncio.Future[Mark | Refuse]] = []
@@ -100,7 +102,9 @@ class Appender:
         if (full := await self.lack_of_room(self._subject, BARRIER_BODY)) is not None:
             return full
         applier = self._applier
-        epoch, reached, applied = applier.progress.epoch, applier.reached, applier.checkpoint.seq
+        epoch = applier.progress.epoch
+        reached = applier.reached
+        applied = applier.checkpoint.seq
         try:
             ack = await self._logs.append(
                 self._domain.stream, self._subject, BARRIER_BODY, within_s=barrier.DEADLINE_S

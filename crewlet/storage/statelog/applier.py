@@ -87,8 +87,12 @@ class Applier:
         """The sequence of this node's last write."""
         self.may_migrate = False
         self._migration: Migration | None = None
-        self._domain, self._logs, self._store, self._spec = domain, logs, store, spec
-        self._node_id, self._clock = node_id, clock
+        self._domain = domain
+        self._logs = logs
+        self._store = store
+        self._spec = spec
+        self._node_id = node_id
+        self._clock = clock
         self._position = self.checkpoint.position
         self._end: fold.End | None = None
         self._before_group = self.checkpoint
@@ -132,7 +136,8 @@ class Applier:
         return (self.checkpoint.generation, max(self.checkpoint.seq, self.progress.reached))
 
     def health(self) -> Health:
-        now, at = self._clock.monotonic(), self.checkpoint
+        now = self._clock.monotonic()
+        at = self.checkpoint
         since = self._busy_since if self._failing_since is None else self._failing_since
         stalled = since is not None and now - since >= STALLED_S
         return Health(
@@ -234,7 +239,9 @@ class Applier:
                 self._loaded = False  # the file may have changed
                 self.doubt()
                 raise
-            self.below_floor, self._wrong_stream, self._wakes_floor = False, "", 0
+            self.below_floor = False
+            self._wrong_stream = ""
+            self._wakes_floor = 0
             self.doubt()
         return self.checkpoint
 
@@ -259,11 +266,13 @@ class Applier:
                 self._tried = True
                 self._waiters.check()
             if moved:
-                waits, self._problem = backoff.waits(), ""
+                waits = backoff.waits()
+                self._problem = ""
                 await self._work.wait()
                 continue
             # Only an adoption or a cleared finding, which change the epoch, cut the delay short.
-            epoch, delay = self.progress.epoch, next(waits)
+            epoch = self.progress.epoch
+            delay = next(waits)
             await self._waiters.until(lambda: self.progress.epoch != epoch, delay)  # noqa: B023
 
     async def _step(self) -> bool:
@@ -368,7 +377,9 @@ class Applier:
         if epoch != self.progress.epoch:
             self._work.set()  # the check was about an earlier state
             return True
-        self._checked_first, self._paused, self._silent_since = state.first, False, None
+        self._checked_first = state.first
+        self._paused = False
+        self._silent_since = None
         self.own_last = min(self.own_last, state.last)
         self.progress.follow(state, self._clock.monotonic())
         try:
@@ -398,7 +409,8 @@ class Applier:
         return (record is not None and record.at_us == at.at_us) or await self.check()
 
     async def _unfollow(self) -> None:
-        follower, self._follower = self._follower, None
+        follower = self._follower
+        self._follower = None
         if follower is not None:
             with contextlib.suppress(LogError):
                 await follower.close()
@@ -426,7 +438,9 @@ class Applier:
 
     async def _check_gaps(self) -> None:
         """Missing sequences are purged barriers, unless the log now begins after them."""
-        epoch, count, start = self.progress.epoch, len(self.progress.gaps), self.progress.gaps[0]
+        epoch = self.progress.epoch
+        count = len(self.progress.gaps)
+        start = self.progress.gaps[0]
         try:
             first = (await self._logs.state(self._domain.stream)).first
         except LogMissing:
@@ -443,14 +457,17 @@ class Applier:
 
     async def _commit(self) -> None:
         async with self._committing:
-            epoch, entries = self.progress.epoch, self.progress.batch(BATCH_RECORDS)
+            epoch = self.progress.epoch
+            entries = self.progress.batch(BATCH_RECORDS)
             if not entries:
                 return
             monotonic = self._clock.monotonic
             began = self._busy_since = monotonic()
-            write, limit_s = self._store.write, BATCH_S
+            write = self._store.write
+            limit_s = BATCH_S
             if len(entries) <= SMALL_RECORDS and self.progress.waiting_bytes <= SMALL_BYTES:
-                write, limit_s = self._store.write_small, SMALL_S
+                write = self._store.write_small
+                limit_s = SMALL_S
             if not self._store.group.is_open:
                 self._before_group = self.checkpoint
             try:
@@ -461,7 +478,8 @@ class Applier:
                 )
             finally:
                 self._busy_since = None
-            self._problem, self._failing_since = "", None
+            self._problem = ""
+            self._failing_since = None
             if epoch == self.progress.epoch and not batch.halted and not batch.foreign:
                 self.progress.commit(batch.records, monotonic() - began)
                 self._regulate()
@@ -478,9 +496,12 @@ class Applier:
         self._work.set()
 
     def _publish(self, batch: Batch) -> None:
-        before, self.checkpoint = self.checkpoint, batch.checkpoint
-        self._position, self._end = batch.checkpoint.position, batch.end
-        self._halted, self._foreign = batch.halted, batch.foreign
+        before = self.checkpoint
+        self.checkpoint = batch.checkpoint
+        self._position = batch.checkpoint.position
+        self._end = batch.end
+        self._halted = batch.halted
+        self._foreign = batch.foreign
         self._report(batch, before)
         if self._watched:
             for outcome in batch.outcomes:
@@ -494,15 +515,18 @@ class Applier:
                 log.exception("state_log_listener_failed", domain=self._domain.name)
 
     def _report(self, batch: Batch, before: Checkpoint) -> None:
-        name, at = self._domain.name, batch.checkpoint
+        name = self._domain.name
+        at = batch.checkpoint
         for mark, error in batch.failures.items():
             position = str(Position(at.stream, *mark))
             log.error("state_log_apply_failed", domain=name, position=position, exc_info=error)
         if batch.strays:
-            position, count = str(Position(at.stream, *batch.strays[0])), len(batch.strays)
+            position = str(Position(at.stream, *batch.strays[0]))
+            count = len(batch.strays)
             log.warning("state_log_stray_skipped", domain=name, position=position, count=count)
         if at.retained and not before.retained:
-            first, reason = str(at.first_retained), at.retained_because
+            first = str(at.first_retained)
+            reason = at.retained_because
             log.warning("state_log_record_retained", domain=name, position=first, reason=reason)
         if batch.halted or batch.foreign:
             log.error("state_log_halted", domain=name, problem=batch.halted or batch.foreign)

@@ -19,11 +19,13 @@ class Flights(Generic[W]):
     def join(self, reader: W) -> bool:
         """Add a reader to the next flight. Return True if the caller must start sending."""
         self._waiting.append(reader)
-        idle, self._busy = not self._busy, True
+        idle = not self._busy
+        self._busy = True
         return idle
 
     def depart(self) -> list[W]:
         """The readers of the barrier that is sent now. If there are none, sending ends."""
-        readers, self._waiting = self._waiting, []
+        readers = self._waiting
+        self._waiting = []
         self._busy = bool(readers)
         return readers

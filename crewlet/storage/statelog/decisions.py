@@ -73,7 +73,8 @@ Decision = Proposal | NoChange | Written
 
 def operation(command: Command[Any], args: Any, by: Author, op_id: str) -> Operation:
     # Defaults are left out, so that a build that adds an argument computes the same digest.
-    names, defaults = args.__struct_fields__, args.__struct_defaults__
+    names = args.__struct_fields__
+    defaults = args.__struct_defaults__
     required = (UNSET,) * (len(names) - len(defaults))
     fields = zip(names, msgspec.structs.astuple(args), required + defaults, strict=True)
     given = {

@@ -53,8 +53,10 @@ class DerivedLog:
     ) -> None:
         if domain.no_barrier is None:
             raise ValueError(f"the derived log {domain.name} must declare NoBarrier")
-        self.name, self.stream = domain.name, domain.stream
-        self.logs, self.clock = logs, clock
+        self.name = domain.name
+        self.stream = domain.stream
+        self.logs = logs
+        self.clock = clock
         self._no_barrier = domain.no_barrier
         self._spec = LogSpec(
             stream=domain.stream,
@@ -123,13 +125,17 @@ class DerivedCopy:
 
     def __init__(self, source: DerivedLog, table: Table) -> None:
         self.error: LogError | None = None
-        self._log, self._table = source, table
+        self._log = source
+        self._table = table
         self._held: dict[str, _Held] = {}
         self._unseen: set[str] | None = None
         """While the log is read from its start, the subjects that have not come again."""
-        self._identity, self._first, self._seq = "", 0, 0
+        self._identity = ""
+        self._first = 0
+        self._seq = 0
         self._was_whole = False
-        self._doubt, self._progress = asyncio.Event(), asyncio.Event()
+        self._doubt = asyncio.Event()
+        self._progress = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -162,7 +168,8 @@ class DerivedCopy:
         raise ReadRefused(next(codes, "behind"), str(error or f"it is reading {self._log.name}"))
 
     async def _catch_up(self) -> None:
-        logs, stream = self._log.logs, self._log.stream
+        logs = self._log.logs
+        stream = self._log.stream
         state = await self._log.ensure()
         if self._identity not in ("", state.identity):
             self._on_doubt()
@@ -195,7 +202,8 @@ class DerivedCopy:
             await asyncio.sleep(next(waits))
 
     async def _follow(self) -> None:
-        self._unseen, self._seq = set(self._held), 0
+        self._unseen = set(self._held)
+        self._seq = 0
         self._doubt.clear()
         self._identity = (await self._log.ensure()).identity
         follower = await self._log.logs.follow(self._log.stream, 0, self._heard, self._on_doubt)
@@ -227,8 +235,10 @@ class DerivedCopy:
             self._seq = entry.seq
         if self._unseen is not None and not pending:
             self._forget(sorted(self._unseen))
-            self._unseen, self._was_whole = None, True
-        progress, self._progress = self._progress, asyncio.Event()
+            self._unseen = None
+            self._was_whole = True
+        progress = self._progress
+        self._progress = asyncio.Event()
         progress.set()
 
     def _forget(self, subjects: Sequence[str]) -> None:

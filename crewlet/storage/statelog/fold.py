@@ -159,7 +159,8 @@ class Fold:
         self._tables = schema.Writing(db)
         self._domain = domain
         if last is not None and last.changes == db.total_changes():
-            start, self._evictions = last.checkpoint, last.evictions
+            start = last.checkpoint
+            self._evictions = last.evictions
         else:
             self._evictions = schema.evictions(self._tables)
             start = schema.checkpoint(self._tables, self._evictions)
@@ -256,7 +257,8 @@ class Fold:
     def _facts(
         self, record: Envelope, own: own_records.Body | None, mark: Mark, at_us: int
     ) -> Facts:
-        tables, is_own = self._tables, record.kind in own_records.KINDS
+        tables = self._tables
+        is_own = record.kind in own_records.KINDS
         deleted = schema.deleted_at(tables, record.subject)
         own_gate = record.kind in own_records.GATES
         facts = Facts(
@@ -279,7 +281,8 @@ class Fold:
         for at, node, evicted in self._evictions:
             if node == record.node and at < mark:
                 readmitted = facts.evicted and not evicted
-                facts.evicted, facts.admitted = evicted, at if readmitted else facts.admitted
+                facts.evicted = evicted
+                facts.admitted = at if readmitted else facts.admitted
         return facts
 
     def _is_abandoned(self, generation: int) -> bool:

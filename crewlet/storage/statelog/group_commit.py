@@ -59,6 +59,7 @@ class GroupCommit:
     def _end(self) -> apsw.Connection | None:
         if self._open is None:
             return None
-        (db, timer), self._open = self._open, None
+        (db, timer) = self._open
+        self._open = None
         timer.cancel()
         return db

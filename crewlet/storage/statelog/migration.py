@@ -28,7 +28,8 @@ class Migration:
         """Return True when nothing is left."""
         if self._domain.migrate is None:
             return True
-        steps, self._steps = self._steps or self._domain.migrate(Writing(db)), None
+        steps = self._steps or self._domain.migrate(Writing(db))
+        self._steps = None
         deadline = time.thread_time() + STEP_S
         with db:
             while (more := next(steps, _END) is not _END) and time.thread_time() < deadline:

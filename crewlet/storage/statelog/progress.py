@@ -68,8 +68,10 @@ class Progress:
 
     def read_state(self, state: LogState, now_s: float) -> None:
         if self.log is None or state.last >= self.log.last:
-            self.log, self.log_bytes = state, state.bytes
-        self._end, self._news_s = state.last, now_s
+            self.log = state
+            self.log_bytes = state.bytes
+        self._end = state.last
+        self._news_s = now_s
 
     def hear(self, entries: Sequence[LogEntry], pending: int, now_s: float) -> bool:
         """Queue a delivery. Return False if a record sits where an own barrier was acknowledged.
@@ -91,7 +93,9 @@ class Progress:
                 self.waiting.append(entry)
                 self.waiting_bytes += len(entry.body)
         self._fill_holes()
-        self._pending, self._end, self._news_s = pending, 0, now_s
+        self._pending = pending
+        self._end = 0
+        self._news_s = now_s
         if not pending:
             self._empty_through = self._end_at_start  # what is missing below it was purged
         return True

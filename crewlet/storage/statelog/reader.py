@@ -24,8 +24,11 @@ class Reader:
     def __init__(
         self, stream: str, node_id: str, store: Store, applier: Applier, appender: Appender
     ) -> None:
-        self._stream, self._node_id = stream, node_id
-        self._store, self._applier, self._appender = store, applier, appender
+        self._stream = stream
+        self._node_id = node_id
+        self._store = store
+        self._applier = applier
+        self._appender = appender
 
     async def read(self, question: Question[A, R], args: A, freshness: Freshness) -> Answer[R]:
         if freshness.level is None:

@@ -141,7 +141,8 @@ def _needs_later_records(freshness: Freshness, position: Position) -> bool:
 
 def too_stale(freshness: Freshness, lag: Lag | None) -> Refuse | None:
     """Check the lag after the wait. A lag that is unknown exceeds every bound."""
-    seconds, records = freshness.max_lag_seconds, freshness.max_lag_seq
+    seconds = freshness.max_lag_seconds
+    records = freshness.max_lag_seq
     if not seconds and not records:
         return None
     if lag is None:

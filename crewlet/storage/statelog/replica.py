@@ -55,7 +55,9 @@ class Replica:
         random: RandomBits | None = None,
         threads: bool = True,
     ) -> None:
-        self.domain, self.logs, self.node_id = domain, logs, node_id
+        self.domain = domain
+        self.logs = logs
+        self.node_id = node_id
         self.check: Callable[[], Awaitable[bool]] = self._is_own_log
         self.unsaved = False
         """See `Floor.unsaved`."""
@@ -118,7 +120,8 @@ class Replica:
         record."""
         try:
             if op_id is None:
-                op_id, fresh = operation_id.new_op_id(self._clock.now(), self._random), True
+                op_id = operation_id.new_op_id(self._clock.now(), self._random)
+                fresh = True
             else:
                 operation_id.parse(op_id)
             op = decisions.operation(command, args, by, op_id)
@@ -231,7 +234,8 @@ class Replica:
 
     async def _is_own_log(self) -> bool:
         """The default `check`. It knows no published floor but the one of `set_floor`."""
-        at, stream = self.checkpoint, self.domain.stream
+        at = self.checkpoint
+        stream = self.domain.stream
         record = await self.logs.at(stream, at.seq) if at.seq else None
         state = await self.logs.state(stream)
         verdict = identity.judge(

@@ -115,8 +115,11 @@ class StateLogService:
         return slot
 
     async def stop(self) -> None:
-        system, self._system = self._system, None
-        self._domains, self._slots, self._supervisors = {}, {}, {}
+        system = self._system
+        self._system = None
+        self._domains = {}
+        self._slots = {}
+        self._supervisors = {}
         if system is not None:
             await system.shutdown_async(STOP_S)
 

@@ -217,12 +217,14 @@ class Store:
 
     def _refuse_reads(self) -> None:
         self.is_open = False
-        reading, self._on_loop = self._on_loop, None
+        reading = self._on_loop
+        self._on_loop = None
         if reading is not None and isinstance(self._place, Path):
             reading.db.close(True)
 
     def _close(self) -> None:
-        db, self._db = self._db, None
+        db = self._db
+        self._db = None
         if db is None or isinstance(self._place, MemoryFile):
             return
         with self._returned:
@@ -262,7 +264,8 @@ class Store:
     def _borrowed(self) -> Iterator[apsw.Connection]:
         with self._returned:
             self._check_open()
-            db, writer = self._idle.pop() if self._idle else self._connect_reader(), self._db
+            db = self._idle.pop() if self._idle else self._connect_reader()
+            writer = self._db
             self._lent += 1
         try:
             yield db

@@ -86,7 +86,8 @@ class ReplicaSlot:
             explained = isinstance(error, CrewletError | OSError)
             earlier = self._bugs if loop.time() - began < STEADY_S else 0
             self._bugs = 0 if explained else earlier + 1
-            self.error, self.halted = error, self._bugs >= MAX_BUGS
+            self.error = error
+            self.halted = self._bugs >= MAX_BUGS
             self._tried.set()
             log.error("replica_failed", domain=self.domain.name, reason=self.reason)
             raise
@@ -102,7 +103,8 @@ class ReplicaSlot:
         return replica
 
     def _serve(self, replica: Replica | None) -> None:
-        self.replica, self.error = replica, None
+        self.replica = replica
+        self.error = None
         self._tried.set()
 
 

@@ -89,7 +89,8 @@ def resolve(
     if ranked and level != "consistent_prefix":
         level = "stale"
     if surface == "replication" and not lag_known:
-        asked, level = Freshness(level=asked.level), "consistent_prefix"
+        asked = Freshness(level=asked.level)
+        level = "consistent_prefix"
     position = asked.min_position
     if floor is not None and rule.floored and not ranked:
         position = floor if position is None else max(position, floor)

@@ -78,8 +78,13 @@ class Writer:
         node_id: str,
         clock: Clock,
     ) -> None:
-        self._domain, self._logs, self._node_id, self._clock = domain, logs, node_id, clock
-        self._store, self._applier, self._appender = store, applier, appender
+        self._domain = domain
+        self._logs = logs
+        self._node_id = node_id
+        self._clock = clock
+        self._store = store
+        self._applier = applier
+        self._appender = appender
         self._locks = PathLocks()
 
     async def write(self, op: Operation, *, fresh: bool) -> Written:
@@ -113,12 +118,14 @@ class Writer:
             self._refuse(Refuse("behind", mine if health.following else apart))
 
     async def _contend(self, call: _Call) -> Written:
-        op, deadline = call.op, self._clock.monotonic() + CONTEND_S
+        op = call.op
+        deadline = self._clock.monotonic() + CONTEND_S
         path, first = self._read(lambda tables: self._begin(tables, call))
         if first is None and await self._locks.wait(path, CONTEND_S):
             call.locked = path
         while self._clock.monotonic() < deadline or call.confirmed:
-            decision, first = first or self._decide_anew(call), None
+            decision = first or self._decide_anew(call)
+            first = None
             if isinstance(decision, Written):
                 return decision
             if operation_id.age(op.id, self._clock.now()) > _MAX_AGE:
@@ -171,7 +178,8 @@ class Writer:
             if isinstance(end, Refuse):
                 self._refuse(end if end.code in TWINS else Refuse("behind", end.detail))
             await self._wait_for(end[1])
-            call.caught_up, call.confirmed = True, call.fresh and not call.unsure
+            call.caught_up = True
+            call.confirmed = call.fresh and not call.unsure
             return None
         void = self._read(lambda t: decisions.void(t, self._domain, self._node_id, call.op))
         written = await self._append(call, void)
@@ -204,7 +212,8 @@ class Writer:
         return self._settle(call, outcome)
 
     def _settle(self, call: _Call, outcome: Outcome) -> Written | None:
-        op, stream = call.op, self._domain.stream
+        op = call.op
+        stream = self._domain.stream
         if outcome.entry is not None and outcome.entry.verdict == "void":
             call.own_voids.append(outcome)
             call.unsure.clear()
@@ -226,10 +235,14 @@ class Writer:
         self, call: _Call, proposal: Proposal, message_id: str
     ) -> int | DecideAfter | None:
         """Send the same bytes until the broker answers. Return their sequence; None if unknown."""
-        subject, expect = proposal.record.subject, proposal.expect
-        deadline, waits = self._clock.monotonic() + SEND_S, Backoff(PAUSE_S, SEND_S).waits()
+        subject = proposal.record.subject
+        expect = proposal.expect
+        deadline = self._clock.monotonic() + SEND_S
+        waits = Backoff(PAUSE_S, SEND_S).waits()
         while (left := deadline - self._clock.monotonic()) > PAUSE_S / 2:
-            reached, heard, step = self._applier.reached[1], len(call.outcomes), None
+            reached = self._applier.reached[1]
+            heard = len(call.outcomes)
+            step = None
             try:
                 ack = await self._logs.append(
                     self._domain.stream,
@@ -266,7 +279,8 @@ class Writer:
         return None
 
     async def _after_conflict(self, expected: int, last: int) -> writes.Conflict:
-        at, first = self._applier.checkpoint, 0
+        at = self._applier.checkpoint
+        first = 0
         if last < expected:
             try:
                 state = await self._logs.state(self._domain.stream)

@@ -31,7 +31,9 @@ def _id(harness: Harness) -> str:
 
 @CASES.case(235)
 async def another_node_reads_a_blob_at_once_and_unchanged(harness: Harness) -> None:
-    writer, reader, id = await _blobs(harness), await _blobs(harness), _id(harness)
+    writer = await _blobs(harness)
+    reader = await _blobs(harness)
+    id = _id(harness)
     largest = Random(0).randbytes(MAX_BLOB_BYTES)  # noqa: S311
     assert await reader.get(id) is None
     assert not await reader.has(id)
@@ -43,7 +45,8 @@ async def another_node_reads_a_blob_at_once_and_unchanged(harness: Harness) -> N
 
 @CASES.case(235)
 async def a_deleted_blob_leaves_the_listing_and_the_others_stay(harness: Harness) -> None:
-    blobs, id = await _blobs(harness, empty=True), _id(harness)
+    blobs = await _blobs(harness, empty=True)
+    id = _id(harness)
     ids = [f"{id}-{n}" for n in range(12)]
     await asyncio.gather(*(blobs.put(one, one.encode()) for one in ids))
     for _ in range(2):
@@ -54,7 +57,9 @@ async def a_deleted_blob_leaves_the_listing_and_the_others_stay(harness: Harness
 
 @CASES.case(235)
 async def a_full_store_refuses_until_a_blob_is_deleted_or_it_grows(harness: Harness) -> None:
-    blobs, id, data = await _blobs(harness, empty=True), _id(harness), bytes(MAX_BLOB_BYTES)
+    blobs = await _blobs(harness, empty=True)
+    id = _id(harness)
+    data = bytes(MAX_BLOB_BYTES)
     await blobs.ensure(5 * MAX_BLOB_BYTES // 2)
     for name in "ab":
         await blobs.put(f"{id}-{name}", data)
@@ -80,7 +85,8 @@ async def an_invalid_id_or_too_many_bytes_are_refused(harness: Harness) -> None:
 
 @CASES.case(235, needs="restart")
 async def a_blob_survives_a_restart(harness: Harness) -> None:
-    blobs, id = await _blobs(harness), _id(harness)
+    blobs = await _blobs(harness)
+    id = _id(harness)
     await blobs.put(id, b"kept")
     await harness.restart()
     deadline = now() + SOON_S

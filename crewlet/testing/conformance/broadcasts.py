@@ -35,7 +35,8 @@ class Heard:
 
 @CASES.case(20)
 async def a_subscription_hears_from_now_on_in_order(harness: Harness) -> None:
-    client, topic = await harness.client(), topics.event(harness.name())
+    client = await harness.client()
+    topic = topics.event(harness.name())
     await send(client, topic, "before")
     heard = Heard()
     await client.subscribe(topic, heard.listen)
@@ -47,7 +48,8 @@ async def a_subscription_hears_from_now_on_in_order(harness: Harness) -> None:
 
 @CASES.case(20)
 async def every_node_hears_it(harness: Harness) -> None:
-    one, two = await harness.client(), await harness.client()
+    one = await harness.client()
+    two = await harness.client()
     topic = topics.event(harness.name())
     ears = [Heard(), Heard(), Heard()]
     for client, heard in zip((one, two, two), ears, strict=True):
@@ -60,10 +62,13 @@ async def every_node_hears_it(harness: Harness) -> None:
 
 @CASES.case(20)
 async def a_pattern_filters(harness: Harness) -> None:
-    client, name = await harness.client(), harness.name()
-    mine, other = topics.event(f"{name}.x.end"), topics.event(f"{name}.x")
+    client = await harness.client()
+    name = harness.name()
+    mine = topics.event(f"{name}.x.end")
+    other = topics.event(f"{name}.x")
     deep = topics.event(f"{name}.x.y.end")
-    one, rest = Heard(), Heard()
+    one = Heard()
+    rest = Heard()
     await client.subscribe(topics.event(f"{name}.y").removesuffix("y") + "*.end", one.listen)
     await client.subscribe(topics.event(f"{name}.y").removesuffix("y") + ">", rest.listen)
     for topic in (other, deep, topics.event(name), mine):
@@ -76,7 +81,8 @@ async def a_pattern_filters(harness: Harness) -> None:
 
 @CASES.case(20)
 async def mail_for_mailboxes_is_heard_too_and_stays_in_them(harness: Harness) -> None:
-    box, heard = await seat(harness), Heard()
+    box = await seat(harness)
+    heard = Heard()
     await box.client.subscribe(topics.AGENT, heard.listen)
     await box.send("a")
     await heard.until(box.mailbox.topic)
@@ -85,7 +91,8 @@ async def mail_for_mailboxes_is_heard_too_and_stays_in_them(harness: Harness) ->
 
 @CASES.case(45)
 async def a_handler_that_raises_hurts_nobody(harness: Harness) -> None:
-    client, topic = await harness.client(), topics.event(harness.name())
+    client = await harness.client()
+    topic = topics.event(harness.name())
     calls: list[bytes] = []
 
     def fail(_: str, body: bytes) -> None:
@@ -106,8 +113,10 @@ async def a_handler_that_raises_hurts_nobody(harness: Harness) -> None:
 
 @CASES.case(20)
 async def a_closed_subscription_hears_nothing(harness: Harness) -> None:
-    client, topic = await harness.client(), topics.event(harness.name())
-    closed, open_ = Heard(), Heard()
+    client = await harness.client()
+    topic = topics.event(harness.name())
+    closed = Heard()
+    open_ = Heard()
     subscription = await client.subscribe(topic, closed.listen)
     await client.subscribe(topic, open_.listen)
     await send(client, topic, "a")
@@ -121,7 +130,8 @@ async def a_closed_subscription_hears_nothing(harness: Harness) -> None:
 
 @CASES.case(20, 23)
 async def a_pattern_over_every_namespace_is_refused(harness: Harness) -> None:
-    client, heard = await harness.client(), Heard()
+    client = await harness.client()
+    heard = Heard()
     crewlet = topics.EVENTS.split(".", maxsplit=1)[0]
     for pattern in (">", "*", "*.>", f"{crewlet}.>", f"{crewlet}.*", f"{crewlet}.*.inbox"):
         async with raises(ValueError):
@@ -134,8 +144,10 @@ async def a_pattern_over_every_namespace_is_refused(harness: Harness) -> None:
 
 @CASES.case(29, 30)
 async def recent_are_the_newest_and_the_oldest_of_them_first(harness: Harness) -> None:
-    client, name = await harness.client(), harness.name()
-    topic, other = topics.event(f"{name}.a"), topics.event(f"{name}.b")
+    client = await harness.client()
+    name = harness.name()
+    topic = topics.event(f"{name}.a")
+    other = topics.event(f"{name}.b")
     pattern = topic.removesuffix("a") + ">"
     assert await client.recent(pattern, 10) == []
     for body in ("1", "2", "3"):
@@ -151,7 +163,8 @@ async def recent_are_the_newest_and_the_oldest_of_them_first(harness: Harness) -
 
 @CASES.case(29)
 async def recent_over_a_whole_namespace_ends_with_the_newest(harness: Harness) -> None:
-    client, topic = await harness.client(), topics.event(harness.name())
+    client = await harness.client()
+    topic = topics.event(harness.name())
     for body in ("1", "2"):
         await send(client, topic, body)
     newest = list(await client.recent(topics.EVENTS, 2))
@@ -161,7 +174,8 @@ async def recent_over_a_whole_namespace_ends_with_the_newest(harness: Harness) -
 @CASES.case(29, 30, needs="virtual_time")
 async def retained_messages_age(harness: Harness) -> None:
     client = await harness.client()
-    event, config = topics.event(harness.name()), topics.CONFIG.removesuffix(">") + "nudge"
+    event = topics.event(harness.name())
+    config = topics.CONFIG.removesuffix(">") + "nudge"
     for topic in (event, config):
         await send(client, topic, "a")
     await asyncio.sleep(3599)

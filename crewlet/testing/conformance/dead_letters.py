@@ -114,7 +114,8 @@ async def a_letter_outlives_the_client_that_stored_it(harness: Harness) -> None:
 @CASES.case(23)
 async def the_stream_of_events_shows_no_poison(harness: Harness) -> None:
     box = await seat(harness)
-    live, dead = Heard(), Heard()
+    live = Heard()
+    dead = Heard()
     await box.client.subscribe(topics.EVENTS, live.listen)
     await box.client.subscribe(topics.DEAD_LETTERS, dead.listen)
     await box.send("poison")

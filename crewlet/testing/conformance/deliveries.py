@@ -119,7 +119,8 @@ async def settling_nothing_is_nothing(harness: Harness) -> None:
 async def a_retry_goes_behind_waiting_mail_and_comes_back_on_time(harness: Harness) -> None:
     box = await seat(harness)
     await box.send("a", "b")
-    began, delay_s = now(), 0.6 + harness.slack_s
+    began = now()
+    delay_s = 0.6 + harness.slack_s
     await box.client.settle([(one, Retry(delay_s)) for one in await box.take(1)])
     assert bodies(await box.fetch(5)) == ["b"]
     assert now() - began < delay_s, "the broker was too slow for this case to mean anything"

@@ -27,7 +27,8 @@ class Rows(dict[str, bytes]):
 
 
 async def _log(harness: Harness, max_bytes: int = 2**24) -> DerivedLog:
-    client, name = await harness.client(), harness.name().replace("-", "_")
+    client = await harness.client()
+    name = harness.name().replace("-", "_")
     assert isinstance(client, HasStateLogs), "this broker has no state logs"
     spec = DomainSpec(name=name, stream=f"TEST_{name.upper()}", no_barrier=NoBarrier("derived"))
     return DerivedLog(spec, client.logs, SystemClock(), max_bytes)

@@ -173,7 +173,8 @@ async def reclaim_hands_back_in_order_and_with_counts(harness: Harness) -> None:
 
 @CASES.case(42)
 async def reclaim_of_no_mailbox_is_zero(harness: Harness) -> None:
-    client, mailbox = await harness.client(), topics.inbox_of(harness.name())
+    client = await harness.client()
+    mailbox = topics.inbox_of(harness.name())
     assert await client.reclaim(mailbox) == 0
     assert await client.ensure(mailbox) is True, "the request created the mailbox"
 

@@ -105,7 +105,8 @@ async def a_repeated_or_outdated_verdict_changes_nothing(harness: Harness) -> No
 
 @CASES.case(287)
 async def a_waiting_fetch_gets_the_messages_of_another_client(harness: Harness) -> None:
-    box, peer = await seat(harness), await harness.client()
+    box = await seat(harness)
+    peer = await harness.client()
     for body in "abc":
         fetch = asyncio.create_task(box.fetch())
         await pass_time(0.01)
@@ -132,7 +133,8 @@ async def an_owner_continues_after_a_restart_of_the_broker(harness: Harness) -> 
 
 @CASES.case(16, 284)
 async def an_attached_owner_reads_a_mailbox_that_was_created_again(harness: Harness) -> None:
-    box, peer = await seat(harness), await harness.client()
+    box = await seat(harness)
+    peer = await harness.client()
     await box.send("in flight", "retried", "requeued", "waiting")
     in_flight, retried, requeued = await box.take(3)
     await box.client.settle([(retried, Retry(0.05)), (requeued, Requeue())])
@@ -151,7 +153,8 @@ async def an_attached_owner_reads_a_mailbox_that_was_created_again(harness: Harn
 
 @CASES.case(33, 284)
 async def another_client_lists_and_peeks_what_the_owner_recorded(harness: Harness) -> None:
-    box, peer = await seat(harness), await harness.client()
+    box = await seat(harness)
+    peer = await harness.client()
     await box.send("running", "done", "retried", "waiting")
     await settled_to(peer, box.mailbox, waiting=4, held=0)
     running, done, retried = await box.take(3)

@@ -58,10 +58,12 @@ async def requeue_order_and_counts_survive_a_hand_off(harness: Harness) -> None:
 
 @CASES.case(37, 285)
 async def a_backoff_survives_a_hand_off(harness: Harness) -> None:
-    old, client = await seat(harness), await harness.client()
+    old = await seat(harness)
+    client = await harness.client()
     await old.send("soon", "late", "new")
     soon, late = await old.take(2)
-    began, delay_s = now(), 0.4 + harness.slack_s
+    began = now()
+    delay_s = 0.4 + harness.slack_s
     old.client.say([(soon, Retry(delay_s)), (late, Retry(300.0))])
     await old.client.release(old.attachment)
     heir = await _attach(harness, Seat(client, old.mailbox, old.attachment))
@@ -88,7 +90,8 @@ async def messages_settled_out_of_order_do_not_reach_the_successor(harness: Harn
 @CASES.case(11, 284)
 async def a_verdict_after_the_release_reaches_the_successor(harness: Harness) -> None:
     """The lease is released as soon as the last turn is settled."""
-    old, client = await seat(harness), await harness.client()
+    old = await seat(harness)
+    client = await harness.client()
     await old.send("done", "requeued", "new")
     done, requeued = await old.take(2)
     await old.begin([done, requeued])
@@ -153,13 +156,12 @@ async def a_crash_before_any_turn_costs_no_delivery(harness: Harness) -> None:
 @CASES.case(286)
 async def turns_that_crashed_repeatedly_run_one_at_a_time(harness: Harness) -> None:
     first = await seat(harness)
-    one, two = (
-        await _crashed(harness, first),
-        await _crashed(harness, await _beside(harness, first)),
-    )
+    one = await _crashed(harness, first)
+    two = await _crashed(harness, await _beside(harness, first))
     healthy = await _beside(harness, first)
     await healthy.send("healthy")
-    running, waiting = await one.take(1), await two.take(1)
+    running = await one.take(1)
+    waiting = await two.take(1)
     async with asyncio.timeout(SOON_S):
         await one.begin(running)
         await one.begin(running)  # a repeated call does not wait for its own turn
@@ -177,7 +179,8 @@ async def an_isolated_turn_that_crashes_does_not_repeat_the_one_before(harness: 
     first = await seat(harness)
     good = await _crashed(harness, first)
     poison = await _crashed(harness, await _beside(harness, first))
-    running, waiting = await good.take(1), await poison.take(1)
+    running = await good.take(1)
+    waiting = await poison.take(1)
     await good.begin(running)
     blocked = asyncio.create_task(poison.begin(waiting))
     good.client.say([(running[0], Done())])
@@ -191,10 +194,8 @@ async def an_isolated_turn_that_crashes_does_not_repeat_the_one_before(harness: 
 @CASES.case(280, 286)
 async def an_abandoned_turn_does_not_block_the_next_isolated_one(harness: Harness) -> None:
     first = await seat(harness)
-    one, two = (
-        await _crashed(harness, first),
-        await _crashed(harness, await _beside(harness, first)),
-    )
+    one = await _crashed(harness, first)
+    two = await _crashed(harness, await _beside(harness, first))
     await one.begin(await one.take(1))
     blocked = asyncio.create_task(two.begin(await two.take(1)))
     await pass_time(0.01)

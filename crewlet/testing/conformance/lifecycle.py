@@ -100,7 +100,8 @@ async def starting_and_stopping_twice_is_once(harness: Harness) -> None:
 
 @CASES.case(50)
 async def the_store_of_a_stopped_client_does_not_answer(harness: Harness) -> None:
-    client, key = await harness.client(), harness.name()
+    client = await harness.client()
+    key = harness.name()
     await client.store.put(LEDGER, key, b"x")
     await client.stop()
     async with raises(StoreUnavailable):
@@ -112,7 +113,8 @@ async def the_store_of_a_stopped_client_does_not_answer(harness: Harness) -> Non
 
 def _verbs(box: Seat) -> dict[str, Callable[[], Awaitable[object]]]:
     """Every call that reaches the broker, except `settle`, which needs a delivery."""
-    client, mailbox = box.client, box.mailbox
+    client = box.client
+    mailbox = box.mailbox
     return {
         "ensure": lambda: client.ensure(mailbox),
         "attach": lambda: client.attach(mailbox, epoch=box.attachment.epoch),

@@ -38,7 +38,8 @@ async def ensure_reports_creation_and_keeps_mail(harness: Harness) -> None:
 
 @CASES.case(28)
 async def a_publish_to_no_mailbox_keeps_nothing_and_succeeds(harness: Harness) -> None:
-    client, name = await harness.client(), harness.name()
+    client = await harness.client()
+    name = harness.name()
     mailbox = Mailbox(f"{topics.INBOUND}.{name}", name)
     receipt = await send(client, mailbox.topic, "dropped")
     assert not receipt.duplicate
@@ -50,7 +51,8 @@ async def a_publish_to_no_mailbox_keeps_nothing_and_succeeds(harness: Harness) -
 
 @CASES.case(27, 279)
 async def a_publish_to_a_seat_without_a_mailbox_is_refused(harness: Harness) -> None:
-    client, name = await harness.client(), harness.name()
+    client = await harness.client()
+    name = harness.name()
     for mailbox in (topics.inbox_of(name), topics.control_of(name), topics.reflect_of(name)):
         async with raises(NoMailbox):
             await send(client, mailbox.topic, "refused")
@@ -69,7 +71,8 @@ async def a_publish_to_a_seat_without_a_mailbox_is_refused(harness: Harness) -> 
 
 @CASES.case(279)
 async def a_mailbox_that_a_peer_deleted_is_missed_soon(harness: Harness) -> None:
-    client, peer = await harness.client(), await harness.client()
+    client = await harness.client()
+    peer = await harness.client()
     mailbox = topics.inbox_of(harness.name())
     await client.ensure(mailbox)
     await send(client, mailbox.topic, "kept")
@@ -86,7 +89,8 @@ async def a_mailbox_that_a_peer_deleted_is_missed_soon(harness: Harness) -> None
 
 @CASES.case(279)
 async def any_group_s_mailbox_covers_the_topic(harness: Harness) -> None:
-    client, name = await harness.client(), harness.name()
+    client = await harness.client()
+    name = harness.name()
     audit = Mailbox(topics.inbox(name), f"{name}-audit")
     await client.ensure(Mailbox(topics.control(name), "audit"))
     async with raises(NoMailbox):
@@ -186,8 +190,10 @@ async def deleting_leaves_the_sibling_and_answers_false_twice(harness: Harness) 
 @CASES.case(33)
 async def list_knows_every_mailbox_of_a_pattern(harness: Harness) -> None:
     client = await harness.client()
-    name, other = harness.name(), harness.name()
-    inbox, control = topics.inbox_of(name), topics.control_of(name)
+    name = harness.name()
+    other = harness.name()
+    inbox = topics.inbox_of(name)
+    control = topics.control_of(name)
     for mailbox in (inbox, control, topics.inbox_of(other)):
         await client.ensure(mailbox)
 

@@ -63,7 +63,8 @@ async def _ask(
 
 @CASES.case(73)
 async def every_server_answers_across_clients(harness: Harness) -> None:
-    one, two = await harness.client(), await harness.client()
+    one = await harness.client()
+    two = await harness.client()
     subject = topics.question(harness.name())
     await one.serve(subject, _says("a"))
     await two.serve(subject, _says("b"))
@@ -74,7 +75,8 @@ async def every_server_answers_across_clients(harness: Harness) -> None:
 
 @CASES.case(73)
 async def an_asker_has_as_many_answers_as_it_wants_and_at_once(harness: Harness) -> None:
-    client, subject = await harness.client(), topics.question(harness.name())
+    client = await harness.client()
+    subject = topics.question(harness.name())
     for text in "abc":
         await client.serve(subject, _says(text))
     began = now()
@@ -86,16 +88,19 @@ async def an_asker_has_as_many_answers_as_it_wants_and_at_once(harness: Harness)
 
 @CASES.case(73)
 async def fewer_answers_than_wanted_are_no_error(harness: Harness) -> None:
-    client, subject = await harness.client(), topics.question(harness.name())
+    client = await harness.client()
+    subject = topics.question(harness.name())
     await client.serve(subject, _says("a"))
-    began, within_s = now(), 0.3 + harness.slack_s
+    began = now()
+    within_s = 0.3 + harness.slack_s
     assert await _ask(client, subject, wanted=3, within_s=within_s) == ["a:q"]
     assert -0.01 <= now() - began - within_s <= max(harness.slack_s, 0.01)
 
 
 @CASES.case(73)
 async def nobody_serving_is_an_empty_answer_at_once(harness: Harness) -> None:
-    client, name = await harness.client(), harness.name()
+    client = await harness.client()
+    name = harness.name()
     await client.serve(topics.question(f"{name}.other"), _says("other"))
     began = now()
     assert await _ask(client, topics.question(name), wanted=2) == []
@@ -105,7 +110,8 @@ async def nobody_serving_is_an_empty_answer_at_once(harness: Harness) -> None:
 
 @CASES.case(73)
 async def two_who_answer_alike_are_two(harness: Harness) -> None:
-    one, two = await harness.client(), await harness.client()
+    one = await harness.client()
+    two = await harness.client()
     subject = topics.question(harness.name())
     for client in (one, two):
         await client.serve(subject, _says("same"))
@@ -114,8 +120,10 @@ async def two_who_answer_alike_are_two(harness: Harness) -> None:
 
 @CASES.case(73)
 async def a_slow_server_blocks_nobody(harness: Harness) -> None:
-    one, two = await harness.client(), await harness.client()
-    subject, slow = topics.question(harness.name()), Slow()
+    one = await harness.client()
+    two = await harness.client()
+    subject = topics.question(harness.name())
+    slow = Slow()
     await one.serve(subject, slow.answer)
     await one.serve(subject, _says("quick"))
     for asker in (one, two, two):
@@ -127,7 +135,9 @@ async def a_slow_server_blocks_nobody(harness: Harness) -> None:
 
 @CASES.case(73)
 async def a_slow_question_delays_no_other_of_its_server(harness: Harness) -> None:
-    client, subject, slow = await harness.client(), topics.question(harness.name()), Slow()
+    client = await harness.client()
+    subject = topics.question(harness.name())
+    slow = Slow()
 
     async def answer(question: bytes) -> bytes:
         return await (slow.answer(question) if question == b"slow" else _says("a")(question))
@@ -143,8 +153,10 @@ async def a_slow_question_delays_no_other_of_its_server(harness: Harness) -> Non
 
 @CASES.case(73)
 async def sixty_four_answers_at_a_time_and_the_rest_waits(harness: Harness) -> None:
-    one, two = await harness.client(), await harness.client()
-    subject, slow = topics.question(harness.name()), Slow()
+    one = await harness.client()
+    two = await harness.client()
+    subject = topics.question(harness.name())
+    slow = Slow()
     await one.serve(subject, slow.answer)
     asking = [asyncio.create_task(_ask(two, subject)) for _ in range(MANY + 6)]
     await slow.until(MANY)
@@ -156,7 +168,8 @@ async def sixty_four_answers_at_a_time_and_the_rest_waits(harness: Harness) -> N
 
 @CASES.case(73)
 async def a_failing_answer_is_isolated(harness: Harness) -> None:
-    client, subject = await harness.client(), topics.question(harness.name())
+    client = await harness.client()
+    subject = topics.question(harness.name())
     await client.serve(subject, _fail)
     await client.serve(subject, _says("a"))
     for _ in range(2):
@@ -165,7 +178,8 @@ async def a_failing_answer_is_isolated(harness: Harness) -> None:
 
 @CASES.case(73)
 async def an_answer_that_is_too_large_is_none_and_hurts_nobody(harness: Harness) -> None:
-    client, subject = await harness.client(), topics.question(harness.name())
+    client = await harness.client()
+    subject = topics.question(harness.name())
 
     async def huge(_: bytes) -> bytes:
         return b"x" * (MAX_EVENT_BYTES + 1)
@@ -181,7 +195,8 @@ async def an_answer_that_is_too_large_is_none_and_hurts_nobody(harness: Harness)
 
 @CASES.case(73)
 async def a_closed_server_is_no_longer_asked(harness: Harness) -> None:
-    one, two = await harness.client(), await harness.client()
+    one = await harness.client()
+    two = await harness.client()
     subject = topics.question(harness.name())
     calls: list[bytes] = []
 
@@ -201,8 +216,10 @@ async def a_closed_server_is_no_longer_asked(harness: Harness) -> None:
 
 @CASES.case(73)
 async def closing_waits_for_the_answers_under_way(harness: Harness) -> None:
-    one, two = await harness.client(), await harness.client()
-    subject, slow = topics.question(harness.name()), Slow()
+    one = await harness.client()
+    two = await harness.client()
+    subject = topics.question(harness.name())
+    slow = Slow()
     serving = await one.serve(subject, slow.answer)
     asking = asyncio.create_task(_ask(two, subject))
     await slow.until(1)
@@ -217,8 +234,10 @@ async def closing_waits_for_the_answers_under_way(harness: Harness) -> None:
 
 @CASES.case(50, 73)
 async def stopping_cuts_answers_and_ends_askers(harness: Harness) -> None:
-    one, two = await harness.client(), await harness.client()
-    subject, slow = topics.question(harness.name()), Slow()
+    one = await harness.client()
+    two = await harness.client()
+    subject = topics.question(harness.name())
+    slow = Slow()
     await one.serve(subject, slow.answer)
     asking = asyncio.create_task(_ask(two, subject))
     await slow.until(1)
@@ -238,7 +257,9 @@ async def stopping_cuts_answers_and_ends_askers(harness: Harness) -> None:
 
 @CASES.case(73)
 async def nothing_of_a_question_is_stored(harness: Harness) -> None:
-    client, name, heard = await harness.client(), harness.name(), Heard()
+    client = await harness.client()
+    name = harness.name()
+    heard = Heard()
     subject = topics.question(name)
     before = await client.list(">")
     await client.subscribe(topics.EVENTS, heard.listen)
@@ -255,7 +276,8 @@ async def nothing_of_a_question_is_stored(harness: Harness) -> None:
 @CASES.case(73)
 async def a_mailbox_of_the_same_name_neither_sees_nor_answers(harness: Harness) -> None:
     """A topic may have the same name as a request subject; the two do not mix."""
-    client, subject = await harness.client(), topics.question(harness.name())
+    client = await harness.client()
+    subject = topics.question(harness.name())
     mailbox = Mailbox(subject, "g")
     await client.ensure(mailbox)
     attachment = await client.attach(mailbox, epoch=0)

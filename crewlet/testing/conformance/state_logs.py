@@ -316,7 +316,8 @@ async def a_follower_starts_after_its_position_and_skips_purged_records(harness:
     log = await _log(harness)
     await log.fill("aababa")
     await log.logs.purge(log.stream, below=7, subject=log.subject("b"))
-    behind, ahead = await log.follow(after=1), await log.follow(after=7)
+    behind = await log.follow(after=1)
+    ahead = await log.follow(after=7)
     await behind.until(6)
     await log.fill("aa")
     await behind.until(8)
@@ -351,7 +352,8 @@ async def an_idle_follower_hears_a_new_record_at_once(harness: Harness) -> None:
 async def a_paused_follower_stops_within_a_backlog_and_resumes_without_a_gap(
     harness: Harness,
 ) -> None:
-    log, total = await _log(harness), 4500
+    log = await _log(harness)
+    total = 4500
     for _ in range(total // 500):
         await asyncio.gather(*(log.add("a") for _ in range(500)))
     listener = await log.follow()
@@ -369,7 +371,8 @@ async def a_paused_follower_stops_within_a_backlog_and_resumes_without_a_gap(
 async def a_closed_follower_reports_nothing(harness: Harness) -> None:
     log = await _log(harness)
     await log.add("a")
-    closed, other = await log.follow(), await log.follow()
+    closed = await log.follow()
+    other = await log.follow()
     await closed.follower.close()
     await closed.follower.close()
     before = closed.seqs

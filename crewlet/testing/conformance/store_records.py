@@ -25,7 +25,8 @@ WEEK_S: Final = 7 * 24 * 3600.0
 
 @CASES.case()
 async def what_was_recorded_is_there(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     fence = await _taken(store, name)
     await store.record(LEDGER, {f"{name}.a": b"one"}, fence)
     await store.record(LEDGER, {f"{name}.{n:03}": b"%d" % n for n in range(100)}, fence)
@@ -37,7 +38,9 @@ async def what_was_recorded_is_there(harness: Harness) -> None:
 
 @CASES.case(271)
 async def a_stale_fence_is_refused_and_nothing_is_written(harness: Harness) -> None:
-    store, peer, name = await _store(harness), await _store(harness), harness.name()
+    store = await _store(harness)
+    peer = await _store(harness)
+    name = harness.name()
     fence = await _taken(store, name)
     await store.record(LEDGER, {f"{name}.before": b"x"}, fence)
     revision = await peer.update(LEASES, f"seat.{name}", b"theirs", fence.revision)
@@ -55,7 +58,8 @@ async def a_stale_fence_is_refused_and_nothing_is_written(harness: Harness) -> N
 
 @CASES.case()
 async def a_fence_on_no_row_or_on_a_deleted_one_is_stale(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     for revision in (0, 1):
         for rows in (["a"], ["a", "b"]):
             async with raises(Fenced):
@@ -75,7 +79,8 @@ async def a_fence_on_no_row_or_on_a_deleted_one_is_stale(harness: Harness) -> No
 
 @CASES.case()
 async def rows_that_are_there_stay_and_keep_the_others_out(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     fence = await _taken(store, name)
     await store.record(LEDGER, {f"{name}.a": b"first"}, fence)
     await store.create(LEDGER, f"{name}.b", b"first")
@@ -93,7 +98,8 @@ async def rows_that_are_there_stay_and_keep_the_others_out(harness: Harness) -> 
 
 @CASES.case()
 async def a_row_that_was_deleted_is_recorded_again(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     fence = await _taken(store, name)
     for round in range(3):
         await store.record(LEDGER, {f"{name}.a": b"%d" % round}, fence)
@@ -106,7 +112,8 @@ async def a_row_that_was_deleted_is_recorded_again(harness: Harness) -> None:
 
 @CASES.case(271)
 async def of_racing_completions_one_is_recorded(harness: Harness) -> None:
-    stores, name = [await _store(harness) for _ in range(2)], harness.name()
+    stores = [await _store(harness) for _ in range(2)]
+    name = harness.name()
     fence = await _taken(stores[0], name)
     for keys in ("a", "bc", "defgh"):
         tries = await asyncio.gather(
@@ -125,7 +132,9 @@ async def of_racing_completions_one_is_recorded(harness: Harness) -> None:
 @CASES.case(271)
 async def nothing_is_recorded_after_the_seat_changed_hands(harness: Harness) -> None:
     """The order of the log decides, not the order of the replies."""
-    store, peer, name = await _store(harness), await _store(harness), harness.name()
+    store = await _store(harness)
+    peer = await _store(harness)
+    name = harness.name()
     recorded = refused = 0
     for round in range(8):
         fence = await _taken(store, f"{name}-{round}")
@@ -154,8 +163,10 @@ async def nothing_is_recorded_after_the_seat_changed_hands(harness: Harness) -> 
 
 @CASES.case()
 async def one_seat_s_fence_is_none_of_another_s(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
-    one, two = await _taken(store, f"{name}-1"), await _taken(store, f"{name}-2")
+    store = await _store(harness)
+    name = harness.name()
+    one = await _taken(store, f"{name}-1")
+    two = await _taken(store, f"{name}-2")
     await store.update(LEASES, f"seat.{name}-1", b"theirs", one.revision)
     async with raises(Fenced):
         await store.record(LEDGER, {f"{name}.a": b"x"}, one)
@@ -165,7 +176,8 @@ async def one_seat_s_fence_is_none_of_another_s(harness: Harness) -> None:
 
 @CASES.case()
 async def a_recorded_row_ages_and_its_lease_does_not(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     aged = Bucket(f"aged-{name}", age_s=2.0, log=OWNERSHIP)
     fence = await _taken(store, name)
     await store.record(aged, {"a": b"x"}, fence)
@@ -183,7 +195,8 @@ async def a_recorded_row_ages_and_its_lease_does_not(harness: Harness) -> None:
 
 @CASES.case(needs="virtual_time")
 async def a_completion_is_known_for_a_week(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     fence = await _taken(store, name)
     await store.record(LEDGER, {f"{name}.a": b"one"}, fence)
     await pass_time(WEEK_S - 1)
@@ -196,7 +209,8 @@ async def a_completion_is_known_for_a_week(harness: Harness) -> None:
 
 @CASES.case()
 async def a_record_that_nothing_could_fence_is_refused(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     fence = await _taken(store, name)
     for bucket, rows, resource in (
         (CLAIMS, {"a": b"x"}, fence.resource),
@@ -214,7 +228,9 @@ async def a_record_that_nothing_could_fence_is_refused(harness: Harness) -> None
 
 @CASES.case(270)
 async def a_client_that_left_records_nothing(harness: Harness) -> None:
-    client, peer, name = await harness.client(), await _store(harness), harness.name()
+    client = await harness.client()
+    peer = await _store(harness)
+    name = harness.name()
     fence = await _taken(peer, name)
     await client.stop()
     for keys in ("a", "ab"):
@@ -226,7 +242,8 @@ async def a_client_that_left_records_nothing(harness: Harness) -> None:
 
 @CASES.case(needs="restart")
 async def a_completion_holds_over_a_restart(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     fence = await _taken(store, name)
     await store.record(LEDGER, {f"{name}.a": b"x"}, fence)
     await store.record(LEDGER, {f"{name}.b": b"x", f"{name}.c": b"x"}, fence)

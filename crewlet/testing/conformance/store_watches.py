@@ -37,7 +37,8 @@ class Ear:
 
 @CASES.case()
 async def a_watch_hears_what_is_there_then_what_is_written(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     for key, value in (("b", b"1"), ("a", b"2"), ("b", b"3")):
         await store.put(LEASES, f"{name}.{key}", value)
     ear = Ear()
@@ -57,7 +58,8 @@ async def a_watch_hears_what_is_there_then_what_is_written(harness: Harness) -> 
 
 @CASES.case()
 async def a_watch_hears_of_no_key_that_was_deleted_before(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     await store.put(LEASES, f"{name}.a", b"1")
     await store.delete(LEASES, f"{name}.a")
     await store.put(LEASES, f"{name}.b", b"2")
@@ -72,7 +74,8 @@ async def a_watch_hears_of_no_key_that_was_deleted_before(harness: Harness) -> N
 
 @CASES.case()
 async def a_watch_of_nothing_begins_at_once(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     ear = Ear()
     watch = await store.watch(LEASES, f"{name}.", ear.hear)
     assert ear.entries == []
@@ -83,8 +86,11 @@ async def a_watch_of_nothing_begins_at_once(harness: Harness) -> None:
 
 @CASES.case()
 async def a_watch_hears_its_bucket_and_its_prefix_only(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
-    ear, half, whole = Ear(), Ear(), Ear()
+    store = await _store(harness)
+    name = harness.name()
+    ear = Ear()
+    half = Ear()
+    whole = Ear()
     watches = [
         await store.watch(LEASES, f"{name}.", ear.hear),
         await store.watch(LEASES, f"{name}.o", half.hear),
@@ -106,8 +112,11 @@ async def a_watch_hears_its_bucket_and_its_prefix_only(harness: Harness) -> None
 
 @CASES.case()
 async def a_closed_watch_hears_nothing(harness: Harness) -> None:
-    store, peer, name = await _store(harness), await _store(harness), harness.name()
-    closed, control = Ear(), Ear()
+    store = await _store(harness)
+    peer = await _store(harness)
+    name = harness.name()
+    closed = Ear()
+    control = Ear()
     watch = await store.watch(LEASES, f"{name}.", closed.hear)
     other = await peer.watch(LEASES, f"{name}.", control.hear)
     await store.put(LEASES, f"{name}.a", b"1")
@@ -126,7 +135,8 @@ async def a_closed_watch_hears_nothing(harness: Harness) -> None:
 @CASES.case()
 async def every_watcher_hears_the_same(harness: Harness) -> None:
     stores = [await _store(harness) for _ in range(3)]
-    name, ears = harness.name(), [Ear() for _ in range(3)]
+    name = harness.name()
+    ears = [Ear() for _ in range(3)]
     watches = [
         await store.watch(LEASES, f"{name}.", ear.hear)
         for store, ear in zip(stores, ears, strict=True)
@@ -160,8 +170,11 @@ class View:
 
 @CASES.case()
 async def whoever_hears_of_a_write_has_heard_of_those_before(harness: Harness) -> None:
-    stores, name = [await _store(harness) for _ in range(2)], harness.name()
-    views, nodes, rounds = [View() for _ in range(4)], 6, 12
+    stores = [await _store(harness) for _ in range(2)]
+    name = harness.name()
+    views = [View() for _ in range(4)]
+    nodes = 6
+    rounds = 12
     wrong: list[str] = []
 
     async def work(store: Store, node: str) -> None:
@@ -193,7 +206,9 @@ async def whoever_hears_of_a_write_has_heard_of_those_before(harness: Harness) -
 
 @CASES.case()
 async def a_listener_that_raises_is_told_the_next_all_the_same(harness: Harness) -> None:
-    store, name, ear = await _store(harness), harness.name(), Ear()
+    store = await _store(harness)
+    name = harness.name()
+    ear = Ear()
 
     def hear(entry: Entry) -> None:
         ear.hear(entry)
@@ -208,8 +223,11 @@ async def a_listener_that_raises_is_told_the_next_all_the_same(harness: Harness)
 
 @CASES.case()
 async def a_client_that_leaves_hears_nothing_and_watches_nothing(harness: Harness) -> None:
-    leaving, staying, name = await harness.client(), await _store(harness), harness.name()
-    left, control = Ear(), Ear()
+    leaving = await harness.client()
+    staying = await _store(harness)
+    name = harness.name()
+    left = Ear()
+    control = Ear()
     watch = await leaving.store.watch(LEASES, f"{name}.", left.hear)
     other = await staying.watch(LEASES, f"{name}.", control.hear)
     await leaving.stop()
@@ -233,7 +251,10 @@ async def a_prefix_that_no_key_has_is_refused(harness: Harness) -> None:
 
 @CASES.case(needs="restart")
 async def a_watch_outlives_the_broker_and_hears_what_it_missed(harness: Harness) -> None:
-    store, peer, name, ear = await _store(harness), await _store(harness), harness.name(), Ear()
+    store = await _store(harness)
+    peer = await _store(harness)
+    name = harness.name()
+    ear = Ear()
     for key in ("a", "b", "c"):
         await store.put(LEASES, f"{name}.{key}", b"1")
     watch = await store.watch(LEASES, f"{name}.", ear.hear)

@@ -13,7 +13,8 @@ CASES: Final = Table()
 
 @CASES.case()
 async def what_was_created_is_there(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     assert await store.get(LEDGER, key) is None
     revision = await store.create(LEDGER, key, b"\x00one\xff")
     entry = await store.get(LEDGER, key)
@@ -23,7 +24,8 @@ async def what_was_created_is_there(harness: Harness) -> None:
 
 @CASES.case()
 async def creating_what_is_there_is_a_conflict(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     revision = await store.create(LEDGER, key, b"one")
     async with raises(Conflict):
         await store.create(LEDGER, key, b"two")
@@ -32,7 +34,8 @@ async def creating_what_is_there_is_a_conflict(harness: Harness) -> None:
 
 @CASES.case(271)
 async def an_update_needs_the_last_revision(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     first = await store.create(LEDGER, key, b"one")
     second = await store.update(LEDGER, key, b"two", first)
     assert second > first
@@ -45,7 +48,8 @@ async def an_update_needs_the_last_revision(harness: Harness) -> None:
 
 @CASES.case()
 async def an_update_of_nothing_is_a_conflict(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     async with raises(Conflict):
         await store.update(LEDGER, key, b"one", 1)
     assert await store.get(LEDGER, key) is None
@@ -54,7 +58,8 @@ async def an_update_of_nothing_is_a_conflict(harness: Harness) -> None:
 
 @CASES.case()
 async def put_writes_whatever_is_there(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     first = await store.put(LEDGER, key, b"one")
     second = await store.put(LEDGER, key, b"")
     assert second > first
@@ -64,7 +69,8 @@ async def put_writes_whatever_is_there(harness: Harness) -> None:
 
 @CASES.case()
 async def a_deleted_key_is_free_again(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     await store.delete(LEDGER, key)
     first = await store.create(LEDGER, key, b"one")
     await store.delete(LEDGER, key)
@@ -99,7 +105,8 @@ async def of_racing_writers_one_wins(harness: Harness) -> None:
 
 @CASES.case(269)
 async def list_is_complete_and_by_key(harness: Harness) -> None:
-    store, name = await _store(harness), harness.name()
+    store = await _store(harness)
+    name = harness.name()
     assert await store.list(LEDGER, f"{name}.") == []
     keys = [f"{name}.{n:03}" for n in range(300)]
     await asyncio.gather(*(store.put(LEDGER, key, key.encode()) for key in reversed(keys)))
@@ -117,7 +124,8 @@ async def list_is_complete_and_by_key(harness: Harness) -> None:
 
 @CASES.case()
 async def buckets_share_no_keys(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     await store.create(LEDGER, key, b"ledger")
     assert await store.get(CLAIMS, key) is None
     await store.create(CLAIMS, key, b"claims")
@@ -127,7 +135,8 @@ async def buckets_share_no_keys(harness: Harness) -> None:
 
 @CASES.case()
 async def a_value_outlives_its_last_write_by_the_age(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     aged = Bucket(f"aged-{harness.name()}", age_s=2.0)
     await store.create(LEDGER, key, b"kept")
     await store.create(aged, key, b"one")
@@ -146,7 +155,8 @@ async def a_value_outlives_its_last_write_by_the_age(harness: Harness) -> None:
 
 @CASES.case(needs="virtual_time")
 async def a_claim_lasts_five_minutes(harness: Harness) -> None:
-    store, key = await _store(harness), harness.name()
+    store = await _store(harness)
+    key = harness.name()
     await store.create(CLAIMS, key, b"one")
     await pass_time(299)
     async with raises(Conflict):
@@ -157,7 +167,8 @@ async def a_claim_lasts_five_minutes(harness: Harness) -> None:
 
 @CASES.case()
 async def a_bad_key_is_refused_by_every_verb(harness: Harness) -> None:
-    store, good = await _store(harness), harness.name()
+    store = await _store(harness)
+    good = harness.name()
     for bad in ("", "a..b", ".a", "a.", "a b", "a*", "a.>", "a/b", "ä", "x" * 201):
         async with raises(ValueError):
             await store.get(LEDGER, bad)
@@ -174,7 +185,8 @@ async def a_bad_key_is_refused_by_every_verb(harness: Harness) -> None:
 
 @CASES.case(269)
 async def what_one_node_wrote_every_node_reads(harness: Harness) -> None:
-    one, two = await _store(harness), await _store(harness)
+    one = await _store(harness)
+    two = await _store(harness)
     key = harness.name()
     for value in (b"a", b"b", b"c"):
         revision = await one.put(LEDGER, key, value)

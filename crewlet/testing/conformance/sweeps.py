@@ -170,6 +170,7 @@ async def it_is_still_found_after_the_broker_came_back(harness: Harness) -> None
 
 @CASES.case(43)
 async def no_mailbox_sweeps_to_nothing_and_is_not_made(harness: Harness) -> None:
-    client, mailbox = await harness.client(), topics.inbox_of(harness.name())
+    client = await harness.client()
+    mailbox = topics.inbox_of(harness.name())
     assert await client.sweep(mailbox) == []
     assert await client.ensure(mailbox) is True, "the request created the mailbox"

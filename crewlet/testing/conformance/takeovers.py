@@ -120,7 +120,8 @@ async def a_cancelled_fetch_of_an_abandoned_holder_hands_nothing_back(harness: H
 async def a_hand_back_is_not_said_again_after_an_abandon(harness: Harness) -> None:
     """A killed broker forgets its redelivery queue. A client repeats its requeues unless it has
     abandoned the mailbox, so the control gets its message without a reclaim."""
-    fenced, owner = await seat(harness), await seat(harness)
+    fenced = await seat(harness)
+    owner = await seat(harness)
     for box in (fenced, owner):
         await box.send("a")
         (a,) = await box.take(1)
@@ -166,7 +167,8 @@ async def outstanding_are_the_positions_that_are_out(harness: Harness) -> None:
 
 @CASES.case(281)
 async def outstanding_of_no_mailbox_is_empty_and_makes_none(harness: Harness) -> None:
-    client, mailbox = await harness.client(), topics.inbox_of(harness.name())
+    client = await harness.client()
+    mailbox = topics.inbox_of(harness.name())
     assert await client.outstanding(mailbox) == frozenset()
     assert await client.ensure(mailbox) is True, "the request created the mailbox"
 

@@ -42,7 +42,8 @@ def importable(function: Callable[..., object]) -> tuple[str, str] | None:
 
     `__main__` is left out, because importing a script would run it again.
     """
-    module, name = getattr(function, "__module__", ""), getattr(function, "__qualname__", "")
+    module = getattr(function, "__module__", "")
+    name = getattr(function, "__qualname__", "")
     found = module != "__main__" and getattr(sys.modules.get(module), name, None) is function
     return (module, name) if found and VARIABLE not in os.environ else None
 

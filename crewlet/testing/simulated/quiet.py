@@ -16,7 +16,8 @@ def _dropped(*_: object) -> dict[str, object]:
 @contextmanager
 def quiet() -> Iterator[None]:
     """Log nothing inside the block, and restore the configuration afterwards."""
-    before, level = structlog.get_config(), logging.root.manager.disable
+    before = structlog.get_config()
+    level = logging.root.manager.disable
     structlog.configure(
         processors=[_dropped],
         wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL),

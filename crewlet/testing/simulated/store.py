@@ -180,7 +180,8 @@ class LinkedStore:
 
     async def keys(self, bucket: Bucket, prefix: str, fence: Fence, most: int) -> set[str] | None:
         async def serve() -> set[str] | None:
-            old, leases = self._old(bucket), self._old(LEASES)
+            old = self._old(bucket)
+            leases = self._old(LEASES)
             if old is None or leases is None:
                 return await self._office.real.keys(bucket, prefix, fence, most)
             if all(one.revision < fence.revision for one in leases.values()):

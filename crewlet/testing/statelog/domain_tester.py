@@ -131,7 +131,8 @@ class DomainTester:
     def replayed(self, domain: Domain | None = None) -> DomainTester:
         """Another copy, of this build or another, that has applied the same log."""
         other = DomainTester(domain or self.domain, now=self.now)
-        other.log, other._operations = list(self.log), self._operations
+        other.log = list(self.log)
+        other._operations = self._operations
         done = 0
         while records := fold.apply_batch(other.db, other.domain, self.log[done:]).records:
             done += records

@@ -72,7 +72,8 @@ class _Search:
     def run(self, initial: Scalar, max_states: int) -> NotLinearizable | None:
         stack: list[_State] = [(0, 0, initial, 0)]
         seen: dict[tuple[int, int, Scalar], list[int]] = {}
-        longest, furthest = -1, stack[0]
+        longest = -1
+        furthest = stack[0]
         while stack:
             first, mask, value, used = state = stack.pop()
             if first == len(self._closed):
@@ -88,14 +89,16 @@ class _Search:
                     "writes; repeat them under their operation ids, or use more objects"
                 )
             if first + mask.bit_count() > longest:
-                longest, furthest = first + mask.bit_count(), state
+                longest = first + mask.bit_count()
+                furthest = state
             stack.extend(reversed(list(self._successors(state))))
         ready, _ = self._ready(furthest[0], furthest[1])
         return NotLinearizable(self._key, furthest[2], tuple(self._closed[at] for at in ready))
 
     def _ready(self, first: int, mask: int) -> tuple[list[int], float]:
         """The calls that may come next, and the time at which the first of them ended."""
-        ready, limit = [], math.inf
+        ready = []
+        limit = math.inf
         for at in range(first, len(self._closed)):
             if self._closed[at].began > limit:
                 break
@@ -130,5 +133,6 @@ class _Search:
 def _with(first: int, mask: int, at: int) -> tuple[int, int]:
     mask |= 1 << (at - first)
     while mask & 1:
-        first, mask = first + 1, mask >> 1
+        first = first + 1
+        mask = mask >> 1
     return first, mask

@@ -60,7 +60,9 @@ class DataClient(ToolClient[R]):
 
     def set(self, store: str, id: str, values: Mapping[str, Any], *, release: bool = False) -> R:
         """Change a row's cells, or create the row. `release` also ends its claim."""
-        return self.write(store, [{"set": id, "values": values}, *[{"release": id}] * release])
+        return self.write(
+            store, [{"set": id, "values": values}, *([{"release": id}] if release else [])]
+        )
 
     def add(self, store: str, id: str, column: str, by: int = 1) -> R:
         """Add to an integer cell. Its new value is the only one in `sums`."""

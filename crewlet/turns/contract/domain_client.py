@@ -48,6 +48,7 @@ def reply_of(text: str, *, failed: bool, unknown: bool) -> Reply:
         return reply
     if (refusal := refusal_from(reply)) is not None:
         raise refusal
-    reason, message = str(reply.pop("refused", "failed")), str(reply.pop("message", text))
+    reason = str(reply.pop("refused", "failed"))
+    message = str(reply.pop("message", text))
     reply.pop("reason", None)
     raise Rejected(reason, message, **reply)

@@ -223,7 +223,8 @@ class Phase:
 
     def _enter(self) -> None:
         self._register()
-        self._started_at, self.is_open = self.now(), True
+        self._started_at = self.now()
+        self.is_open = True
         self._outer = _entered.get()
         _entered.set(self)
 
@@ -303,7 +304,8 @@ class Phase:
         )
 
     def _spent(self, duration_s: float) -> AuxiliarySpend:
-        handle, spend = self._handle, self.spend
+        handle = self._handle
+        spend = self.spend
         return AuxiliarySpend(
             turn_id=self._turn_id,
             agent_role=handle,

@@ -223,7 +223,8 @@ class Runs:
 
         A resumed turn keeps its id on another node, so both turn id and node are compared.
         """
-        origin, triggers = run.origin, run.origin.triggers
+        origin = run.origin
+        triggers = run.origin.triggers
         if run.state is not RunState.RUNNING or not triggers:
             return False
         worked = await self._ledger.worked(run.handle, triggers)
@@ -284,7 +285,8 @@ class Runs:
 
     async def withdraw(self, opened: Opened) -> None:
         """Undo `open` for a fenced turn, unless the seat's new owner has written the row since."""
-        stored, run = opened.stored, opened.stored.run
+        stored = opened.stored
+        run = opened.stored.run
         if run.request is not None:
             return  # the rerun of the turn waits for the same answer
         before = opened.before or step(run, Withdrawn(self._withdrawal(run)))
@@ -319,7 +321,8 @@ class Runs:
         An open run with this id is returned as it is. Raises Fenced if a later owner of the seat
         wrote the row. After StoreUnavailable the result is unknown and a retry is safe.
         """
-        now, before = self._clock.now(), await self._store.get(handle, run_id)
+        now = self._clock.now()
+        before = await self._store.get(handle, run_id)
         question = RunNotice(new_id(), now, text)
         run = replace(
             opened(handle, run_id, Suspended(origin=origin, at=now)),
@@ -411,7 +414,8 @@ class Runs:
     async def control(self, partition: Partition) -> Outcome:
         """Handle one control message. An unknown run gets a nak: its turn may still be running."""
         (message,) = partition.letters
-        handle, event = topics.handle_of(message.delivery.mailbox.topic), event_of(message)
+        handle = topics.handle_of(message.delivery.mailbox.topic)
+        event = event_of(message)
         given = notices.input_of(event)
         if handle is None or given is None:
             log.warning("control_unknown", type=event.type, id=event.id)

@@ -54,7 +54,8 @@ class RunStore:
 
     async def write(self, before: StoredRun, run: Run) -> StoredRun:
         """Replace the row. Raises Conflict if it has changed since `before` was read."""
-        key, value = key_of(run.handle, run.run_id), msgspec.json.encode(run)
+        key = key_of(run.handle, run.run_id)
+        value = msgspec.json.encode(run)
         return StoredRun(run, await self._store.update(RUNS, key, value, before.revision))
 
     async def update(

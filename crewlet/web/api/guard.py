@@ -50,7 +50,8 @@ _HEADERS_BY_STATUS: Final = {
 def error_response(error: Exception) -> Response:
     failure = failure_of(error)
     status = status_of(failure)
-    details, headers = failure.details or {}, _HEADERS_BY_STATUS.get(status)
+    details = failure.details or {}
+    headers = _HEADERS_BY_STATUS.get(status)
     if "retry" in details:  # the table of a state log's refusals decides
         headers = {"retry-after": str(details["retry_after_s"])} if details["retry"] else None
     body = {"error": failure.code, "message": failure.message, **details}
@@ -92,7 +93,8 @@ def guarded(app: ASGIApp, origins: Origins, framed: Callable[[], str] = str) -> 
 
 
 def _check_sender(connection: HTTPConnection, origins: Origins) -> None:
-    host, origin = connection.headers.get("host", ""), connection.headers.get("origin")
+    host = connection.headers.get("host", "")
+    origin = connection.headers.get("origin")
     own_address = (connection.scope.get("server") or ("",))[0]
     fix = "if that is the dashboard's address, set it as `dashboard.url` in the node file"
     # Another site can point its own name at 127.0.0.1, and its page then has the same origin as

@@ -129,7 +129,8 @@ class Provider:
             raise Refused("provider", why, exit=1) from None
 
     def _client(self, metadata: Metadata | None = None) -> Any:
-        secret, method = self._settings.client_secret, "none"
+        secret = self._settings.client_secret
+        method = "none"
         if secret and metadata is not None:
             basic = "client_secret_basic" in metadata.token_endpoint_auth_methods_supported
             method = "client_secret_basic" if basic else "client_secret_post"
@@ -145,7 +146,8 @@ class Provider:
         )
 
     async def _metadata(self) -> Metadata:
-        now, issuer = self._clock.monotonic(), self._settings.issuer.rstrip("/")
+        now = self._clock.monotonic()
+        issuer = self._settings.issuer.rstrip("/")
         if self._known is not None and now < self._known[0]:
             return self._known[1]
         async with self._client() as client:

@@ -105,7 +105,8 @@ class SignIn:
         except (Refused, StoreUnavailable) as error:
             if "text/html" not in request.headers.get("accept", ""):
                 raise
-            failure, again = failure_of(error), f"{self._url}/auth/login"
+            failure = failure_of(error)
+            again = f"{self._url}/auth/login"
             text = f"{failure.message} ({failure.code})"
             return HTMLResponse(
                 _page("Not signed in", text, again, "Try again"), status_of(failure)
@@ -128,7 +129,8 @@ class SignIn:
         return response
 
     async def _end(self, request: Request) -> Response:
-        attempt, query = await self._take_attempt(request), request.query_params
+        attempt = await self._take_attempt(request)
+        query = request.query_params
         if "code" not in query:
             said = query.get("error_description") or query.get("error", "no code")
             raise Refused("unauthorized", f"the provider refused the sign-in: {said[:200]}")
@@ -137,7 +139,8 @@ class SignIn:
         person = await self._bindings.people.sign_in(
             visitor_of(email, subject, self._settings.join)
         )
-        authenticator, holder = self._login.authenticator, holder_of(person)
+        authenticator = self._login.authenticator
+        holder = holder_of(person)
         code = await authenticator.tokens.login_code("admin", CODE_S, "sign-in", holder=holder)
         if (session := await authenticator.log_in(code)) is None:
             raise Refused("busy", "the session could not be stored; try again", exit=1)

@@ -55,7 +55,8 @@ class Sockets:
             self._login.count(grant)
             return await self._runner.query(await self._login.current(grant), verb, args)
 
-        code, reason = NORMAL, ""
+        code = NORMAL
+        reason = ""
 
         async def end() -> None:
             nonlocal code, reason

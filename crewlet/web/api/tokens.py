@@ -159,7 +159,8 @@ class Tokens:
             raise Refused("bad_args", f"{name[:64]!r} is not a valid token name: {rule}", exit=2)
         if kind == "token" and holder.person_id:
             await self._check_room(holder)
-        now, secret = self._clock.now(), _new_secret(name)
+        now = self._clock.now()
+        secret = _new_secret(name)
         grant = Grant(
             name=name,
             kind=kind,

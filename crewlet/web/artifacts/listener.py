@@ -87,9 +87,13 @@ class Listener:
         base = f"{own}/{kind}/{secret}/"
         if kind == "t":
             ticket = await self._tickets.check(secret)
-            id, version, parent = ticket.artifact, ticket.version, ticket.parent
+            id = ticket.artifact
+            version = ticket.version
+            parent = ticket.parent
         else:
-            id, version, parent = await operations.shared(access, secret), 0, own
+            id = await operations.shared(access, secret)
+            version = 0
+            parent = own
             if not path:
                 shown = (await operations.show(access, ShowArtifact(artifact=id))).value
                 page = share_page(shown, base, request.query_params.get("file", ""))

@@ -76,7 +76,8 @@ class ArtifactSite:
         """Idempotent. Raises NodeRefused if a port that the settings name is taken."""
         if self._hosting.files_url:
             return
-        host, port = self._settings.host, self._settings.port
+        host = self._settings.host
+        port = self._settings.port
         try:
             await self._server.start(self.listener, host, ARTIFACTS_PORT if port is None else port)
         except NodeRefused:
@@ -130,7 +131,8 @@ class ArtifactSite:
         return json_response(200, {"id": found.id, "version": found.version, **own})
 
     async def _upload(self, request: Request) -> Response:
-        grant, endpoint = await self._login.grant_of(request), self._endpoint("artifact.publish")
+        grant = await self._login.grant_of(request)
+        endpoint = self._endpoint("artifact.publish")
         self._runner.check(grant, endpoint)
         if request.query_params:
             raise Refused("bad_args", "an act takes its arguments in the body only", exit=2)

@@ -58,7 +58,8 @@ class Tickets:
         raise Refused("not_found", "this address has ended; open the artifact in the dashboard")
 
     async def _is_live(self, grant: Grant) -> bool:
-        login, row = self._login, grant
+        login = self._login
+        row = grant
         if grant.kind != "proxy":
             found = await login.authenticator.tokens.get(grant.name)
             if found is None or found.digest != grant.digest:

@@ -74,7 +74,8 @@ class Projection:
         self._arrived += 1
         if len(self._new) >= 2 * FEED:
             del self._new[:-FEED]
-        second, turn = int(row.at.timestamp()), event.type == types.AGENT_TURN_COMPLETED
+        second = int(row.at.timestamp())
+        turn = event.type == types.AGENT_TURN_COMPLETED
         old = self._points.get(second) or Point(second)
         point = Point(second, old.events + 1, old.turns + turn, old.failures + row.failed)
         self._points[second] = point
@@ -127,7 +128,8 @@ class Projection:
 
     def begin_listing(self) -> list[str]:
         """Call before seats are read. Returns those whose holds may have changed."""
-        stale, self._stale = list(self._stale), {}
+        stale = list(self._stale)
+        self._stale = {}
         self._turned.clear()
         return stale
 
@@ -180,13 +182,17 @@ class Projection:
     def delta(self, now: datetime) -> Delta:
         """Return the changes since the last delta."""
         self._seq += 1
-        changed, self._changed = self._changed, {}
-        stepped, self._stepped = self._stepped, set()
-        arrived, self._arrived = self._arrived, 0
+        changed = self._changed
+        self._changed = {}
+        stepped = self._stepped
+        self._stepped = set()
+        arrived = self._arrived
+        self._arrived = 0
         seeded = {row.id for row in self._feed} if self._new else ()
         new = [row for row in self._new if row.id not in seeded]
         arrived -= len(self._new) - len(new)
-        self._feed, self._new = [*self._feed, *new][-FEED:], []
+        self._feed = [*self._feed, *new][-FEED:]
+        self._new = []
         if len(self._seen) > 2 * SEEN:
             self._seen = dict.fromkeys(islice(self._seen, len(self._seen) - SEEN, None))
         values: dict[str, Any] = {

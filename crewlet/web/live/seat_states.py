@@ -77,7 +77,8 @@ def held(seat: LiveSeat, state: str, detail: str = "", hold: str = "") -> LiveSe
     why, advice = found.groups("") if found else (detail, "")
     if advice.startswith("raise the budget"):  # one call may cost more than the whole limit
         fix = HELD["budget"][1].format(handle=seat.handle)
-    handle, hold = seat.handle, state
+    handle = seat.handle
+    hold = state
     remedies = remedies_in(f"`{fix}` `crewlet seat release {handle} {argument(hold)}`")
     # The text also has a provider's words, so no other command in it may become a button.
     keys = tuple(one for one in remedies_in(advice) if one.verb == "secret.set")

@@ -95,7 +95,9 @@ class Tab:
             if self._missed is not None:
                 self._miss([events])
             self._frames.append((snapshot(self._missed), 0))
-            self._in_step, self._greeted, self._missed = True, True, None
+            self._in_step = True
+            self._greeted = True
+            self._missed = None
         self._queued.set()
 
     def _miss(self, dropped: list[int]) -> None:
@@ -160,6 +162,7 @@ def fan_out(tabs: Iterable[Tab], delta: Delta, snapshot: Callable[[], Snapshot])
             encoded[missed] = encode(msgspec.structs.replace(snapshot(), missed=missed))
         return encoded[missed]
 
-    text, events = encode(delta), len(delta.events) + delta.left_out
+    text = encode(delta)
+    events = len(delta.events) + delta.left_out
     for tab in tabs:
         tab.offer(text, events, snapshot_for)

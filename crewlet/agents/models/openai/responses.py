@@ -75,7 +75,8 @@ def request(
 
 def _items(message: Json) -> Iterator[Json]:
     if message["role"] == "tool":
-        call_id, output = message["tool_call_id"], message["content"]
+        call_id = message["tool_call_id"]
+        output = message["content"]
         if images := message.get(IMAGES):
             output = [{"type": "input_text", "text": output}]
             output += [{"type": "input_image", "image_url": url_of(one)} for one in images]
@@ -112,9 +113,11 @@ class _Assembly:
         if kind == "response.output_item.done":
             self._items.append(event["item"])
         elif kind in ("response.completed", "response.incomplete", "response.failed"):
-            self._response, self.is_complete = event["response"], True
+            self._response = event["response"]
+            self.is_complete = True
         elif kind == "error":
-            self._response, self.is_complete = {"status": "failed", "error": event}, True
+            self._response = {"status": "failed", "error": event}
+            self.is_complete = True
         elif isinstance(piece := event.get("delta"), str):
             self._pieces.append(piece)
 

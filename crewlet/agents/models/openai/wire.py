@@ -153,7 +153,8 @@ def blocks_of(message: Json, calls: Sequence[Json], is_call: Callable[[Json], bo
 
     The list is empty if the message has none, or if its calls are no longer those of the blocks.
     """
-    blocks, rest = message.get(REASONING_ITEMS) or (), iter(calls)
+    blocks = message.get(REASONING_ITEMS) or ()
+    rest = iter(calls)
     if sum(map(is_call, blocks)) != len(calls):
         return []
     return [block | next(rest) if is_call(block) else block for block in blocks]
@@ -246,7 +247,8 @@ def _stated(choice: Any) -> Any:
 
 def usage_in(counts: object, prompt: str, answer: str) -> Usage:
     """Read the counts of either API. xAI and Gemini leave reasoning out of the answer's count."""
-    read, written = count_at(counts, prompt), count_at(counts, answer)
+    read = count_at(counts, prompt)
+    written = count_at(counts, answer)
     reasoning = count_at(counts, f"{answer}_details", "reasoning_tokens")
     total = count_at(counts, "total_tokens") if read else 0
     return Usage(
@@ -296,7 +298,8 @@ def normalised(completion: Completion, names: Collection[str], nth: int) -> Mode
     text = without_reasoning(_text(choice.message.content))
     made = choice.message.tool_calls or ()
     if not made and (written := calls_in(text, names)):
-        text, made = "", tuple(ToolCall(Function(**one)) for one in written)
+        text = ""
+        made = tuple(ToolCall(Function(**one)) for one in written)
     calls: dict[str, Call] = {}
     for index, one in enumerate(made):
         usable = isinstance(one.id, str) and one.id and one.id not in calls

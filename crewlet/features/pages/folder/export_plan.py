@@ -36,7 +36,8 @@ def plan_export(
     root: Path, pages: Mapping[str, Remote], state: State, *, force: bool = False
 ) -> list[Step]:
     """Return the steps, removals first. Raises FolderRefused with every problem."""
-    steps, problems = [], []
+    steps = []
+    problems = []
     placed = list(_placed(pages, state))
     now = {page.id: path for page, path, _ in placed}
     for id, synced in state.pages.items():
@@ -128,7 +129,8 @@ def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote,
     below: dict[str, list[Remote]] = defaultdict(list)
     for page in sorted(live.values(), key=lambda page: page.content.title):
         below[page.content.parent if page.content.parent in live else ""].append(page)
-    waiting, taken = [("", "")], set()
+    waiting = [("", "")]
+    taken = set()
     for parent, folder in waiting:
         kept = {
             page.id: old

@@ -117,6 +117,7 @@ def _key(path: str) -> str:
 
 def _forms(title: str, section: str, label: str, *, in_table: bool) -> tuple[str, str]:
     """Two ways to link to a title. The second is for one with brackets, a bar or a hash."""
-    bar, anchor = "\\|" if in_table else "|", f"#{section}" if section else ""
+    bar = "\\|" if in_table else "|"
+    anchor = f"#{section}" if section else ""
     as_file = f"[{label}]({quote(title, safe='')}.md{quote(anchor, safe='#%')})"
     return f"[[{title}{anchor}{bar}{label}]]", as_file

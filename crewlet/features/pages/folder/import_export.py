@@ -49,7 +49,8 @@ def _row(action: str, file: str, id: str = "", note: str = "") -> Json:
 
 def _fetch(client: Client, folder: Path, space: str) -> tuple[dict[str, Remote], State, Json]:
     """Return the pages of the space with its trash, the folder's state, and the company's names."""
-    known, last = client.read("page.names", {}), state.load(folder)
+    known = client.read("page.names", {})
+    last = state.load(folder)
     space = names.space_key(space) or last.space or known["default_space"]
     if space not in known["spaces"]:
         problem = f"there is no space {space[:64]!r}" if space else "the company has several spaces"
@@ -92,7 +93,9 @@ def _prepared(
     files = with_unique_titles(files, last)
     titles = [names.canonical(page.content.title) for page in pages.values() if not page.trashed]
     links = FileLinks(files, titles, known["spaces"])
-    roles, prepared = known.get("roles", {}), []  # a node of release 0.2 names no roles
+    # a node of release 0.2 names no roles
+    roles = known.get("roles", {})
+    prepared = []
     for file in map(links.linked, files):
         owner = file.fields.get("owner")
         by_role = {"owner": roles[owner]} if owner in roles and owner not in known["seats"] else {}
@@ -101,7 +104,8 @@ def _prepared(
 
 
 def _import_row(step: Step) -> Json:
-    file, dead = step.local, step.local.dead_links
+    file = step.local
+    dead = step.local.dead_links
     notes = [step.note, *file.notes]
     if dead:
         more = f" and {len(dead) - LINKS_IN_NOTE} more" if len(dead) > LINKS_IN_NOTE else ""
@@ -124,7 +128,8 @@ class Import:
         encoding: str = "utf-8",
         ignore_keys: Collection[str] = (),
     ) -> None:
-        self._client, self._folder = client, folder
+        self._client = client
+        self._folder = folder
         places = {page.place for page in state.load(folder).pages.values()}
         scan = Scan(folder, encoding, ignore_keys=ignore_keys, places=places)
         if scan.problems:
@@ -159,7 +164,8 @@ class Import:
             self._save()
 
     def _write(self, step: Step, content: Content) -> str:
-        local, page = step.local, step.remote
+        local = step.local
+        page = step.remote
         args = {
             "title": content.title,
             "body": content.body,
@@ -210,7 +216,8 @@ class Export:
     def __init__(
         self, client: Client, folder: Path, *, space: str = "", force: bool = False
     ) -> None:
-        self._client, self._folder = client, folder
+        self._client = client
+        self._folder = folder
         pages, self._state, _ = _fetch(client, folder, space)
         self._steps = plan_export(folder, pages, self._state, force=force)
         self.rows = [_row(step.action, step.path, step.id, step.note) for step in self._steps]

@@ -78,7 +78,9 @@ def parse(text: str, ignore: Collection[str] = ()) -> PageFile:
     first_line = block[1].count("\n") + 1
     fields: dict[str, str] = {}
     lines: dict[str, int] = {}
-    rest, at, warnings = "", 0, []
+    rest = ""
+    at = 0
+    warnings = []
     for key, value in _entries(block[2], first_line):
         name = re.sub(r"[\s-]+", "_", str(key.value).strip().lower())
         if name not in KEYS or name in ignore:
@@ -86,7 +88,8 @@ def parse(text: str, ignore: Collection[str] = ()) -> PageFile:
         line = first_line + block[2].count("\n", 0, key.start_mark.index)
         if name in fields:
             raise BadFile(line, f"{name} is given twice, here and in line {lines[name]}")
-        fields[name], lines[name] = _value(name, value, line), line
+        fields[name] = _value(name, value, line)
+        lines[name] = line
         rest += block[2][at : block[2].rfind("\n", 0, key.start_mark.index) + 1]
         at = block[2].index("\n", value.end_mark.index - 1) + 1
         is_plain = isinstance(value, yaml.ScalarNode) and value.style is None

@@ -55,8 +55,10 @@ class Scan:
         ignore_keys: Collection[str] = (),
         places: Collection[str] = (),
     ) -> None:
-        self._root, self._encoding = root, encoding
-        self._ignore_keys, self._places = ignore_keys, places
+        self._root = root
+        self._encoding = encoding
+        self._ignore_keys = ignore_keys
+        self._places = places
         self.problems: list[str] = []
         self.skipped: dict[str, str] = {}
         self.pages = self._below("", *self._entries(root), depth=1)
@@ -66,7 +68,8 @@ class Scan:
         return path.relative_to(self._root).as_posix()
 
     def _entries(self, folder: Path) -> tuple[list[Path], list[Path]]:
-        files, folders = [], []
+        files = []
+        folders = []
         try:
             entries = sorted(path for path in folder.iterdir() if not path.name.startswith("."))
         except OSError as error:
@@ -89,7 +92,8 @@ class Scan:
         if depth > names.MAX_DEPTH and files:
             problem = f"pages can be nested at most {names.MAX_DEPTH} levels deep"
             self.problems.append(f"{self._relative(files[0])}: {problem}")
-        pages, beside = [], set()
+        pages = []
+        beside = set()
         for path in files:
             place_of_file = path if path.stem in beside else path.with_suffix("")
             pages.append(self._file(path, place_of_file, parent))
@@ -120,7 +124,9 @@ class Scan:
         return next(indexes, None) or next(namesakes, None)
 
     def _file(self, path: Path, place: Path, parent: str) -> Local:
-        relative, data, parsed = self._relative(path), b"", page_file.PageFile({}, {}, "")
+        relative = self._relative(path)
+        data = b""
+        parsed = page_file.PageFile({}, {}, "")
         try:
             with path.open("rb") as file:
                 data = file.read(MAX_FILE_BYTES + 1)

@@ -41,10 +41,14 @@ class Adoption:
         swap: Callable[[Path], Awaitable[None]],
     ) -> None:
         self.state = ""
-        self._replica, self._broker, self._scratch = replica, broker, scratch
-        self._clock, self._swap = clock, swap
+        self._replica = replica
+        self._broker = broker
+        self._scratch = scratch
+        self._clock = clock
+        self._swap = swap
         self._rows = RetentionRows(broker.store)
-        self._domain, self._node = replica.domain.name, replica.node_id
+        self._domain = replica.domain.name
+        self._node = replica.node_id
         self._held_until = 0
 
     async def attempt(self) -> bool:
@@ -97,7 +101,8 @@ class Adoption:
             await self._hold()
 
         await progress(0, 0)
-        path, transfer = self._scratch.path("adopted"), str(now_us(self._clock))
+        path = self._scratch.path("adopted")
+        transfer = str(now_us(self._clock))
         try:
             await self._client(offer.node).fetch(transfer, path, progress)
             inside = await self._scratch.run(store.inspect, path, self._replica.domain)

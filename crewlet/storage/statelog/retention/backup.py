@@ -93,7 +93,8 @@ async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
     """Copy a running log's rows. Also return why they do not fit the log, if so.
 
     Raises UnusableFile if the copy is damaged."""
-    name, own = keeper.replica.domain.name, keeper.position()
+    name = keeper.replica.domain.name
+    own = keeper.position()
     path = file_of(folder, name)
     try:
         at = await keeper.replica.snapshot(path)
@@ -206,7 +207,8 @@ def restore(
 
     Returns where the file that was there before is now."""
     state.mkdir(mode=0o700, exist_ok=True)
-    target, aside = file_of(state, entry.log), None
+    target = file_of(state, entry.log)
+    aside = None
     partial = target.with_suffix(".restoring")
     partial.unlink(missing_ok=True)
     try:

@@ -59,11 +59,14 @@ class LogKeeper:
         self.adoption = Adoption(replica, broker, self.scratch, clock, self._swap)
         self.lock = asyncio.Lock()
         self.verdict = Verdict("follow")
-        self._broker, self._folder, self._domain = broker, folder, replica.domain.name
+        self._broker = broker
+        self._folder = folder
+        self._domain = replica.domain.name
         self._server = SnapshotServer(self._offer, replica.snapshot, self.scratch)
         self._served: Subscription | None = None
         self._tasks: list[asyncio.Task[None]] = []
-        self._due, self._lost = asyncio.Event(), asyncio.Event()
+        self._due = asyncio.Event()
+        self._lost = asyncio.Event()
         self._flushed: Checkpoint | None = None
         self._unread_since: float | None = None
         self._problem = ""
@@ -100,10 +103,13 @@ class LogKeeper:
 
     def position(self) -> NodePosition:
         """This node's row as of now."""
-        at, health = self.replica.checkpoint, self.replica.health()
-        finding, error = self.verdict.finding, self.verdict.detail
+        at = self.replica.checkpoint
+        health = self.replica.health()
+        finding = self.verdict.finding
+        error = self.verdict.detail
         if health.wrong_stream and not finding:  # from the file, or found by the applier
-            finding, error = "other_record", health.wrong_stream
+            finding = "other_record"
+            error = health.wrong_stream
         if self.verdict.action == "adopt" and self.adoption.state:
             error = f"{error}; {self.adoption.state}"
         elif self.verdict.action == "wrong_stream":
@@ -137,7 +143,8 @@ class LogKeeper:
     async def _report(self) -> None:
         with contextlib.suppress(CrewletError):  # a closed copy must still report
             self._purged = await self.replica.last_purge()
-        at, position = self.replica.checkpoint, self.position()
+        at = self.replica.checkpoint
+        position = self.position()
         if at != self._flushed:
             # The trim relies on this position, so a power cut must not take the file back.
             await self.replica.flush()
@@ -164,7 +171,8 @@ class LogKeeper:
             await self._hand_over(at, found)
 
     async def _inspect(self) -> tuple[Checkpoint, Inspection]:
-        at, node = self.replica.checkpoint, self.replica.node_id
+        at = self.replica.checkpoint
+        node = self.replica.node_id
         rows = await self.rows.positions(self._domain)
         own = next((row for row in rows if row.node == node), None)
         self._had_records |= bool(at.seq or (own and own.seq))
@@ -205,7 +213,8 @@ class LogKeeper:
             self.replica.set_floor(None)
 
     async def _hand_over(self, at: Checkpoint, found: Inspection) -> None:
-        replica, verdict = self.replica, found.verdict
+        replica = self.replica
+        verdict = found.verdict
         overtaken = verdict.finding == "re_anchored" and at.seq > 0
         if verdict.action == "wrong_stream" or overtaken:
             await replica.set_wrong_stream(verdict.detail)
@@ -262,7 +271,8 @@ class LogKeeper:
         async with self.lock:
             if self.verdict.action != "adopt":  # an operator has re-anchored this copy meanwhile
                 return
-            at, overtaken = self.replica.checkpoint, self.verdict.finding == "re_anchored"
+            at = self.replica.checkpoint
+            overtaken = self.verdict.finding == "re_anchored"
             if (overtaken or at.wrong_stream) and at.seq and self._folder is not None:
                 # These rows may hold work that the log has given up.
                 end = "" if overtaken else f".record-{at.seq}"
@@ -278,7 +288,8 @@ class LogKeeper:
         await self._report()
 
     def _offer(self) -> Offer | None:
-        own, health = self.position(), self.replica.health()
+        own = self.position()
+        health = self.replica.health()
         if own.finding or health.closed or not own.seq:
             return None
         return Offer(

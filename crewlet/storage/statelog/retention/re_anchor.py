@@ -69,9 +69,11 @@ class Plan(Struct, frozen=True, kw_only=True):
 
 async def plan(keeper: LogKeeper) -> Plan:
     """Changes nothing. Raises NodeRefused if the copy needs no re-anchor."""
-    replica, name = keeper.replica, keeper.replica.domain.name
+    replica = keeper.replica
+    name = keeper.replica.domain.name
     await keeper.beat()
-    at, health = replica.checkpoint, replica.health()
+    at = replica.checkpoint
+    health = replica.health()
     reason = keeper.verdict.detail or health.wrong_stream or health.truncated
     if health.evicted and not reason:
         reason = "this node is evicted; use `crewlet retention readmit` if another node is left"
@@ -91,7 +93,8 @@ async def plan(keeper: LogKeeper) -> Plan:
     generations = [at.generation, floor.generation if floor else 0, *(r.generation for r in rows)]
     records, listed = await _not_applied(keeper)
     unreadable = [_described(entry) for entry in await replica.unreadable()]
-    records, listed = records + len(unreadable), (*unreadable, *listed)[:LISTED]
+    records = records + len(unreadable)
+    listed = (*unreadable, *listed)[:LISTED]
     return Plan(
         log=name,
         node=replica.node_id,
@@ -112,7 +115,8 @@ async def plan(keeper: LogKeeper) -> Plan:
 
 async def re_anchor(keeper: LogKeeper, agreed: Plan, by: Author) -> Position:
     """Open the generation of a plan, and return the position of its first record."""
-    replica, name = keeper.replica, keeper.replica.domain.name
+    replica = keeper.replica
+    name = keeper.replica.domain.name
     if (mode := replica.health().mode) != "normal":
         raise NodeRefused(f"this node is in {mode} mode and appends nothing; restart it without")
     async with keeper.lock:
@@ -215,7 +219,8 @@ async def _publish_floor(keeper: LogKeeper, state: LogState, generation: int, se
 
 async def _not_applied(keeper: LogKeeper) -> tuple[int, tuple[GivenUpRecord, ...]]:
     """Count the log's records that are not in the copy, and describe the first of them."""
-    logs, at = keeper.replica.logs, keeper.replica.checkpoint
+    logs = keeper.replica.logs
+    at = keeper.replica.checkpoint
     try:
         state = await logs.state(at.stream)
     except LogMissing:

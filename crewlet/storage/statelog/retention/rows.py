@@ -60,7 +60,8 @@ class RetentionRows:
 
     async def publish(self, domain: str, floor: Floor, revision: int) -> None:
         """Replace the floor that was read at `revision`. Raises Conflict if it has changed."""
-        key, value = f"floor.{domain}", msgspec.json.encode(floor)
+        key = f"floor.{domain}"
+        value = msgspec.json.encode(floor)
         if revision:
             await self._store.update(RETENTION, key, value, revision)
         else:

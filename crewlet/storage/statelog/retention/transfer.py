@@ -69,7 +69,8 @@ def subject_of(domain: str, node: str) -> str:
 
 class _Snapshot:
     def __init__(self, transfer: str, path: Path, made: Awaitable[Reply]) -> None:
-        self.transfer, self.path = transfer, path
+        self.transfer = transfer
+        self.path = path
         self.made = asyncio.ensure_future(made)
         self.timer: asyncio.TimerHandle | None = None
 
@@ -89,7 +90,9 @@ class SnapshotServer:
         snapshot: Callable[[Path], Awaitable[object]],
         scratch: Scratch,
     ) -> None:
-        self._offer, self._snapshot, self._scratch = offer, snapshot, scratch
+        self._offer = offer
+        self._snapshot = snapshot
+        self._scratch = scratch
         self._open: dict[str, _Snapshot] = {}
         self._numbers = itertools.count(1)
 
@@ -97,7 +100,8 @@ class SnapshotServer:
         try:
             reply, chunk = await self._answer(msgspec.json.decode(body, type=Request))
         except (msgspec.MsgspecError, UnicodeDecodeError, OSError, OverflowError) as error:
-            reply, chunk = Reply(error=str(error)), b""
+            reply = Reply(error=str(error))
+            chunk = b""
         return b"%b\n%b" % (msgspec.json.encode(reply), chunk)
 
     async def stop(self) -> None:
@@ -145,7 +149,8 @@ class SnapshotClient:
     """Asks one other node. Raises TransferFailed, BrokerError and OSError."""
 
     def __init__(self, broker: CompanyBroker, domain: str, *, own: str, peer: str) -> None:
-        self._broker, self._own = broker, own
+        self._broker = broker
+        self._own = own
         self._subject = subject_of(domain, peer)
 
     async def offer(self) -> Offer | None:
@@ -162,7 +167,8 @@ class SnapshotClient:
         """Write a snapshot to a new file. `progress` gets the bytes so far and the size."""
         while (head := (await self._ask(Request("prepare", self._own, transfer)))[0]).pending:
             await progress(0, 0)
-        digest, offset = hashlib.sha256(), 0
+        digest = hashlib.sha256()
+        offset = 0
         with files.create_private(path) as file:
             while offset < head.size:
                 _, chunk = await self._ask(Request("chunk", self._own, transfer, offset))

@@ -76,7 +76,8 @@ class Trimmer:
         newest = trim.furthest(positions or (), state.identity)
         generation = max(published.generation, newest.generation if newest else 0)
         if sealed := _sealed(positions, newest):
-            terms, barriers_below = [Term(f"seal on {sealed}", 0)], 0
+            terms = [Term(f"seal on {sealed}", 0)]
+            barriers_below = 0
         else:
             terms = await self._terms(domain, stream, positions, published, generation)
             barriers_below = await self._older_than(stream, trim.BARRIER_AGE_S)

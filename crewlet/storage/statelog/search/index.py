@@ -127,7 +127,8 @@ class SearchIndex:
 
     def take_fault(self) -> str:
         """Return why the file was discarded since the last call, or ""."""
-        fault, self._fault = self._fault, ""
+        fault = self._fault
+        self._fault = ""
         return fault
 
     def recheck(self) -> None:
@@ -166,7 +167,8 @@ class SearchIndex:
             indexing = not self._passed or bool(self._changed(tables, 1))
             if self._db is None:
                 return Found(indexing=True)
-            db, deadline = self._db, time.thread_time() + SEARCH_CPU_S
+            db = self._db
+            deadline = time.thread_time() + SEARCH_CPU_S
             db.set_progress_handler(lambda: time.thread_time() > deadline, 200)
             try:
                 return replace(self._ranked(db, text, group, limit, similar), indexing=indexing)
@@ -187,7 +189,8 @@ class SearchIndex:
             matches = [Match(id, "all" if hit.has_all else "some") for id, hit in hits]
             return Found(matches=tuple(matches[:limit]))
         words = _by_words(db, text, group, max(limit, DEPTH), each=True)
-        documents, quotes = self._loaded(db), any(term.quoted for term in wanted)
+        documents = self._loaded(db)
+        quotes = any(term.quoted for term in wanted)
         matches = hybrid(words, similar, documents, group, needs_words=quotes)
         unembedded = similar.unembedded(documents)
         return Found(matches=tuple(matches[:limit]), ranking="hybrid", unembedded=unembedded)
@@ -217,7 +220,8 @@ class SearchIndex:
     def _step(self, db: apsw.Connection, tables: Tables) -> bool:
         if not self._passed and self._unseen is None:
             self._unseen = {id for (id,) in db.execute("SELECT id FROM document")}
-        rows, chars = self._changed(tables, STEP_ROWS), 0
+        rows = self._changed(tables, STEP_ROWS)
+        chars = 0
         for id, stamp in rows:
             chars += self._put(db, tables, id)
             self._cursor = (stamp, id)
@@ -229,7 +233,8 @@ class SearchIndex:
             return True
         if self._unseen is not None:
             self._remove(db, self._unseen)
-            self._unseen, self._passed = None, True
+            self._unseen = None
+            self._passed = True
         # A purged object has no row and therefore no stamp; it shows only in the count.
         count = tables.one(f"SELECT count(*) FROM ({self.corpus.stamps})")
         if count != db.execute("SELECT count(*) FROM document").fetchone():
@@ -297,7 +302,10 @@ class SearchIndex:
         return db
 
     def _restart(self) -> None:
-        self._cursor, self._unseen, self._passed, self._documents = _START, None, False, None
+        self._cursor = _START
+        self._unseen = None
+        self._passed = False
+        self._documents = None
 
     def _close(self) -> None:
         if self._db is not None:

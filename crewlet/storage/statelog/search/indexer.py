@@ -62,8 +62,13 @@ class Indexer:
     def __init__(
         self, domain: str, index: SearchIndex, store: Store, retained: Callable[[], int]
     ) -> None:
-        self._domain, self._index, self._store, self._retained = domain, index, store, retained
-        self._due, self._wanted, self._idle = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._domain = domain
+        self._index = index
+        self._store = store
+        self._retained = retained
+        self._due = asyncio.Event()
+        self._wanted = asyncio.Event()
+        self._idle = asyncio.Event()
         self.meaning: Callable[[str], Awaitable[Similarities | None]] | None = None
         self._replaced = False
         self._task: asyncio.Task[None] | None = None

@@ -76,7 +76,9 @@ def hybrid(
     close = [id for id, value in nearest if value >= similar.floor and not needs_words]
     scored = []
     for id in dict.fromkeys([*words, *close]):
-        hit, near, score = words.get(id), current(id), 0.0
+        hit = words.get(id)
+        near = current(id)
+        score = 0.0
         matched: Matched = "meaning" if hit is None else "all" if hit.has_all else "some"
         match = Match(id, matched)
         if hit is not None:

@@ -60,12 +60,14 @@ def _best_offset(folded: str, query: str) -> int:
         hits += ((m.start(), word) for m in islice(re.finditer(pattern, folded), MAX_OCCURRENCES))
     hits.sort()
     counts = Counter(word for _, word in hits)
-    best, best_score = 0, 0.0
+    best = 0
+    best_score = 0.0
     for index, (at, _) in enumerate(hits):
         end = bisect_right(hits, (at + WIDTH - LEAD, ""))
         score = sum(1 + 1 / counts[word] for word in sorted({w for _, w in hits[index:end]}))
         if score > best_score:
-            best, best_score = at, score
+            best = at
+            best_score = score
     return best
 
 

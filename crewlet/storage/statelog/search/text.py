@@ -159,7 +159,7 @@ def attempts(wanted: list[Term]) -> Iterator[tuple[Literal["all", "some"], str]]
     if not wanted:
         return
     yield "all", " ".join(_phrase(term.text) for term in wanted)
-    yield "all", " ".join(_phrase(term.text) + "*" * _is_prefix(term) for term in wanted)
+    yield "all", " ".join(_phrase(term.text) + ("*" if _is_prefix(term) else "") for term in wanted)
     loose = [piece for term in wanted for piece in ([term.text] if term.quoted else pieces(term))]
     if len(loose) > 1:
         required = "".join(f"{_phrase(term.text)} AND " for term in wanted if term.quoted)
@@ -170,7 +170,7 @@ def as_typed(query: str) -> str:
     """Return an FTS5 query for all words in their order. The last one may be a beginning."""
     text = _words(fold(query[:MAX_QUERY_CHARS]))
     last = Term(text.rpartition(" ")[2], quoted=query.rstrip().endswith('"'))
-    return _phrase(text) + "*" * _is_prefix(last)
+    return _phrase(text) + ("*" if _is_prefix(last) else "")
 
 
 def _is_prefix(term: Term) -> bool:

@@ -24,7 +24,9 @@ def _says(text: str) -> Callable[[bytes], Awaitable[bytes]]:
 @CASES.case(73)
 async def a_question_reaches_everybody_who_serves_it(bench: Bench) -> None:
     """All responders of the question answer, also on the asking node. Others are not called."""
-    one, two, name = await bench.queue(), await bench.queue(), bench.name()
+    one = await bench.queue()
+    two = await bench.queue()
+    name = bench.name()
     await one.serve(name, _says("a"))
     await two.serve(name, _says("b"))
     await two.serve(f"{name}-other", _says("c"))
@@ -36,10 +38,12 @@ async def a_question_reaches_everybody_who_serves_it(bench: Bench) -> None:
 @CASES.case(73)
 async def fewer_answers_than_wanted_are_no_error(bench: Bench) -> None:
     """`ask` returns the replies that arrived by the deadline, and none without a responder."""
-    queue, name = await bench.queue(), bench.name()
+    queue = await bench.queue()
+    name = bench.name()
     assert list(await queue.ask(name, b"?", wanted=3, within_s=0.2)) == []
     await queue.serve(name, _says("a"))
-    began, within_s = now(), 0.4 + bench.slack_s
+    began = now()
+    within_s = 0.4 + bench.slack_s
     assert list(await queue.ask(name, b"?", wanted=3, within_s=within_s)) == [b"a?"]
     assert -0.05 <= now() - began - within_s <= 0.1 + bench.slack_s
 
@@ -47,7 +51,9 @@ async def fewer_answers_than_wanted_are_no_error(bench: Bench) -> None:
 @CASES.case(73)
 async def a_slow_answer_blocks_nobody(bench: Bench) -> None:
     """A slow reply delays neither another responder nor its own responder's next request."""
-    one, two, name = await bench.queue(), await bench.queue(), bench.name()
+    one = await bench.queue()
+    two = await bench.queue()
+    name = bench.name()
     stands = asyncio.Event()
 
     async def slow(question: bytes) -> bytes:
@@ -69,7 +75,8 @@ async def a_slow_answer_blocks_nobody(bench: Bench) -> None:
 @CASES.case(73)
 async def an_answer_that_fails_is_no_answer(bench: Bench) -> None:
     """The other replies still arrive, and the failed responder keeps serving."""
-    queue, name = await bench.queue(), bench.name()
+    queue = await bench.queue()
+    name = bench.name()
 
     async def fail(question: bytes) -> bytes:
         if question == b"fail":
@@ -86,7 +93,8 @@ async def an_answer_that_fails_is_no_answer(bench: Bench) -> None:
 @CASES.case(63, 73)
 async def a_question_leaves_nothing_behind(bench: Bench) -> None:
     """A request creates no mailbox, calls no listener and reaches no later responder."""
-    queue, name = await bench.queue(), bench.name()
+    queue = await bench.queue()
+    name = bench.name()
     heard: list[Event] = []
     queue.add_listener(lambda topic, said: heard.append(said))
     before = list(await queue.list(">"))
@@ -107,8 +115,11 @@ async def a_question_leaves_nothing_behind(bench: Bench) -> None:
 @CASES.case(73)
 async def closing_waits_for_answers_under_way(bench: Bench) -> None:
     """Replies in progress arrive. Later requests are not answered."""
-    one, two, name = await bench.queue(), await bench.queue(), bench.name()
-    begun, stands = asyncio.Event(), asyncio.Event()
+    one = await bench.queue()
+    two = await bench.queue()
+    name = bench.name()
+    begun = asyncio.Event()
+    stands = asyncio.Event()
 
     async def slow(question: bytes) -> bytes:
         begun.set()

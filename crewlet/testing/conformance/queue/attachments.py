@@ -266,7 +266,8 @@ async def a_peer_s_detach_and_quiesce_are_its_own(bench: Bench) -> None:
     """The other members of the group keep receiving."""
     one = await bench.mailbox()
     two = await one.peer()
-    first, second = await one.subscribe(), await two.subscribe()
+    first = await one.subscribe()
+    second = await two.subscribe()
     assert await two.queue.quiesce(*two.pair) is True
     await one.send("a")
     await first.until("a")
@@ -281,7 +282,8 @@ async def a_peer_s_pause_and_stop_are_its_own(bench: Bench) -> None:
     """The drain of one node does not affect another."""
     one = await bench.mailbox()
     two = await one.peer()
-    first, second = await one.subscribe(), await two.subscribe()
+    first = await one.subscribe()
+    second = await two.subscribe()
     await two.queue.pause_delivery()
     await one.send("a")
     await first.until("a")

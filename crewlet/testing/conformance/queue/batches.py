@@ -304,7 +304,8 @@ async def a_drain_that_outlasts_the_ack_window_comes_again(bench: Bench) -> None
     """After 30 minutes in flight, a message is redelivered to any member of the group."""
     one = await bench.mailbox()
     two = await one.peer()
-    first, second = Reader(), Reader()
+    first = Reader()
+    second = Reader()
     first.hold("a")
     await one.subscribe_batch(first)
     await one.send("a", "b", key="k")

@@ -51,7 +51,8 @@ async def multiple_subscribers_different_topics(bench: Bench) -> None:
     """Two topics on one client do not mix."""
     one = await bench.mailbox()
     two = MailboxFixture(bench, one.queue, topics.inbox_of(bench.name()))
-    first, second = await one.subscribe(), await two.subscribe()
+    first = await one.subscribe()
+    second = await two.subscribe()
     await one.send("a")
     await two.send("b")
     await first.until("a")
@@ -66,7 +67,8 @@ async def multiple_groups_receive_same_event(bench: Bench) -> None:
     """Each group of a topic gets its own copy."""
     one = await bench.mailbox()
     two = one.sibling("two")
-    first, second = await one.subscribe(), await two.subscribe()
+    first = await one.subscribe()
+    second = await two.subscribe()
     await one.send("a", "b")
     await first.until("a", "b")
     await second.until("a", "b")
@@ -76,11 +78,13 @@ async def multiple_groups_receive_same_event(bench: Bench) -> None:
 @CASES.case(23, 61)
 async def distinct_pairs_never_share_a_subscription(bench: Bench) -> None:
     """Mailboxes stay apart even if replacing dots by underscores would merge their names."""
-    queue, name = await bench.queue(), bench.name()
+    queue = await bench.queue()
+    name = bench.name()
     topic = topics.event(f"{name}.x")
     dotted = MailboxFixture(bench, queue, Mailbox(topic, f"{name}.y"))
     scored = MailboxFixture(bench, queue, Mailbox(topic, f"{name}_y"))
-    first, second = await dotted.subscribe(), await scored.subscribe()
+    first = await dotted.subscribe()
+    second = await scored.subscribe()
     await dotted.send("a")
     await first.until("a")
     await second.until("a")
@@ -94,7 +98,8 @@ async def consumer_group_competing(bench: Bench) -> None:
     """Each message reaches one of two members of a group, and none is left over."""
     one = await bench.mailbox()
     two = await one.peer()
-    first, second = await one.subscribe(), await two.subscribe()
+    first = await one.subscribe()
+    second = await two.subscribe()
     wanted = [f"{n:02}" for n in range(20)]
     await one.send(*wanted)
     await one.emptied()

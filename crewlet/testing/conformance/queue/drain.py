@@ -130,7 +130,8 @@ async def wait_for_handlers_counts_those_that_run(bench: Bench) -> None:
     """It returns the number still running at the deadline, or 0 as soon as the last has ended."""
     one = await bench.mailbox()
     two = MailboxFixture(bench, one.queue, topics.inbox_of(bench.name()))
-    first, second = Reader(), Reader()
+    first = Reader()
+    second = Reader()
     first.hold("a")
     second.hold("b")
     await one.subscribe(first)
@@ -161,7 +162,8 @@ async def a_handler_that_starts_during_a_drain_is_waited_for(bench: Bench) -> No
             await asyncio.sleep(0)
         await mine.queue.pause_delivery()
         assert await mine.queue.wait_for_handlers(5.0) == 0
-        begun, ended = len(reader.calls), reader.ended
+        begun = len(reader.calls)
+        ended = reader.ended
         await sending
         assert begun == ended
         await mine.queue.detach(*mine.pair)

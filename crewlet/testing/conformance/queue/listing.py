@@ -50,7 +50,8 @@ async def a_listing_is_the_same_on_every_node(bench: Bench) -> None:
 @CASES.case(61, 62, 64)
 async def a_listing_names_pairs_exactly(bench: Bench) -> None:
     """Dots, underscores, dashes and capitals in topic and group are preserved."""
-    queue, name = await bench.queue(), bench.name()
+    queue = await bench.queue()
+    name = bench.name()
     pairs = sorted(
         Mailbox(topics.event(f"{name}{tail}"), group)
         for tail, group in (
@@ -68,8 +69,10 @@ async def a_listing_names_pairs_exactly(bench: Bench) -> None:
 @CASES.case(62, 210)
 async def a_listing_takes_wildcards(bench: Bench) -> None:
     """`*` matches one segment, `>` one or more at the end, and a plain topic itself."""
-    queue, name = await bench.queue(), bench.name()
-    inbox, control = topics.inbox_of(name), topics.control_of(name)
+    queue = await bench.queue()
+    name = bench.name()
+    inbox = topics.inbox_of(name)
+    control = topics.control_of(name)
     deep = Mailbox(topics.event(f"{name}.x.y"), "deep")
     for one in (inbox, control, deep):
         await queue.ensure(one.topic, one.group)
@@ -104,7 +107,8 @@ async def an_empty_pattern_is_refused(bench: Bench) -> None:
 @CASES.case(63, 73)
 async def a_listing_leaves_out_what_only_listens(bench: Bench) -> None:
     """Stream subscriptions and responders are not mailboxes."""
-    queue, name = await bench.queue(), bench.name()
+    queue = await bench.queue()
+    name = bench.name()
     event = MailboxFixture(bench, queue, Mailbox(topics.event(name), name))
     await queue.subscribe_stream(event.topic, lambda topic, heard: None)
     assert await _listed(queue, ">", name) == []

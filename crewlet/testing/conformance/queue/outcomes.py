@@ -110,7 +110,8 @@ async def redelivery_rotates_across_members(bench: Bench) -> None:
     one = await bench.mailbox()
     two = await one.peer()
     fails: list[Said] = [Nak("planted")] * 6
-    first, second = Reader({"a": fails}), Reader({"a": fails})
+    first = Reader({"a": fails})
+    second = Reader({"a": fails})
     await one.subscribe(first)
     await two.subscribe(second)
     await one.send("a")
@@ -204,7 +205,8 @@ async def a_deferral_spends_one_delivery(bench: Bench) -> None:
     """A deferral costs exactly one delivery, also if a peer gets the message next."""
     one = await bench.mailbox()
     two = await one.peer()
-    first, second = Reader({"a": [FOR_GOOD]}), Reader()
+    first = Reader({"a": [FOR_GOOD]})
+    second = Reader()
     await one.subscribe(first)
     await one.send("a")
     await first.until_ended(1)

@@ -229,7 +229,9 @@ async def readers_go_on_after_an_outage(bench: Bench) -> None:
     """Subscriptions, streams and responders resume by themselves."""
     box = await bench.mailbox()
     other = await box.peer()
-    name, reader, heard = bench.name(), await box.subscribe(), asyncio.Event()
+    name = bench.name()
+    reader = await box.subscribe()
+    heard = asyncio.Event()
     await box.queue.subscribe_stream(box.topic, lambda topic, said: heard.set())
 
     async def answer(question: bytes) -> bytes:
@@ -256,7 +258,8 @@ async def an_outage_gives_nobody_s_mail_to_a_peer(bench: Bench) -> None:
     """A message in flight stays with its reader, whichever client reconnects first."""
     one = await bench.mailbox()
     two = await one.peer()
-    first, second = Reader(), Reader()
+    first = Reader()
+    second = Reader()
     first.hold("a")
     await one.subscribe(first)
     await one.send("a")

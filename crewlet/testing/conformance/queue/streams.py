@@ -47,7 +47,8 @@ async def _say(queue: EventQueue, topic: str, *names: str) -> None:
 @CASES.case(209, 211)
 async def broadcasts_reach_every_reader(bench: Bench) -> None:
     """Two readers on one client and one on a peer each get all events, stamped and in order."""
-    one, two = await bench.queue(), await bench.queue()
+    one = await bench.queue()
+    two = await bench.queue()
     topic = topics.event(bench.name())
     ears = [Ear(), Ear(), Ear()]
     for queue, ear in zip((one, one, two), ears, strict=True):
@@ -62,8 +63,10 @@ async def broadcasts_reach_every_reader(bench: Bench) -> None:
 @CASES.case(211)
 async def a_stream_sees_a_peer(bench: Bench) -> None:
     """Events of every node arrive."""
-    one, two = await bench.queue(), await bench.queue()
-    topic, ear = topics.event(bench.name()), Ear()
+    one = await bench.queue()
+    two = await bench.queue()
+    topic = topics.event(bench.name())
+    ear = Ear()
     await one.subscribe_stream(topics.EVENTS, ear)
     await _say(two, topic, "from the peer")
     await ear.until("from the peer")
@@ -73,7 +76,9 @@ async def a_stream_sees_a_peer(bench: Bench) -> None:
 @CASES.case(209)
 async def a_stream_begins_now(bench: Bench) -> None:
     """Earlier events are not replayed; they are read from the event store."""
-    queue, topic, ear = await bench.queue(), topics.event(bench.name()), Ear()
+    queue = await bench.queue()
+    topic = topics.event(bench.name())
+    ear = Ear()
     await _say(queue, topic, "before")
     await queue.subscribe_stream(topic, ear)
     await _say(queue, topic, "after")
@@ -85,9 +90,11 @@ async def a_stream_begins_now(bench: Bench) -> None:
 @CASES.case(210)
 async def a_pattern_filters_a_stream(bench: Bench) -> None:
     """`*` matches one segment, `>` one or more. A pattern over all namespaces is refused."""
-    queue, name = await bench.queue(), bench.name()
+    queue = await bench.queue()
+    name = bench.name()
     stem = topics.event(name)
-    star, rest = Ear(), Ear()
+    star = Ear()
+    rest = Ear()
     await queue.subscribe_stream(f"{stem}.*", star)
     await queue.subscribe_stream(f"{stem}.>", rest)
     for tail in ("", ".x", ".x.y", ".z"):
@@ -104,8 +111,10 @@ async def a_pattern_filters_a_stream(bench: Bench) -> None:
 @CASES.case(209)
 async def unsubscribing_ends_a_stream(bench: Bench) -> None:
     """Closing affects only that subscription and is idempotent."""
-    queue, topic = await bench.queue(), topics.event(bench.name())
-    closed, open_ = Ear(), Ear()
+    queue = await bench.queue()
+    topic = topics.event(bench.name())
+    closed = Ear()
+    open_ = Ear()
     subscription = await queue.subscribe_stream(topic, closed)
     await queue.subscribe_stream(topic, open_)
     await _say(queue, topic, "a")
@@ -121,7 +130,9 @@ async def unsubscribing_ends_a_stream(bench: Bench) -> None:
 @CASES.case(211)
 async def a_failing_reader_is_isolated(bench: Bench) -> None:
     """A failure affects neither the publish, nor other readers, nor the reader's next event."""
-    queue, topic, ear = await bench.queue(), topics.event(bench.name()), Ear()
+    queue = await bench.queue()
+    topic = topics.event(bench.name())
+    ear = Ear()
     calls: list[str] = []
 
     def fail(_: str, said: Event) -> None:
@@ -138,7 +149,9 @@ async def a_failing_reader_is_isolated(bench: Bench) -> None:
 @CASES.case(46, 211)
 async def what_is_no_event_is_not_told(bench: Bench) -> None:
     """A message that is no event is skipped, and the stream continues."""
-    queue, topic, ear = await bench.queue(), topics.event(bench.name()), Ear()
+    queue = await bench.queue()
+    topic = topics.event(bench.name())
+    ear = Ear()
     await queue.subscribe_stream(topic, ear)
     client = await bench.client()
     await client.publish(topic, b"{", message_id=topic)
@@ -164,8 +177,11 @@ async def a_stream_takes_no_mail(bench: Bench) -> None:
 @CASES.case(209, 72)
 async def a_stream_goes_on_through_a_drain(bench: Bench) -> None:
     """A pause affects only mailboxes. A stop also ends the streams."""
-    one, two = await bench.queue(), await bench.queue()
-    topic, ear, other = topics.event(bench.name()), Ear(), Ear()
+    one = await bench.queue()
+    two = await bench.queue()
+    topic = topics.event(bench.name())
+    ear = Ear()
+    other = Ear()
     await one.subscribe_stream(topic, ear)
     await two.subscribe_stream(topic, other)
     await one.pause_delivery()

@@ -66,7 +66,9 @@ class Audit:
     def __init__(self, world: World) -> None:
         self.truth = Truth(world)
         self.attempts: dict[str, list[Attempt]] = {}
-        self._world, self._fail, self._time = world, world.fail, world.runtime.time
+        self._world = world
+        self._fail = world.fail
+        self._time = world.runtime.time
         self._reads: list[Call] = []
         self._floors: list[tuple[float, Floor]] = []
         self._reported: dict[str, tuple[float, int]] = {}
@@ -96,7 +98,8 @@ class Audit:
         lag: Lag | None,
     ) -> None:
         """Check a read. `began` is its time with the log's end then; `lag` is the node's now."""
-        mark, node = answer.position.mark, answer.node
+        mark = answer.position.mark
+        node = answer.node
         told = f"{node} answered {key or 'all'} = {answer.value} at {mark}, {answer.level}"
         versions = [
             one
@@ -156,7 +159,8 @@ class Audit:
     def acknowledged(self, written: Written) -> None:
         """Check an answer `applied`."""
         assert written.position is not None
-        op, mark = self.truth.operations[written.op_id], written.position.mark
+        op = self.truth.operations[written.op_id]
+        mark = written.position.mark
         for version in self.truth.effects.get(op.id, ()):
             value = None if op.command is EVICT else version.copy.values.get(op.args.key)
             if version.copy.mark == mark and written.result.get("value") == value:
@@ -164,7 +168,8 @@ class Audit:
         self._fail("applied", f"{op.id} was answered {written.result} at {mark}, but did not do so")
 
     def row_written(self, key: str, value: bytes | None) -> None:
-        kind, now = key.partition(".")[0], self._time()
+        kind = key.partition(".")[0]
+        now = self._time()
         if value is None:
             self._holds.pop(key, None)
         elif kind == "floor":
@@ -184,7 +189,8 @@ class Audit:
             self._fail("purge", f"a purge below {below} came before its floor was published")
         if subject:
             return
-        known_s, now_us = self._time() - TRIM_PASS_S, self._world.stamp_us()
+        known_s = self._time() - TRIM_PASS_S
+        now_us = self._world.stamp_us()
         for key, (since_s, until_us) in self._holds.items():
             if since_s < known_s and until_us > now_us:
                 self._fail("purge", f"a purge below {below} passed {key}")
@@ -199,7 +205,8 @@ class Audit:
         calls = [call for call in self._reads if call.ended < fork_s]
         kept = {one.op for one in self.truth.head.history()}
         for op_id, attempts in self.attempts.items():
-            op, outcomes = self.truth.operations[op_id], [one.outcome for one in attempts]
+            op = self.truth.operations[op_id]
+            outcomes = [one.outcome for one in attempts]
             # A repeat cannot know of an effect that a re-anchor has given up.
             closed = outcomes[-1] in ("rejected", "unchanged", "used") and op_id in kept
             closed = closed or set(outcomes) == {"refused"}
@@ -213,7 +220,8 @@ class Audit:
 
 def _calls(op: Operation, attempts: list[Attempt], fork_s: float) -> list[Call]:
     """An operation as the checker's calls. An answer `unchanged` has read the value."""
-    name, args = op.command.name.removesuffix("2"), op.args
+    name = op.command.name.removesuffix("2")
+    args = op.args
     action: Any = {"bump": "add", "purge": "set"}.get(name, name)
     value = args.new if isinstance(args, Swap) else None if name == "purge" else args.value
     expected = args.old if isinstance(args, Swap) else None

@@ -30,8 +30,12 @@ class Callers:
 
     def __init__(self, world: World, audit: Audit, machines: Mapping[str, Machine]) -> None:
         self.busy = self.writing = 0
-        self._world, self._audit, self._machines = world, audit, machines
-        self._random, self._runtime, self._clock = world.random, world.runtime, WorldClock(world)
+        self._world = world
+        self._audit = audit
+        self._machines = machines
+        self._random = world.random
+        self._runtime = world.runtime
+        self._clock = WorldClock(world)
         self._written: Position | None = None
 
     def send(self, request: Request) -> None:
@@ -59,13 +63,16 @@ class Callers:
         attempts = self._audit.attempts.setdefault(op.id, [])
         attempts.append(attempt)
         self._world.note("write", machine.name, op.id[-6:], op.command.name, op.args)
-        fresh, life = len(attempts) == 1 and self._random.random() < 0.5, machine.life
+        fresh = len(attempts) == 1 and self._random.random() < 0.5
+        life = machine.life
         try:
             written = await machine.write(op, fresh=fresh)
         except WriteRefused as refusal:
-            outcome, event = "refused", f"refused.{refusal.code}"
+            outcome = "refused"
+            event = f"refused.{refusal.code}"
         except Rejected as no:
-            outcome, event = "used" if no.reason == "op_used" else "rejected", "rejected"
+            outcome = "used" if no.reason == "op_used" else "rejected"
+            event = "rejected"
         except BadParams:
             outcome = event = "too_old"
         else:
@@ -81,7 +88,8 @@ class Callers:
 
     async def read(self, machine: Machine, key: str | None, freshness: Freshness) -> str:
         """Read, and return the code of the refusal, if any."""
-        world, began = self._world, (self._runtime.time(), self._audit.truth.head)
+        world = self._world
+        began = (self._runtime.time(), self._audit.truth.head)
         world.note("read", machine.name, key or "all", freshness.level)
         life = machine.life
         try:
@@ -98,7 +106,8 @@ class Callers:
         return ""
 
     async def _read(self, machine: Machine, key: str | None) -> None:
-        roll, floor = self._random.random(), self._written
+        roll = self._random.random()
+        floor = self._written
         if roll < 0.5:
             freshness = LINEARIZABLE
         elif roll < 0.65 and floor is not None:
@@ -140,7 +149,8 @@ class Callers:
 
     def _ended(self, op: Operation, event: str) -> None:
         """A turn that runs again also repeats a write that was applied."""
-        self.busy, self.writing = self.busy - 1, self.writing - 1
+        self.busy = self.busy - 1
+        self.writing = self.writing - 1
         if event == "applied" and op.command is not EVICT and self._random.random() < 0.3:
             self.send(Request(0.0, None, Key(op.args.key)))  # as a seat that the change wakes
         chance = {"applied": 0.15, "rejected": 0, "unchanged": 0, "too_old": 0}.get(event, 0.8)

@@ -33,8 +33,12 @@ class Faults:
         callers: Callers,
     ) -> None:
         self.running = 0
-        self._world, self._audit, self._machines, self._callers = world, audit, machines, callers
-        self._random, self._sleep = world.random, world.runtime.sleep
+        self._world = world
+        self._audit = audit
+        self._machines = machines
+        self._callers = callers
+        self._random = world.random
+        self._sleep = world.runtime.sleep
 
     async def inject(self, fault: Fault) -> None:
         self._world.note(f"fault.{fault.kind}", fault.node, "for", round(fault.lasts_s, 3))
@@ -44,7 +48,8 @@ class Faults:
 
     async def leader_change(self, node: str, lasts_s: float) -> None:
         """The node connects to a deposed leader, which answers reads from its own copy."""
-        world, forks = self._world, self._audit.truth.fork
+        world = self._world
+        forks = self._audit.truth.fork
         old = world.copy_of_log()
         await self._sleep(lasts_s * self._random.choice((0, 0.25)))
         if node in world.old_logs or forks != self._audit.truth.fork:
@@ -130,7 +135,8 @@ class Faults:
         self._callers.evict(node, False)
 
     async def hold(self, node: str, lasts_s: float) -> None:
-        world, key = self._world, f"hold.{NAME}.guest"
+        world = self._world
+        key = f"hold.{NAME}.guest"
         row = msgspec.json.encode(Hold(node="guest", until_us=world.stamp_us() + 10**14))
         world.rows[key] = Entry(key, row, 1)
         self._audit.row_written(key, row)
@@ -146,10 +152,13 @@ class Faults:
 
     async def restore(self, node: str, lasts_s: float) -> None:
         """The log returns to an earlier state, or is created anew."""
-        world, truth = self._world, self._audit.truth
-        backup, version = world.copy_of_log(), truth.head
+        world = self._world
+        truth = self._audit.truth
+        backup = world.copy_of_log()
+        version = truth.head
         if self._random.random() < 0.2:
-            backup, version = StoredLog(SPEC, "second"), truth.root
+            backup = StoredLog(SPEC, "second")
+            version = truth.root
         await self._sleep(lasts_s)
         world.note("broker.restored", "", "to", backup.last, "from", world.log.last)
         world.log = backup
@@ -187,7 +196,8 @@ class Faults:
             machine.start()
 
     async def _during(self, kind: str, node: str, lasts_s: float) -> None:
-        active, key = self._world.active, (kind, node)
+        active = self._world.active
+        key = (kind, node)
         active[key] = active.get(key, 0) + 1
         await self._sleep(lasts_s)
         active[key] -= 1

@@ -27,7 +27,9 @@ TIMEOUT_S: Final = 2.0
 
 class Link:
     def __init__(self, world: World, node: str, life: Life) -> None:
-        self.world, self.node, self.life = world, node, life
+        self.world = world
+        self.node = node
+        self.life = life
 
     def delay_s(self) -> float:
         world = self.world
@@ -42,7 +44,8 @@ class Link:
         self, act: Callable[[], T], silence: type[CrewletError], within_s: float = TIMEOUT_S
     ) -> T:
         """Run `act` at the broker. If no answer arrives, raise `silence` after `within_s`."""
-        world, sleep = self.world, self.world.runtime.sleep
+        world = self.world
+        sleep = self.world.runtime.sleep
         world.step(self.node)
         fate = "cut" if self.is_cut else self._fate()
         if fate == "late_request":
@@ -86,7 +89,10 @@ class FaultyLogs:
     """`StateLogs` on the in-memory broker's `StoredLog`. The audit sees each append and purge."""
 
     def __init__(self, link: Link, audit: Audit) -> None:
-        self._link, self._world, self._node, self._audit = link, link.world, link.node, audit
+        self._link = link
+        self._world = link.world
+        self._node = link.node
+        self._audit = audit
 
     async def ensure(self, spec: LogSpec) -> LogState:
         return await self.state(spec.stream)
@@ -185,8 +191,11 @@ class FaultyFollower:
         self, link: Link, after: int, heard: logs.Heard, doubt: Callable[[], None]
     ) -> None:
         self.node = link.node
-        self._link, self._world, self._after = link, link.world, after
-        self._heard, self._doubt = heard, doubt
+        self._link = link
+        self._world = link.world
+        self._after = after
+        self._heard = heard
+        self._doubt = doubt
         self._open = self._paused = self._new = True
         self._due = False
         link.world.feeds.append(self)
@@ -217,7 +226,8 @@ class FaultyFollower:
             self._world.runtime.later(10 * self._link.delay_s(), self._report)
 
     def _report(self) -> None:
-        world, self._due = self._world, False
+        world = self._world
+        self._due = False
         if not self._open or self._paused or self._link.is_cut or self.node in world.old_logs:
             return
         start = world.log.index_after(self._after)
@@ -227,7 +237,8 @@ class FaultyFollower:
         if pending:
             self.wake()
         if entries or self._new:
-            self._new, self._after = False, entries[-1].seq if entries else self._after
+            self._new = False
+            self._after = entries[-1].seq if entries else self._after
             self._heard(entries, pending)
 
 
@@ -235,7 +246,10 @@ class FaultyStore:
     """The part of the coordination store that the trim and the wake cursor use."""
 
     def __init__(self, link: Link, audit: Audit) -> None:
-        self._link, self._world, self._node, self._audit = link, link.world, link.node, audit
+        self._link = link
+        self._world = link.world
+        self._node = link.node
+        self._audit = audit
 
     async def get(self, bucket: Bucket, key: str) -> Entry | None:
         return await self._link.call(lambda: self._readable().get(key), StoreUnavailable)

@@ -24,7 +24,9 @@ class Machine(ABC):
     """`version` is the highest record version that the installed build reads."""
 
     def __init__(self, name: str, world: World, audit: Audit) -> None:
-        self.name, self.world, self.audit = name, world, audit
+        self.name = name
+        self.world = world
+        self.audit = audit
         self.version = 1 if name in world.plan.old else REGISTERS.version
         # Holders refuse each write of a node whose clock is days behind, and a leaf has no copy.
         self.clock = WorldClock(world, world.random.choice(SKEWS_S) if name in NODES else 0.0)
@@ -64,7 +66,8 @@ class Machine(ABC):
 
     def unfinished(self) -> tuple[str, str] | None:
         """The invariant that is not met yet at the end of a run, with the reason."""
-        health, end = self.health(), self.audit.truth.head.copy.position
+        health = self.health()
+        end = self.audit.truth.head.copy.position
         if self.name in NODES and (
             health is None
             or health.position != end

@@ -105,7 +105,8 @@ def draw(random: Random, only: Sequence[str] = ()) -> Plan:
     bursts = [random.uniform(1, DURATION_S - 1) for _ in range(9)]
     requests = []
     for start_s in bursts:
-        key, spread_s = random.choice(KEYS), random.choice((0.01, 0.05, 3.0))
+        key = random.choice(KEYS)
+        spread_s = random.choice((0.01, 0.05, 3.0))
         for _ in range(random.randint(2, 6)):
             hot = key if random.random() < 0.7 else random.choice(KEYS)
             requests.append(_request(random, start_s + random.uniform(0, spread_s), hot, bool(old)))
@@ -123,7 +124,8 @@ def draw(random: Random, only: Sequence[str] = ()) -> Plan:
 
 
 def _request(random: Random, at_s: float, key: str, mixed: bool) -> Request:
-    roll, newer = random.random(), mixed and random.random() < 0.25
+    roll = random.random()
+    newer = mixed and random.random() < 0.25
     if roll < 0.3:
         return Request(at_s, None, Key(key if roll < 0.25 else COUNTER))
     if roll < 0.38:

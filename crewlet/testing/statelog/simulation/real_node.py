@@ -91,7 +91,10 @@ class SlowReplica(Replica):
         """If `fails`, a job reports an error although it has committed. If `groups`, a small one
         shares its commit, as it does in a file."""
         store: Any = self._store
-        write, read, snapshot, in_order = store.write, store.read, store.snapshot, asyncio.Lock()
+        write = store.write
+        read = store.read
+        snapshot = store.snapshot
+        in_order = asyncio.Lock()
 
         async def slowly(job: Callable[[], Awaitable[Any]]) -> Any:
             store.group.commit()
@@ -112,7 +115,8 @@ class SlowReplica(Replica):
             await asyncio.sleep(SNAPSHOT_S)
             return checkpoint
 
-        store.write, store.snapshot = write_in_order, long_snapshot
+        store.write = write_in_order
+        store.snapshot = long_snapshot
         store._may_group = lambda: not in_order.locked() and groups()
         store.read = lambda job, **limits: slowly(lambda: read(job, **limits))
 
@@ -144,7 +148,8 @@ class RealNode(Machine):
         return self._service.replica(NAME)
 
     def boot(self) -> None:
-        life, runtime = self.life, self.world.runtime
+        life = self.life
+        runtime = self.world.runtime
         self._broker = broker = FaultyBroker(self.link, self.store, self._servers)
         self._service = service = StateLogService(
             REGISTER, self._make, clock=self.clock, has_data=self.name in NODES
@@ -210,7 +215,9 @@ class RealNode(Machine):
             self._file.db.deserialize("main", content)
 
     def _make(self, domain: Domain) -> Replica:
-        file, life, link = self._file, self.life, self.link
+        file = self._file
+        life = self.life
+        link = self.link
         replica = SlowReplica(
             domain,
             self.logs,
@@ -244,7 +251,8 @@ class RealNode(Machine):
             raise apsw.IOError(DISK_ERROR)
 
     def _committed(self, replica: Replica, file: MemoryFile) -> None:
-        at, health = schema.checkpoint(schema.Reading(file.db)), replica.health()
+        at = schema.checkpoint(schema.Reading(file.db))
+        health = replica.health()
         values = {str(key): value for key, value in file.db.execute("SELECT * FROM register")}
         event = "halt" if health.halted else "retain" if at.retained else "commit"
         self.world.note(f"node.{event}", self.name, at.position.mark)

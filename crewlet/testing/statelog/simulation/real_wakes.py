@@ -25,12 +25,15 @@ class WakeSingleton:
     """A former holder keeps publishing until the cursor shuts it out, as a frozen node would."""
 
     def __init__(self, world: World, truth: Truth, nodes: Sequence[RealNode]) -> None:
-        self._world, self._truth, self._nodes = world, truth, nodes
+        self._world = world
+        self._truth = truth
+        self._nodes = nodes
         self._published: set[Mark] = set()
         self._fence = 0
 
     async def run(self) -> None:
-        random, link = self._world.random, None
+        random = self._world.random
+        link = None
         while True:
             await self._world.runtime.sleep(CHECK_S)
             able = [node for node in self._nodes if node.life.alive and node.replica is not None]
@@ -58,7 +61,8 @@ class WakeSingleton:
             WorldClock(self._world),
             lambda delivery: None,
         )
-        feed.replica, node.on_commit = node.replica, feed.changed.set
+        feed.replica = node.replica
+        node.on_commit = feed.changed.set
         fence = Fence("worker:wakes", epoch=self._fence, revision=self._fence)
         lease = SimpleNamespace(fence=fence, may_settle=bool)
         self._world.runtime.spawn(feed.run(cast(Any, lease)), node.life)

@@ -40,13 +40,18 @@ class Scenario:
         unpublished: Callable[[], tuple[str, str] | None] = lambda: None,
     ) -> None:
         self._checks = [*(machine.unfinished for machine in machines.values()), unpublished]
-        self._world, self._audit, self._machines, self._cursor = world, audit, machines, cursor
-        self._runtime, self._life = world.runtime, Life()
+        self._world = world
+        self._audit = audit
+        self._machines = machines
+        self._cursor = cursor
+        self._runtime = world.runtime
+        self._life = Life()
         self._callers = Callers(world, audit, machines)
         self._faults = Faults(world, audit, machines, self._callers)
 
     async def play(self) -> None:
-        world, later = self._world, self._runtime.later
+        world = self._world
+        later = self._runtime.later
         for machine in self._machines.values():
             machine.start()
         for request in world.plan.requests:
@@ -112,7 +117,8 @@ class Scenario:
 
     async def _converge(self) -> bool:
         """Readmit all nodes, and wait until each has applied the whole log."""
-        truth, deadline = self._audit.truth, self._runtime.time() + RECOVERY_S
+        truth = self._audit.truth
+        deadline = self._runtime.time() + RECOVERY_S
         while not self._world.violations:
             if truth.fork is not None:
                 await self._faults.reanchor()

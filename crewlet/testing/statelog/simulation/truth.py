@@ -23,7 +23,8 @@ class Version:
     `digest` is that of the first node that got here."""
 
     def __init__(self, copy: Copy, parent: Version | None) -> None:
-        self.copy, self.parent = copy, parent
+        self.copy = copy
+        self.parent = parent
         self.op = ""
         self.digest: object = None
 
@@ -53,7 +54,8 @@ class Truth:
     def rewind(self, version: Version) -> None:
         """The log continues from this version, after a restore."""
         self.head = version
-        self.fork, self.fork_s = version.copy.mark, self._world.runtime.time()
+        self.fork = version.copy.mark
+        self.fork_s = self._world.runtime.time()
 
     def anchor(self, at_us: int) -> Author:
         """Return the author for a re-anchor of the copy whose last record has this time."""
@@ -69,7 +71,8 @@ class Truth:
         if entry.subject == BARRIER:
             self._world.note("broker.barrier", node, entry.seq)
             return
-        record, before = decoded(entry.body), self.head
+        record = decoded(entry.body)
+        before = self.head
         if record.by == self._anchor[0]:
             before = self._anchor[1]
             self._add(entry, Version(before.copy.reanchored(entry), before))
@@ -95,7 +98,8 @@ class Truth:
         self.by_mark.setdefault(version.copy.mark, []).append(version)
 
     def _check_effect(self, record: Envelope, before: Version, after: Version) -> None:
-        fail, where = self._world.fail, after.copy.position
+        fail = self._world.fail
+        where = after.copy.position
         if record.op in self.effects and any(one.op == record.op for one in before.history()):
             fail("once", f"{record.op} took effect again at {where}")
         if record.node in before.copy.evicted:
@@ -104,7 +108,8 @@ class Truth:
         if record.kind in own_records.KINDS or self.is_ambiguous(record.seen):
             return
         op = self.operations[record.op]
-        old, new = before.copy.values.get(op.args.key), after.copy.values.get(op.args.key)
+        old = before.copy.values.get(op.args.key)
+        new = after.copy.values.get(op.args.key)
         if isinstance(op.args, Swap):
             lost = old != op.args.old
         else:
