@@ -103,7 +103,8 @@ def show(call: StateCall, out: Output, web: bool, **args: Any) -> None:
 
 
 def _heading(page: Json) -> Iterator[str]:
-    yield f"{page['space']}/{page['title']}{' (in the trash)' if page['trashed'] else ''}  id {page['id']}"
+    trashed = " (in the trash)" if page["trashed"] else ""
+    yield f"{page['space']}/{page['title']}{trashed}  id {page['id']}"
     turn = f" in turn {page['turn']}" if page["turn"] else ""
     yield (
         f"version {page['version']} of {page['latest_version']}, "
