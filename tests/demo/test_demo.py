@@ -82,10 +82,10 @@ def test_the_story_waits_for_a_person_and_goes_on_after_a_no(tmp_path, monkeypat
         run_id = (await printed(r"crewlet approve (\S+)"))[1]
         await ask("run.answer", handle="qa", run_id=run_id, text="yes")
         await printed(THE_END)
-        await printed("writer +done +I finished ENG-1")
+        await printed(r"writer +done +ENG-1 .* \[done\] I finished ENG-1")
         args = {"title": "Add a dark mode", "assignee": "dev"}
         await ask("state.write", verb="work.new", args=args)
-        await printed("dev +done +I finished ENG-2")
+        await printed(r"dev +done +ENG-2 Add a dark mode \[done\] I finished ENG-2")
         (item,) = await ask("state.read", verb="work.show", args={"key": "ENG-2"})
         assert [one["new"] for one in item["history"]][-2:] == ["doing", "done"]
         assert [one["by"] for one in item["comments"]] == ["dev"]
