@@ -150,6 +150,12 @@ def go_on(data):
         (folder / "go").touch()
 
 
+def forget_waiting(data):
+    """The file that a killed WAIT leaves would go back to the program as unpushed work."""
+    for folder in waiting(data):
+        (folder / "waiting").unlink()
+
+
 def leftovers(data):
     """The folders and the processes of runs."""
     found = list(data.glob("runs/*"))
@@ -334,6 +340,7 @@ async def test_a_run_that_breaks_fails_once_and_leaves_nothing(
             await until(lambda: asyncio.sleep(0, len(leftovers(data)) == 1))
             if fault == "machine":
                 monkeypatch.setattr(psutil, "boot_time", functools.partial(float, 1e9))
+            forget_waiting(data)
             model.steps = ["made anew"]
             await acme.moved("n1")
             assert (await acme.outcome("ack")).value("answer", str, "") == "made anew"

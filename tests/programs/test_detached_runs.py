@@ -20,6 +20,7 @@ from tests.programs.detached import (
     FAULTS,
     WAIT,
     Program,
+    forget_waiting,
     in_loop,
     leftovers,
     model,
@@ -197,6 +198,7 @@ async def test_a_runner_of_an_unknown_protocol_is_ended_and_its_turn_starts_agai
         await acme.node.stop()
         folder = RunFolder(acme.folder / "n1", "dev")
         folder.save(msgspec.structs.replace(folder.saved(Start), protocol=99))
+        forget_waiting(acme.folder / "n1")
         model.steps = ["made anew"]
         await acme.moved("n1")
         await acme.outcome("ack")
