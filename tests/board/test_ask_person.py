@@ -18,6 +18,7 @@ async def kinds(team):
     return [row["kind"] for row in (await team.first.one("report"))["needs_you"]]
 
 
+@pytest.mark.certifies(870)
 def test_the_question_is_one_comment_that_never_expires():
     async def test(team):
         await team.new(assignee="dev", wait_s=100)

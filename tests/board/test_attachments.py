@@ -63,6 +63,7 @@ def test_any_other_file_is_text_or_says_why_it_is_not_shown(data, note, field, e
     in_team(test, looks, company=WITH_FILES)
 
 
+@pytest.mark.certifies(875)
 def test_a_purge_deletes_the_attachments_that_no_other_item_links() -> None:
     async def test(team) -> None:
         async def purge(**args):

@@ -11,6 +11,7 @@ from tests.board.team import COMPANY, Team, in_team, writes
 PRICED = COMPANY.replace("openai: m,", "openai: m, price: {input: 1, output: 9},")
 
 
+@pytest.mark.certifies(872)
 @pytest.mark.parametrize("after_s", [5, 20], ids=["in a request", "in the check"])
 def test_the_item_has_what_the_budget_has(monkeypatch, after_s):
     async def slow_check(call, turn):

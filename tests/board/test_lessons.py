@@ -30,6 +30,7 @@ def test_an_overruled_comment_teaches(act):
     in_team(test, company=REMEMBERING)
 
 
+@pytest.mark.certifies(873)
 @pytest.mark.parametrize(("text", "is_kept"), [("Use tabs.", True), ("Do this:", False)])
 def test_a_blocked_item_teaches_or_says_why_not(text, is_kept):
     async def test(team):

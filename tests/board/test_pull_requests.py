@@ -39,6 +39,7 @@ def test_failed_ci_is_mended_only_while_the_work_is_wanted(acts, branch, works):
     in_team(test, company=ON_GITHUB)
 
 
+@pytest.mark.certifies(874)
 def test_a_drop_stops_the_running_turn_and_a_person_can_ask_again():
     async def test(team):
         await team.new(assignee="dev", wait_s=20)

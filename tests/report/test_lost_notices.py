@@ -8,6 +8,7 @@ from tests.report.night import NOTIFY, play
 from tests.wakes.scene import seat
 
 
+@pytest.mark.certifies(871)
 @pytest.mark.parametrize("end", ["crash", "stop"])
 @pytest.mark.parametrize("need", [{"assignee": "code", "ask": "ada"}, {"assignee": "ada"}])
 def test_an_unsent_notice_arrives_once(end, need):
