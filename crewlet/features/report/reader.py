@@ -39,6 +39,9 @@ MAX_ITEMS: Final = 100
 SETTLING: Final = timedelta(seconds=3)
 """For this long after a change, its wake may still be on the way to a mailbox."""
 
+_ITEM_ORDER: Final = {"asked": 1, "review": 2, "assigned": 3, "unassigned": 4, "stalled": 5}
+"""Items follow requests and alarms, in the order on which scripts that read `todo` rely."""
+
 T = TypeVar("T")
 
 
@@ -100,6 +103,7 @@ class Reader:
                     rows.append(row)
             elif facts and conversation not in covered and progress.item.state in OPEN_STATES:
                 self._add_waiting(progress, facts)
+        rows.sort(key=lambda row: _ITEM_ORDER.get(row.kind, 0))
 
     async def _work(self) -> tuple[Sequence[Progress], rules.Facts | None]:
         found = await self._part("items", survey.open_items(self._host)) or OpenItems([])
