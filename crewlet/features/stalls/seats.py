@@ -36,7 +36,7 @@ class SeatState(Struct, frozen=True, kw_only=True):
     fix: str = ""
 
 
-class Handles(Struct, frozen=True):
+class Handles(Struct, frozen=True, forbid_unknown_fields=True):
     handles: list[str]
 
 
