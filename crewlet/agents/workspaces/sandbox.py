@@ -53,6 +53,15 @@ def is_confined(mode: str) -> bool:
     return not problem
 
 
+def _socket_folders(offline: bool) -> list[Path]:
+    """The session bus in the runtime folder would start programs outside the sandbox. The sockets
+    in /run, such as Docker's, would be a way to the network."""
+    folders = [Path(os.environ.get("XDG_RUNTIME_DIR") or "/"), Path(f"/run/user/{os.getuid()}")]
+    if offline:
+        folders.append(Path("/run"))
+    return folders
+
+
 def confined(
     argv: Sequence[str],
     *,
@@ -76,12 +85,7 @@ def confined(
     if not is_confined(mode):
         return list(argv)
     private = existing([Path(_TMP), Path(tempfile.gettempdir())])
-    # The session bus in the runtime folder would start programs outside the sandbox. The sockets
-    # in /run, such as Docker's, would be a way to the network.
-    runtime = (os.environ.get("XDG_RUNTIME_DIR") or "/", f"/run/user/{os.getuid()}")
-    masked = (
-        existing([*hidden, *map(Path, runtime), *([Path("/run")] if offline else [])]) - private
-    )
+    masked = existing([*hidden, *_socket_folders(offline)]) - private
     readable = list(readable)
     writable = list(writable)
     tools = [*_on_path(), *toolchains.installed(), *network.trust_paths()]
