@@ -1,4 +1,4 @@
-"""`make screenshot`: saves an item with its check and its diff as docs/dashboard.png."""
+"""Saves an item with its check and its diff as docs/dashboard.png."""
 
 from __future__ import annotations
 
