@@ -107,8 +107,8 @@ PARTS = (
     ),
     Part(
         "outside",
-        minutes=8,
-        commands=('python -m tests.real -n 3 -rfEs --certified="$RESULTS/outside.certified"',),
+        minutes=15,
+        commands=('python -m tests.real -rfEs --certified="$RESULTS/outside.certified"',),
         needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
     ),
     Part(
