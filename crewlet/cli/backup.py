@@ -188,8 +188,9 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
         _warn(_lacks(manifest))
     if streams:
         click.echo(_LOST.format(began=f"{manifest.began:%F %T %Z}"), err=True)
-        for login in manifest.logins:
-            click.echo(f"- a tool's login: run `crewlet tools login {shlex.join(login)}`", err=True)
+        for handle, server in manifest.logins:
+            command = f"crewlet tools login {shlex.quote(handle)} {shlex.quote(server)}"
+            click.echo(f"- a tool's login: run `{command}`", err=True)
     else:
         why = "For those, restore into an empty data folder." if manifest.streams else ""
         click.echo(f"{_LOGS_ONLY.format(why=why).strip()}\n{NEXT_STEPS}", err=True)

@@ -137,7 +137,7 @@ def _print_answer(
         raise Failed(_outcome_text(handle, result))
     if result.get("work", "").startswith(CHECK_FAILED):
         raise Failed(
-            f"the work did not pass; `crewlet turn show {result['turn_id']}` has the output"
+            f"the work did not pass; see `crewlet turn show {argument(result['turn_id'])}`"
         )
     if not result["answer"] and out.format == "table":
         click.echo(f"crewlet: {handle} finished the task without an answer", err=True)

@@ -236,14 +236,15 @@ def _review(key: str, text: str, data: Path, out: Output) -> None:
             _answer(work["request"], text, data, out)
             return
         if work["request"]:  # its id stands for one commit, and the item's key does not
-            way = f"`crewlet approve {work['request']}` merges {work['head'][:7]}"
+            way = f"`crewlet approve {argument(work['request'])}` merges {work['head'][:7]}"
             raise Failed(f"a merge waits for {key}: {way}", REFUSED)
         is_merged = (work["check"] or {}).get("verdict") == "merged"
         if text == "yes" and work["merges"] and work["files"] and not is_merged:
-            way = f"send it back to be asked again, or run `crewlet work set {key} --state done`"
+            close = f"crewlet work set {argument(key)} --state done"
+            way = f"send it back to be asked again, or run `{close}`"
             raise Failed(f"the work on {key} is not merged, and no merge waits; {way}", REFUSED)
     if text == "no":
-        raise Failed(f'say what must change: crewlet refuse {key} "REASON"', USAGE)
+        raise Failed(f'say what must change: crewlet refuse {argument(key)} "REASON"', USAGE)
     back = {"state": "doing", "comment": text.removeprefix("no: ")}
     change = {"state": "done"} if text == "yes" else back
     call("work.set", {"key": key, "if_match": item["version"], **change})

@@ -20,6 +20,7 @@ from crewlet.cli.state import Json
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.work_write import examples
 from crewlet.turns.runs.publication import publication_of
+from crewlet.wording import argument
 
 PASSED_LINES: Final = 5
 """Of the output of a check that has passed. `-o json` has all."""
@@ -50,7 +51,7 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
         if check["verdict"] != "failed" and len(lines) > PASSED_LINES:
             lines = ["...", *lines[-PASSED_LINES:]]
         yield "check", [check["text"], *(f"| {line}" for line in lines)]
-    yield "diff", [f"crewlet work diff {work['request'] or key}"] if work["files"] else []
+    yield "diff", [f"crewlet work diff {argument(work['request'] or key)}"] if work["files"] else []
     yield "merge", ["approved; it is merged after a last check"] if work["approved"] else []
     if id := work["request"]:
         yield "merge", [f"crewlet approve {id}"]

@@ -29,7 +29,7 @@ from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.context import confirm
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.runs.publication import Publication
-from crewlet.wording import CHECK_FAILED
+from crewlet.wording import CHECK_FAILED, argument
 
 QUESTION_CHARS: Final = 1500
 """Of the check's output, in the question to a person."""
@@ -229,7 +229,7 @@ class Review:
         await self._publish(found)
         state = state_of(self._turn)
         waiting = self._of.requests.waiting(branch.name)
-        how = [f"To merge it: crewlet approve {run.run_id}" for run, _ in waiting]
+        how = [f"To merge it: crewlet approve {argument(run.run_id)}" for run, _ in waiting]
         state.work = "\n".join(filter(None, [found.text, state.work, *how]))
 
     async def _save(self, work: Work) -> None:

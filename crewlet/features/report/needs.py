@@ -55,7 +55,7 @@ def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | No
         conversation=conversation_of(progress),
         since=progress.changed,
         text=item.title,
-        command=f"crewlet work show {item.key}",
+        command=f"crewlet work show {argument(item.key)}",
         item=msgspec.to_builtins(item),
     )
     is_open = item.state in OPEN_STATES
@@ -77,7 +77,9 @@ def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | No
     if is_open and item.assignee in people:
         return replace(row, kind="assigned", people=(item.assignee,))
     if is_open and not (item.assignee or item.waits_for or progress.parts):
-        return replace(row, kind="unassigned", command=f"crewlet work set {item.key} -a HANDLE")
+        return replace(
+            row, kind="unassigned", command=f"crewlet work set {argument(item.key)} -a HANDLE"
+        )
     if facts is not None and is_open and _is_abandoned(progress, facts):
         return replace(row, kind="stalled", fix=rules.wait_of(progress, facts).text)
     return None
