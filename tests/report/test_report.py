@@ -100,8 +100,8 @@ def test_each_thing_that_needs_a_person_is_listed_once_on_every_node():
             assert [(row["kind"], row["id"], row["code"] or row["question"]) for row in rows] == [
                 ("held", "dev", "provider"),
                 ("held", "ops", "paused"),
-                ("assigned", "ENG-2", ""),
                 ("asked", "ENG-3", "MIT?"),
+                ("assigned", "ENG-2", ""),
                 ("unassigned", "ENG-4", ""),
             ]
 
