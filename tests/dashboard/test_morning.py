@@ -46,7 +46,7 @@ def test_the_inbox_has_the_rows_of_todo_and_then_the_report(open_tab, morning, a
     shows(tab.go("/work").locator(".item-card", has_text="as CSV"), "Nothing will move it")
     tab.shot("morning-board")
     rows = [row["id"] for row in morning.cli("todo")]
-    assert rows == ["ops", "seats_unplaceable", "ENG-1", "ENG-4"]
+    assert rows == ["ops", "seats_unplaceable", "ENG-4", "ENG-1"]
     assert rows == [row["id"] for row in morning.cli("report")["needs_you"]]
     main = tab.go("/")
     for text in (

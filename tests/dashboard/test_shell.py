@@ -268,7 +268,7 @@ def test_a_seat_is_paused_by_keyboard_and_held_told_and_sent_a_task(open_tab, ow
     tab.page.get_by_role("dialog").wait_for(state="detached")
     keys.press("Enter")
     tab.page.get_by_role("dialog").wait_for()
-    for key in ("Tab", "Tab", "Enter"):
+    for key in ("Tab", "Tab", "Tab", "Enter"):  # past the reason, the checkbox and Cancel
         keys.press(key)
     button(main, "Resume").click()
     button(main, "Pause").wait_for()
