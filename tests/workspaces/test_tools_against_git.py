@@ -64,6 +64,7 @@ def test_a_search_says_what_it_could_not_search(tmp_path, origin):
         (search("built", "dist"), "dist/a:1:built"),
         (search("pinned"), "Binary file a.lock matches"),
         (search("add(a, b)"), "a.py:1:add(a, b)"),
+        (search("ADD"), "other upper or lower case:\na.py:1:add(a, b)"),
         (search("add("), "for a plain ("),
         (search("hi"), "Read these others to know: a.rc."),
         (search("Menü", "*.pas"), "Read these others to know: a.pas."),

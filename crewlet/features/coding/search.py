@@ -69,6 +69,8 @@ class FileSearch:
         # Models often mean a pattern such as `add(a, b)` as plain text.
         if re.escape(pattern) != pattern and (hits := await self._grep(script, "-nFe", pattern)):
             return _page(hits)
+        if hits := await self._grep(script, "-inFe", pattern):
+            return f"It was found only in other upper or lower case:\n{_page(hits)}"
         notes = ["Nothing was found."]
         if script == _NOT_IGNORED:
             notes.append("Files that git ignores are searched only if `path` names no others.")
