@@ -112,14 +112,15 @@ function firstManager(chart, unit) {
   return tops.length === 1 ? tops[0] : null;
 }
 
-function Place({ chart, seat, unit, manager = seat && managerOf(chart, seat) }) {
+function Place({ chart, seat, unit, manager = seat && managerOf(chart, seat), onUnit }) {
   const none = chart.units.some(({ lead }) => lead) ? "The unit's lead" : "No manager";
   const others = seatOptions(chart.seats.filter((one) => one !== seat));
   return html`<div class="pairs">
     <${SelectField} name="unit" label="Unit" options=${unitOptions(chart)}
-      initial=${JSON.stringify(unit)} />
-    <${SelectField} name="manager" label="Reports to" options=${[["", none], ...others]}
-      initial=${manager?.handle ?? ""} />
+      initial=${JSON.stringify(unit)}
+      onChange=${(event) => onUnit?.(JSON.parse(event.target.value))} />
+    <${SelectField} key=${manager?.handle} name="manager" label="Reports to"
+      options=${[["", none], ...others]} initial=${manager?.handle ?? ""} />
   </div>`;
 }
 
@@ -141,6 +142,7 @@ const ROLE_KEYS = ["name", "goal", "backstory", "responsibilities", ...BUDGET_KE
 export function HireForm({ chart: current, unit = [], onClose }) {
   const chart = useFirst(current);
   const [kind, setKind] = useState("agent");
+  const [chosenUnit, setChosenUnit] = useState(unit);
   const models = [...(chart.runs ? [["", "The company's default"]] : []), ...modelOptions(chart)];
   const owners = chart.seats.filter((one) => one.own_repo);
   const repositories = owners.map(({ handle, name }) => [handle, `The same as ${name}`]);
@@ -160,8 +162,8 @@ export function HireForm({ chart: current, unit = [], onClose }) {
         initial="agent" onChange=${(event) => setKind(event.target.value)} />
     </div>
     <${Text} form=${BLANK} name="goal" label="Goal" rows="2" />
-    <${Place} key=${kind} chart=${chart} unit=${unit}
-      manager=${kind === "agent" ? firstManager(chart, unit) : null} />
+    <${Place} chart=${chart} unit=${unit} onUnit=${setChosenUnit}
+      manager=${kind === "agent" ? firstManager(chart, chosenUnit) : null} />
     ${kind === "agent" && repositories.length > 0 &&
     html`<${SelectField} name="workspace_of" label="Repository" initial=${repositories[0][0]}
       options=${[...repositories, ["", "That of its unit or the company, if any"]]} />`}
