@@ -106,7 +106,8 @@ class Models(Vendor):
             write = f"echo '{TEST}' > test_calc.py && python3 -B test_calc.py"
             return [self._run(write), self._push("Test add"), "tested"]
         if "assigned" in mail and BUG in mail and f"#{ISSUE}" in mail[:20]:
-            branch = re.search(r"has the branch (crewlet/[\w/-]+)", whole)[1]
+            named = re.search(r"crewlet/fixer/[\w-]+", whole)  # an `agent` learns it from its push
+            branch = named and named[0]
             pull = {"head": branch, "base": "main", "title": "Fix add", "body": f"Fixes #{ISSUE}"}
             edit = [self._run("sed -i 's/a - b/a + b/' calc.py")]
             if self.fixer == "agent":
