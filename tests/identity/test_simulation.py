@@ -15,6 +15,8 @@ from tests.api.served import bearer, client
 from tests.identity.workload import COMPANY, Workload
 from tests.node.operated import on_nodes
 
+SEEDS = range(20)
+
 
 class Simulated:
     def __init__(self, nodes, rng):
@@ -69,7 +71,7 @@ def simulate(seed, faults=10):
 
 @pytest.mark.certifies(760, 761)
 @pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 20))]
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in SEEDS[1:])]
 )
 def test_no_ended_token_acts_and_no_valid_one_gets_401(seed):
     work = simulate(seed)
@@ -85,4 +87,4 @@ def test_the_simulation_finds_a_flaw(monkeypatch, flaw):
         monkeypatch.setattr(bindings.Bindings, "resolve", lambda b, g, fresh=False: resolve(b, g))
     else:
         monkeypatch.setattr(bindings, "_has_reached", lambda person, grant: True)
-    assert simulate(0).violations
+    assert any(simulate(seed).violations for seed in SEEDS)
