@@ -1,6 +1,6 @@
 """Names the edit for a file that may rely on a default of an earlier release, for `crewlet check`.
 
-These are notes and no warnings, because the same file is right for whoever relies on the new one.
+These are notes and no warnings, because the same file is right for users who rely on the new one.
 """
 
 from __future__ import annotations

@@ -197,7 +197,7 @@ def test_a_hint_is_a_message_of_its_own(monkeypatch, model):
     *_, result, hint = vendor.seen[-1].messages
     assert (result["role"], hint["role"]) == ("tool", "user")
     assert "cut off" not in result["text"]
-    assert "Nobody has seen it" in hint["text"]
+    assert "It was not shown" in hint["text"]
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Frees the checkouts of closed items. Each node looks at its own, whoever closed the item."""
+"""Frees the checkouts of closed items. Each node looks at its own, wherever the item was closed."""
 
 from __future__ import annotations
 
