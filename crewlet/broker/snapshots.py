@@ -37,10 +37,16 @@ class Plan(Struct, frozen=True, kw_only=True):
 @runtime_checkable
 class HasSnapshots(Protocol):
     def snapshot(
-        self, folder: Path, *, events: bool, forget: Sequence[tuple[Bucket, str]]
+        self,
+        folder: Path,
+        *,
+        events: bool,
+        forget: Sequence[tuple[Bucket, str]],
+        missing: dict[str, str] | None = None,
     ) -> AsyncGenerator[StreamCopy]:
         """Copy one stream after the other into `folder`. Raises Unavailable and OSError.
 
+        With `missing`, a stream that cannot be copied is left out, and its error is added there.
         A restore leaves out the keys of `forget`, each a bucket and a prefix that ends in a dot."""
 
 

@@ -155,12 +155,15 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     An empty folder gets everything, and its node fills an empty broker when it starts. With
     --replace or --log only the state logs are restored, and a broker is never overwritten.
     """
+    from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
     from crewlet.node.data_folder import DataFolder
     from crewlet.node.state_logs import FOLDER
     from crewlet.storage.statelog.retention import backup as backups
 
     domains = _domains()
     manifest = backups.verify(folder, domains)
+    if OWNERSHIP in manifest.missing:  # rows of the others name its leases, and would bar new ones
+        manifest = msgspec.structs.replace(manifest, streams=())
     entries = tuple(entry for entry in manifest.logs if only in (None, entry.log))
     if only is not None and not entries:
         names = ", ".join(entry.log for entry in manifest.logs)

@@ -11,6 +11,7 @@ import msgspec
 import pytest
 
 from actors.delivery import Mailbox
+from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker import open_broker
 from crewlet.broker.coordination.store import PAUSES, RUNS, TOKENS, TOOL_LOGINS
@@ -42,9 +43,9 @@ async def running(data):
         await broker.stop()
 
 
-async def stage(broker, data, forget=()):
+async def stage(broker, data, forget=(), **more):
     (folder := data / STAGED).mkdir(parents=True)
-    streams = [one async for one in broker.snapshot(folder, events=True, forget=forget)]
+    streams = [one async for one in broker.snapshot(folder, events=True, forget=forget, **more)]
     plan = Plan(created=datetime.now(UTC), streams=tuple(streams))
     (folder / PLAN).write_bytes(msgspec.json.encode(plan))
 
@@ -193,3 +194,26 @@ async def test_logins_are_left_out_and_the_rows_beside_them_keep_their_order(tmp
             a, b = await broker.store.list(TOKENS)
             assert (a.value, b.value) == (b"a", b"b") and a.revision > b.revision > last
             assert not await broker.store.list(TOOL_LOGINS)
+
+
+@in_loop
+async def test_a_stream_that_cannot_be_copied_is_named_and_the_rest_restored(tmp_path, monkeypatch):
+    write = snapshots._write
+    missing = {}
+
+    async def damaged(path, frames):
+        await write(path, frames)
+        if path.stem in (names.AGENT, "KV_crewlet_runs"):
+            raise Unavailable("a bad block")
+
+    monkeypatch.setattr(snapshots, "_write", damaged)
+    async with running(tmp_path / "old") as broker:
+        for bucket in (RUNS, PAUSES):
+            await broker.store.put(bucket, "dev", b"kept")
+        await stage(broker, tmp_path / "new", missing=missing)
+    assert missing == {names.AGENT: "a bad block", "KV_crewlet_runs": "a bad block"}
+    assert not any(path.stem in missing for path in (tmp_path / "new" / STAGED).iterdir())
+    async with running(tmp_path / "new") as broker:
+        assert (await broker.store.get(PAUSES, "dev")).value == b"kept"
+        assert await broker.store.get(RUNS, "dev") is None
+        await broker.ensure(INBOX)

@@ -4,7 +4,10 @@ import json
 from datetime import UTC, datetime
 
 import pytest
+from click.testing import CliRunner
 
+from crewlet.broker import snapshots
+from crewlet.cli.backup import restore
 from crewlet.errors import NodeRefused
 from crewlet.storage.statelog import store
 from crewlet.storage.statelog.retention import backup, files
@@ -87,6 +90,19 @@ def test_a_backup_in_the_folder_for_staged_streams_is_not_deleted(tmp_path, plac
     with pytest.raises(NodeRefused, match="move"):
         backup.stage(folder, manifest, tmp_path, print)
     assert backup.read_manifest(folder) == manifest
+
+
+@pytest.mark.parametrize(("lost", "is_staged"), [("runs", True), ("ownership", False)])
+def test_streams_are_restored_only_with_the_leases_that_they_name(tmp_path, lost, is_staged):
+    now = datetime.now(UTC)
+    (path := snapshots.file_of(tmp_path, "A")).touch()
+    copy = snapshots.StreamCopy(stream="A", at=now, messages=0, bytes=0, sha256=files.sha256(path))
+    parts = {"logs": (), "streams": (copy,), "missing": {f"KV_crewlet_{lost}": "a bad block"}}
+    manifest = Manifest(version="1", node="a", created=now, began=now, **parts)
+    backup.write_manifest(tmp_path, manifest)
+    result = CliRunner().invoke(restore, [str(tmp_path), "--data", str(tmp_path / "data")])
+    assert result.exit_code == 0 and f"all but KV_crewlet_{lost}" in result.stderr
+    assert (tmp_path / "data" / snapshots.STAGED).exists() == is_staged
 
 
 def test_a_damaged_day_of_events_is_named_and_leaves_no_file(tmp_path):

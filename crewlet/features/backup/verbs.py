@@ -173,14 +173,16 @@ class Backups:
                     days.append(await asyncio.to_thread(backup.copy_of_day, path, folder))
                 except UnusableFile as error:
                     missing[f"the events of {path.stem}"] = str(error)
-            for part, problem in missing.items():
-                log.error("backup_incomplete", part=part, problem=problem)
             if isinstance(host.broker, HasSnapshots):
-                copies = host.broker.snapshot(folder, events=args.events, forget=OF_NODES)
+                copies = host.broker.snapshot(
+                    folder, events=args.events, forget=OF_NODES, missing=missing
+                )
                 async with contextlib.aclosing(copies):
                     async for copy in copies:
                         streams.append(copy)
                         yield Step(dir=str(folder), part=copy.stream, bytes=copy.bytes)
+            for part, problem in missing.items():
+                log.error("backup_incomplete", part=part, problem=problem)
             manifest = backup.Manifest(
                 version=__version__,
                 node=host.node_id,
