@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from crewlet.agents.models.scripted import Step
 from crewlet.company import parse_company
 from crewlet.features.wakes import delivery
 from tests.board.team import COMPANY, in_team, writes
@@ -79,6 +80,25 @@ def test_closing_wakes_only_those_who_waited() -> None:
         assert [one.seat for one in team.model.requests] == ["lead"]
 
     in_team(test)
+
+
+@pytest.mark.certifies(865)
+def test_the_answer_after_a_close_reaches_only_the_seats_that_waited() -> None:
+    def closes(team, request):
+        if request.seat != "dev":
+            return "Seen."
+        return "It was a typo." if request.results else Step("work_update", closing)
+
+    async def test(team) -> None:
+        await team.new(assignee="lead")
+        await team.new(by=seat("ops"), assignee="dev", parent="ENG-1", wait_s=30)
+        assert "It was a typo." in team.asked("lead")[-1].text
+        assert not team.asked("ops")
+        await team.comment("@ops see this", "ENG-2", by=seat("dev"))
+        assert len(team.asked("ops")) == 1
+
+    closing = {"key": "ENG-2", "state": "done"}
+    in_team(test, closes)
 
 
 def test_a_route_still_gets_a_closed_item() -> None:

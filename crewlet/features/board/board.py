@@ -114,6 +114,7 @@ class Board:
             at=event.timestamp,
             position=packed(position),
             reason=str(facts.get("reason")),
+            sender=event.sender,
             mentions=seat in map(str.lower, mentions(event.body)),
             to_others=bool(facts.get("addressed")) and not event.addressed,
             is_notice=facts.get("author_role") == SYSTEM and event.event_type.startswith("comment"),

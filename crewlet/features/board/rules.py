@@ -31,6 +31,7 @@ class Cause(Struct, frozen=True, kw_only=True):
     at: datetime
     position: int = 0
     reason: str = ""
+    sender: str = ""
     mentions: bool = False
     to_others: bool = False
     is_notice: bool = False
@@ -103,6 +104,8 @@ class Rules:
             return ""
         if (act := self.ending) and self._still_bars(act, cause):
             return sentence_of(act, item.key)
+        if self._is_report_to_follower(cause):
+            return "the result of a closed item wakes only the seats that waited for it"
         is_for_worker = cause.reason in _BEGINS_WORK or (
             cause.reason == FOLLOWED and item.assignee == item.seat
         )
@@ -130,6 +133,13 @@ class Rules:
             return False
         is_outranked = self._by_person(ending) and not self._fields_by_person(cause)
         return cause.reason == FOLLOWED or is_outranked
+
+    def _is_report_to_follower(self, cause: Cause) -> bool:
+        """An agent's answer is posted after its close, as a change of its own."""
+        item = self.item
+        if item.state in OPEN_STATES or item.has_parent or cause.reason != FOLLOWED:
+            return False
+        return cause.sender == item.assignee and self.is_agent(cause.sender)
 
     def _requests_of_people(self) -> list[Act]:
         return [act for act in self.acts_of_people if act.field != STOPPED]
