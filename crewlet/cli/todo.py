@@ -238,6 +238,9 @@ def _review(key: str, text: str, data: Path, out: Output) -> None:
         if work["request"]:  # its id stands for one commit, and the item's key does not
             way = f"`crewlet approve {argument(work['request'])}` merges {work['head'][:7]}"
             raise Failed(f"a merge waits for {key}: {way}", REFUSED)
+        if work["approved"]:  # sending the item back would not take that yes back
+            way = f"`crewlet why {argument(work['seat'])}` says what it waits for"
+            raise Failed(f"the merge of {key} is approved already; {way}", REFUSED)
         is_merged = (work["check"] or {}).get("verdict") == "merged"
         if text == "yes" and work["merges"] and work["files"] and not is_merged:
             close = f"crewlet work set {argument(key)} --state done"

@@ -171,6 +171,7 @@ def test_a_reason_reaches_the_agent_and_each_answer_has_one_request(shop):
         assert not shop.branch(key)["approved"]
         shop.say(key, "yes")
         assert shop.branch(key)["approved"]
+        assert b"approved already" in shop.command("refuse", key, "Wait").stderr
     assert shop.after(key, 5)["state"] == "done" and shop.git("ask", "cat g.txt") == "3"
 
 

@@ -54,7 +54,7 @@ async def _has_open_yes(host: Host, work: Work) -> bool:
     for run in reversed(await host.runs.all(work.seat)):
         request = run.request
         if request and request.tool == MERGE and work.head in request.arguments:
-            if run.end is None or request.verdict is None or request.verdict.answer != "yes":
+            if run.end is None or not request.is_approved_merge:
                 return False
             return not await host.ledger.worked(work.seat, [ended(run, run.end).id])
     return False

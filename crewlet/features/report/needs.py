@@ -73,7 +73,7 @@ def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | No
                 command=_COMMANDS["question"].format(item.key),
             )
     if item.state == "review":
-        return row
+        return None if facts is not None and item.key in facts.merging else row
     if is_open and item.assignee in people:
         return replace(row, kind="assigned", people=(item.assignee,))
     if is_open and not (item.assignee or item.waits_for or progress.parts):

@@ -37,7 +37,8 @@ STALLED: Final = Wait("stalled", "nothing will move it")
 class Facts(Struct, frozen=True, kw_only=True):
     """`pending` has the open runs, asks and dead letters, by conversation.
 
-    Only an item that has changed from `chased_from` on is chased."""
+    Only an item that has changed from `chased_from` on is chased. `merging` has the seat for each
+    item whose approved merge has not had its turn."""
 
     company: Company
     now: datetime
@@ -45,6 +46,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     seats: Mapping[str, SeatState]
     with_mail: Set[str]
     pending: Mapping[str, Wait]
+    merging: Mapping[str, str] = {}
 
 
 class Chase(Struct, frozen=True):
@@ -70,6 +72,9 @@ def _waits(progress: Progress, facts: Facts) -> Iterator[Wait]:
         yield facts.pending[conversation]
     if item.questions:
         yield Wait("question", f"waits for an answer from {item.questions[0].ask}")
+    if merger := facts.seats.get(facts.merging.get(item.key, "")):
+        code = "queued" if merger.state in ("idle", *BUSY) else "held"
+        yield Wait(code, f"its merge waits for {merger.handle} ({word('state', merger.state)})")
     if item.state == "review":
         yield Wait("review", "waits for a review")
     if item.waits_for:

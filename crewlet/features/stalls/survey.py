@@ -24,7 +24,9 @@ from crewlet.features.tracker.progress import OPEN, OpenItems, Progress
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question
-from crewlet.turns.runs.state_machine import RunState, waits_for
+from crewlet.turns.runs.events import ended
+from crewlet.turns.runs.publication import publication_of
+from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 
 UNREADABLE: Final = (BrokerError, CrewletError, Refused, TimeoutError)
 
@@ -65,6 +67,7 @@ async def facts_about(host: Host, items: Sequence[Progress], letters: int = FAIL
     with_mail = {handle for handle in agents if topics.inbox_of(handle) in filled}
     wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:IDLE_SEATS]}
     start = await host.store.get(CONFIG, CHASED_FROM)
+    runs = await host.runs.all() if items else ()
     now = host.clock.now()
     return Facts(
         company=company,
@@ -72,18 +75,30 @@ async def facts_about(host: Host, items: Sequence[Progress], letters: int = FAIL
         chased_from=now if start is None else msgspec.json.decode(start.value, type=datetime),
         seats=await states_of(host, (handle for handle in agents if handle in wanted)),
         with_mail=with_mail,
-        pending=await _pending(host, letters) if items else {},
+        pending=await _pending(host, runs, letters) if items else {},
+        merging=await _merging(host, [run for run in runs if run.handle in with_mail]),
     )
 
 
-async def _pending(host: Host, letters: int) -> dict[str, Wait]:
+async def _merging(host: Host, runs: Sequence[Run]) -> dict[str, str]:
+    found: dict[str, str] = {}
+    for run in runs:
+        if run.end is None or run.request is None or not run.request.is_approved_merge:
+            continue
+        asked = publication_of(run.request.tool, run.request.arguments)
+        if asked and not await host.ledger.worked(run.handle, [ended(run, run.end).id]):
+            found |= dict.fromkeys(asked.items, run.handle)
+    return found
+
+
+async def _pending(host: Host, runs: Sequence[Run], letters: int) -> dict[str, Wait]:
     found = {}
     for row in map(failure_row, await host.broker.dead_letters(letters)):
         found[row.conversation] = Wait("failed", f"its turn failed: `crewlet dlq show {row.id}`")
     for stored in await ChannelStore(host.store).all():
         if (channel := stored.channel).state != "closed":
             found[channel.asked_in] = Wait("ask", f"waits for an answer from {channel.target}")
-    for run in await host.runs.all():
+    for run in runs:
         if not run.over:
             what = waits_for(run) if run.state is RunState.ASKING else f"the run {run.run_id}"
             found[run.origin.conversation_identity] = Wait("run", f"waits for {what}")

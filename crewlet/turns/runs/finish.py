@@ -19,10 +19,14 @@ from crewlet.events.ids import derived_id
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import ActiveRuns
+from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.state_machine import HandedBack, Run, RunReply, Told
 from crewlet.turns.runs.store import RunStore, StoredRun
 
 PUBLISH_S: Final = 10.0
+
+MERGE_KEPT: Final = timedelta(days=32)
+"""For an answer to a merge that waits for its turn. A budget may hold a seat for a month."""
 
 log = structlog.get_logger(__name__)
 
@@ -114,7 +118,11 @@ class RunFinisher:
 
     async def forget(self, stored: StoredRun) -> None:
         run = stored.run
-        if run.told and run.end is not None and self._clock.now() - run.end.at > self._kept:
+        if not run.told or run.end is None or self._clock.now() - run.end.at <= self._kept:
+            return
+        is_merge = run.request is not None and run.request.tool == MERGE
+        may_wait = is_merge and self._clock.now() - run.end.at <= MERGE_KEPT
+        if not may_wait or await self._ledger.worked(run.handle, [notices.ended(run, run.end).id]):
             await self._store.delete(stored)
 
     async def _return_reply(self, run: Run, reply: RunReply) -> None:

@@ -7,6 +7,8 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
+from crewlet.turns.runs.publication import MERGE
+
 Kind: TypeAlias = Literal["approval", "question", "loop"]
 
 
@@ -43,6 +45,10 @@ class Request(Struct, frozen=True, kw_only=True):
     used_by: str = ""
     used_in: str = ""
     held: tuple[str, ...] = ()
+
+    @property
+    def is_approved_merge(self) -> bool:
+        return self.tool == MERGE and self.verdict is not None and self.verdict.answer == "yes"
 
     @property
     def wakes(self) -> bool:
