@@ -29,6 +29,9 @@ FROM_OUTSIDER: Final = "from_outsider"
 BY_MACHINE: Final = "by_machine"
 """In an event's metadata: a machine, an assistant or a guest wrote it, so it teaches nothing."""
 
+ASK_PERSON: Final = "tool:ask_person"
+"""The author's name in the record of that tool's question. Readers see only the author's seat."""
+
 FOLLOWED: Final = "followed"
 UNBLOCKED: Final = "unblocked"
 UNCLAIMED: Final = "unclaimed"
@@ -52,12 +55,14 @@ class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Delivery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The body of a delivery: the changes of the record at `position`, or none if it is retained.
 
-    `sender` is a handle. An author without a seat is `ROLE:NAME`, which no handle can equal."""
+    `sender` is a handle. An author without a seat is `ROLE:NAME`, which no handle can equal.
+    `is_question`: the record is a question of `ask_person`."""
 
     position: str
     sender: str = ""
     role: str = ""
     changes: tuple[Change, ...] = ()
+    is_question: bool = False
 
 
 class Native(Source):

@@ -2,10 +2,12 @@
 
 import pytest
 
+from actors.admin import Refused
 from crewlet.agents.mcp_server.turn_tools import WAITING, TurnTools
 from crewlet.agents.models.scripted import Step
 from tests.board.team import COMPANY, in_team
-from tests.wakes.scene import ADA, in_scene
+from tests.report import night
+from tests.wakes.scene import ADA, in_scene, seat
 
 QUESTION = {"question": "MIT or Apache-2.0?"}
 
@@ -28,6 +30,29 @@ def test_the_question_is_one_comment_that_never_expires():
         assert (await kinds(team), (await team.said())[-1]) == ([], ("dev", "Done."))
 
     in_team(test, asks, company=COMPANY + "approvals: {expire_s: 60}\n")
+
+
+@pytest.mark.certifies(870)
+def test_a_script_gets_the_notice_of_a_question_and_answers_it_by_its_run_id():
+    async def test(team):
+        await team.new(assignee="dev")
+        (notice,) = team.notices
+        assert (notice["kind"], notice["reminder"], notice["expires_at"]) == ("question", 0, None)
+        assert [one["handle"] for one in notice["to"]] == ["ada", "kim"]
+        assert notice["text"].endswith("MIT or Apache-2.0?\n\n`crewlet answer ENG-1 TEXT`")
+        said = {"handle": notice["handle"], "run_id": notice["run_id"], "text": "Take MIT"}
+        for wrong in ({"handle": "ops"}, {"run_id": "ENG-9"}, {"text": " "}):
+            with pytest.raises(Refused):
+                await team.first.ask("run.answer", **said | wrong)
+        await team.first.ask("run.answer", **said)
+        with pytest.raises(Refused):
+            await team.first.ask("run.answer", **said)
+        await team.comment("And the year?", by=seat("dev"), ask="ada")
+        assert "Take MIT" in team.model.requests[-1].text
+        assert [one["kind"] for one in team.notices] == ["question", "change"]
+
+    company = night.COMPANY.replace("{name: Docs}", "{name: Kim, kind: human}")
+    night.play(test, lambda request: asks(None, request), company=company, more=night.NOTIFY)
 
 
 def test_an_open_question_is_not_asked_twice_and_goes_with_its_item():

@@ -12,6 +12,7 @@ from crewlet.features.approvals.answers import TakeVerdicts, decide
 from crewlet.features.approvals.approvals import Approvals
 from crewlet.features.approvals.loop_guard import LoopGuard
 from crewlet.features.approvals.notify import Notifier
+from crewlet.features.approvals.on_items import ItemQuestions
 from crewlet.features.approvals.reminders import Reminders
 from crewlet.features.feature import Host, Parts
 from crewlet.features.operation import ACT, SEAT_ACT, Done, Rows, Saying, Verbs, run_of
@@ -51,7 +52,13 @@ async def setup(host: Host) -> Parts:
     **SEAT_ACT,
 )
 async def answer(host: Host, args: Saying, caller: Caller) -> Rows:
-    run = await run_of(host.company(), host.runs, args.handle, args.run_id)
+    try:
+        run = await run_of(host.company(), host.runs, args.handle, args.run_id)
+    except Refused:
+        if not await _answer_on_item(host, args, caller):
+            raise
+        yield Done(target=args.handle, node=host.node_id, changed=True, note="added as a comment")
+        return
     text = answered(args.text).answer or ""
     if not text.strip():
         raise Refused("bad_args", "an answer is needed: yes, no or a text", exit=2)
@@ -67,17 +74,30 @@ async def answer(host: Host, args: Saying, caller: Caller) -> Rows:
     yield Done(target=args.handle, node=host.node_id, changed=True, note=note)
 
 
-def _check_person(host: Host, run: Run, caller: Caller) -> None:
-    """A person answers only if they were asked, and still are an approver.
+async def _answer_on_item(host: Host, args: Saying, caller: Caller) -> bool:
+    """The notice of a question on an item has the item's key as its `run_id`."""
+    questions = next((one for one in host.provided() if isinstance(one, ItemQuestions)), None)
+    if questions is None or (comment := await questions.find(args.handle, args.run_id)) is None:
+        return False
+    _check_among(host, host.company().approvers_of(args.handle), caller)
+    await questions.answer(args.run_id, comment, args.text, caller)
+    return True
 
-    With `iam: true` that holds for every caller but an admin."""
+
+def _check_person(host: Host, run: Run, caller: Caller) -> None:
+    """A person answers only if they were asked, and still are an approver."""
+    approvers = host.company().approvers_of(run.handle)
+    if run.request is not None:
+        _check_among(host, tuple(one for one in run.of if one in approvers), caller)
+    elif run.of or host.company().iam:
+        _check_among(host, run.of or approvers, caller)
+
+
+def _check_among(host: Host, allowed: tuple[str, ...], caller: Caller) -> None:
+    """With `iam: true` this holds for every caller but an admin, and otherwise for people."""
     company = host.company()
-    open_to_all = run.request is None and not run.of
-    if is_admin(caller) if company.iam else open_to_all or not caller.is_person:
+    if is_admin(caller) if company.iam else not caller.is_person:
         return
-    allowed = approvers = company.approvers_of(run.handle)
-    if not open_to_all:
-        allowed = tuple(one for one in run.of if run.request is None or one in approvers)
     if not (caller.is_person and caller.user in allowed):
         who = " or ".join(allowed) or "an operator, with `crewlet run answer`"
         why = f"{caller.user} may not answer this; it waits for {who}"

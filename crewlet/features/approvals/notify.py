@@ -18,9 +18,10 @@ from crewlet.agents.processes.stderr import Lines
 from crewlet.company import Company, Seat
 from crewlet.features.approvals import wording
 from crewlet.features.outbound import Poster, Receipt
-from crewlet.sources.native import Change, Delivery, is_native
+from crewlet.sources.native import FOLLOWED, Change, Delivery, is_native
 from crewlet.turns.runs.request import Request
 from crewlet.turns.runs.state_machine import Run
+from crewlet.wording import argument
 
 COMMAND_S: Final = 30.0
 
@@ -105,7 +106,10 @@ class Notifier(NotifyHook):
             key = f"{delivery.position} {change.conversation}"
             receipt = await self._poster.direct(sender, person, change.text, key=key)
             errors.append("" if receipt.posted else f"the post failed: {receipt.reason}")
-        if (seat := company.seat(person)) is not None:
+        if delivery.is_question:
+            if change.to[person] == "asked":  # one notice names all approvers
+                errors += await self._notify(company, _question(company, sender, change))
+        elif (seat := company.seat(person)) is not None:
             payload = {
                 "kind": "change",
                 "handle": sender,
@@ -158,6 +162,25 @@ class Notifier(NotifyHook):
 
 def _person(seat: Seat) -> dict[str, Any]:
     return {"handle": seat.handle, "name": seat.name, "email": seat.email, "contact": seat.contact}
+
+
+def _question(company: Company, handle: str, change: Change) -> dict[str, Any]:
+    """Scripts get `ask_person` in one form, whether it has made a run or a comment."""
+    key = change.conversation.partition(":")[2]
+    seats = (company.seat(one) for one, reason in change.to.items() if reason != FOLLOWED)
+    question = change.text.rpartition("\n\n")[0]  # the last paragraph tells a model how to answer
+    return {
+        "kind": "question",
+        "handle": handle,
+        "run_id": key,
+        "conversation": change.conversation,
+        "to": [_person(seat) for seat in seats if seat is not None],
+        "text": f"{question}\n\n`crewlet answer {argument(key)} TEXT`",
+        "tool": "",
+        "arguments": "",
+        "reminder": 0,
+        "expires_at": None,
+    }
 
 
 def _payload(run: Run, request: Request, people: list[Seat]) -> dict[str, Any]:

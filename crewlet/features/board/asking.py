@@ -8,6 +8,7 @@ from crewlet.features.board.board import Board
 from crewlet.features.feature import Host
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.redaction import redacted_for_storage
+from crewlet.sources.native import ASK_PERSON
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SEAT, Author
 from crewlet.storage.statelog.refusals import LogRefusal
@@ -20,7 +21,7 @@ async def ask_on_item(host: Host, turn: Turn, key: str, question: str) -> str:
     if not (people := host.company().approvers_of(handle)):
         return ""
     outsider = not from_insiders(turn.events, host.company())
-    by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
+    by = Author(name=ASK_PERSON, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
     try:
         text = redacted_for_storage(question)
         new = AddComment(key=key, text=text, ask=people[0], mentions=people[1:])

@@ -18,6 +18,7 @@ from crewlet.agents.workspaces.pull_requests import ITEM_NAME
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import CrewletError
+from crewlet.features.board.answering import Answering
 from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.feature import Host, Parts
 from crewlet.sources.native import TRACKER
@@ -28,6 +29,7 @@ from crewlet.turns.context import conversation_in, node_context
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call, TurnHooks
 from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.state_machine import Run
 
 SWEEP_S: Final = 3.0
@@ -41,7 +43,7 @@ async def setup_turns(host: Host) -> Parts:
 async def setup(host: Host) -> Parts:
     """Govern waiting messages, and requests that wait for a person."""
     hooks = TurnHooks(guards=(partial(_skip_needless, host),))
-    return Parts(hooks=hooks, running=(partial(_sweeping, host),))
+    return Parts(hooks=hooks, running=(partial(_sweeping, host),), provides=(Answering(host),))
 
 
 def _governs(host: Host, handle: str, runs_model: bool = True) -> bool:
@@ -114,12 +116,15 @@ async def _sweep_often(host: Host) -> None:
 
 
 async def _sweep(host: Host, run: Run) -> None:
-    item = run.origin.work_item
-    if item is None or item.backend != TRACKER or host.fleet.owner_of(run.handle) != host.node_id:
+    if run.request is None or host.fleet.owner_of(run.handle) != host.node_id:
         return
     # The node makes a merge itself, so no handler could decide against it.
-    is_merge = run.request is not None and run.request.tool == "workspace.merge"
-    if is_merge or _governs(host, run.handle):
-        from crewlet.features.board.board import Board
+    if run.request.tool != MERGE and not _governs(host, run.handle):
+        return
+    from crewlet.features.board.board import Board
 
-        await Board(host).withdraw_if_overruled(run, item.id)
+    item = run.origin.work_item
+    own = [item.id] if item is not None and item.backend == TRACKER else []
+    asked = publication_of(run.request.tool, run.request.arguments)
+    for key in dict.fromkeys([*own, *(asked.items if asked else ())]):
+        await Board(host).withdraw_if_overruled(run, key)

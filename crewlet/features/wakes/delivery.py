@@ -9,6 +9,7 @@ from typing import Final
 from crewlet.company import Company
 from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.sources.native import (
+    ASK_PERSON,
     BY_MACHINE,
     FOLLOWED,
     OUTSIDERS_SEAT,
@@ -45,7 +46,13 @@ def delivery_of(
         if not (source == TRACKER and _STOP.fullmatch(wake.text))
     )
     sender = by.seat or f"{by.role}:{by.name}"
-    return Delivery(position=str(position), sender=sender, role=by.role, changes=changes)
+    return Delivery(
+        position=str(position),
+        sender=sender,
+        role=by.role,
+        changes=changes,
+        is_question=by.name == ASK_PERSON,
+    )
 
 
 def concerns_a_seat(source: str, delivery: Delivery, company: Company) -> bool:

@@ -1,0 +1,42 @@
+"""Answers a question on an item for a script that knows only its notice."""
+
+from __future__ import annotations
+
+from actors.admin import Caller, Refused
+from crewlet.features.approvals.on_items import ItemQuestions
+from crewlet.features.checks.items import read_item
+from crewlet.features.domains.calls import author_of
+from crewlet.features.domains.verbs import refused
+from crewlet.features.feature import Host
+from crewlet.redaction import redacted_for_storage
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.refusals import LogRefusal
+
+
+class Answering(ItemQuestions):
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    async def find(self, handle: str, key: str) -> int | None:
+        try:
+            item = await read_item(self._host.state_logs, key)
+        except LogRefusal as error:
+            raise refused(error) from None
+        people = self._host.company().approvers_of(handle)
+        questions = () if item is None else item.questions
+        own = (one.comment for one in questions if one.by == handle and one.ask in people)
+        return max(own, default=None)
+
+    async def answer(self, key: str, comment: int, text: str, caller: Caller) -> None:
+        from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+
+        by = author_of(self._host.company(), caller)
+        try:
+            new = AddComment(key=key, text=redacted_for_storage(text), answers=comment)
+            written = await self._host.state_logs.write(ADD_COMMENT, new, by=by)
+        except (LogRefusal, Rejected) as error:
+            raise refused(error) from None
+        except ValueError as error:
+            raise Refused("bad_args", str(error), exit=2) from None
+        if written.outcome == "unknown":
+            raise Refused("not_so", f"the broker did not confirm the answer; look at {key}")
