@@ -3,7 +3,8 @@
 Each run takes the first step from `plan.json` and appends what it saw to `runs.jsonl`. Both are in
 the folder STAND_IN. A step has `calls`, `requests` (their tokens), `sub_agents` (which ask until
 they are refused), and `result` (fields of the output), `exit`, `hang` or
-`killed`. Its `requests` are the input tokens of the requests in its transcript.
+`killed`, and `shell` (a command). Its `requests` are the input tokens of
+the requests in its transcript.
 """
 
 import http.client
@@ -107,6 +108,8 @@ step, *rest = json.loads((FOLDER / "plan.json").read_text()) or [{}]
 (FOLDER / "plan.json").write_text(json.dumps(rest))
 seen = {"argv": sys.argv[1:], "env": dict(os.environ), "stdin": sys.stdin.read()}
 output = session_output(step) if "-p" in sys.argv else "done"
+if "shell" in step:
+    subprocess.run(["sh", "-c", step["shell"]], check=True, capture_output=True)
 if "calls" in step:
     seen["tools"], seen["results"] = use_tools(step["calls"])
 with (FOLDER / "runs.jsonl").open("a") as runs:

@@ -8,6 +8,7 @@ from tests.mutants.catalogue import (
     approvals,
     artifacts,
     batch,
+    checks,
     concurrent,
     consumer,
     conversation_log,
@@ -113,6 +114,7 @@ TIERS = (
     derived,
     wakes,
     workspaces,
+    checks,
 )
 
 MUTANTS: dict[str, Mutant] = {mutant.name: mutant for tier in TIERS for mutant in tier.TIER.mutants}

@@ -1,0 +1,35 @@
+"""Faults of the check and the merge."""
+
+from __future__ import annotations
+
+from crewlet.agents.programs import launcher
+from crewlet.features.checks import review, trial
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("checks")
+PROGRAMS = "tests/checks/test_programs.py"
+TRIES = f"{PROGRAMS}::test_all_tries_of_a_program_share_its_max_cost_usd"
+
+
+@TIER.fault(TRIES, lines=(843,))
+def a_failed_check_is_merged(patch: Patches) -> None:
+    """The check's exit code is lost, so the base gets work that fails it."""
+    patch.set(trial, "_STRICT", "trap 'exit 0' EXIT")
+
+
+@TIER.fault(TRIES, lines=(841,))
+def each_try_gets_a_new_allowance(patch: Patches) -> None:
+    """A program whose work was sent back may spend `max_cost_usd` again."""
+    run = launcher.Launcher.run
+
+    async def anew(self, text, stage, phase):
+        self.allowance.spent_usd = 0.0
+        return await run(self, text, stage, phase)
+
+    patch.set(launcher.Launcher, "run", anew)
+
+
+@TIER.fault(f"{PROGRAMS}::test_auto_leaves_only_instructions_to_a_person[agents]", lines=(845,))
+def auto_merges_protected_files(patch: Patches) -> None:
+    """An agent changes the instructions of later agents, and no person is asked."""
+    patch.set(review, "protected", lambda changes, spec: [])
