@@ -39,6 +39,7 @@ OLD_QUESTIONS: Final = 10
 REMEMBERED_QUESTIONS: Final = 100
 
 TITLE_CHARS: Final = 50
+LAST_COMMENTS: Final = 5
 READ_S: Final = 1.0
 
 _HOLDS: Final = ("unavailable", "misconfigured", "over_budget")
@@ -150,13 +151,28 @@ class Progress:
 
     async def _ended_on_item(self, event: Event, spend: str, key: str) -> None:
         about = key
-        call = DomainCall("work.show", {"key": key, "comments": 1, "read_level": "stale"})
+        comments: list[dict[str, Any]] = []
+        call = DomainCall(
+            "work.show", {"key": key, "comments": LAST_COMMENTS, "read_level": "stale"}
+        )
         with suppress(Refused, TimeoutError):
             async with asyncio.timeout(READ_S):
                 item: Any
                 async for item in self._node.parts.features.verbs[READ].run(call, Caller(0, "")):
                     about = f"{key} {item['title'][:TITLE_CHARS]} [{item['state']}]"
+                    comments = item["comments"]
         self._ended(event, spend, about)
+        for comment in comments:
+            self._question_on_item(event, key, comment)
+
+    def _question_on_item(self, ended: Event, key: str, comment: dict[str, Any]) -> None:
+        seat = ended.value("agent_role", str, "")
+        is_new = (comment["by"], comment.get("turn")) == (seat, ended.value("turn_id", str, ""))
+        person = self._node.company.seat(comment.get("ask") or "")
+        if is_new and person and not person.is_agent and not comment.get("answered_in"):
+            text = f"on {key} for {person.handle} to answer: {comment['text']}"
+            self._console.step(ended.timestamp, seat, "waits", text)
+            self._how_to_answer(["answer", key, "TEXT"])
 
     def _ended(self, event: Event, spend: str, about: str = "") -> None:
         seat = event.value("agent_role", str, "")
@@ -192,12 +208,13 @@ class Progress:
         for line in code.lines() if code else ():
             self._console.line(f"          {line}")
         self._shown.append(asked)
-        data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
-        words = ["approve", run.run_id]
-        other = " (or with refuse)"
         if kind == "question":
-            words = ["answer", run.run_id, "TEXT"]
-            other = ""
+            self._how_to_answer(["answer", run.run_id, "TEXT"])
+        else:
+            self._how_to_answer(["approve", run.run_id], " (or with refuse)")
+
+    def _how_to_answer(self, words: list[str], other: str = "") -> None:
+        data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
         self._console.line(f"          To answer, run this in another terminal{other}:")
         self._console.line(f"            {shlex.join([_program(), *words, *data])}")
 

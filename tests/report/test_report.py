@@ -284,6 +284,17 @@ def test_the_terminal_names_the_item_and_has_one_line_for_a_hold(capsys, tmp_pat
     assert "ENG-1 Fix it [review] Ready." in lines[0] and "provider down  ENG-2" in lines[1]
 
 
+def test_the_terminal_says_how_to_answer_a_question_on_an_item(capsys, tmp_path):
+    async def test(night):
+        node = night.first.node
+        node.queue.add_listener(Progress(Console(quiet=False), node, tmp_path).event)
+        await night.new(assignee="dev")
+
+    play(test, Step("ask_person", {"question": "MIT?"}))
+    shown = capsys.readouterr().out
+    assert "waits  on ENG-1 for ada to answer: MIT?" in shown and "answer ENG-1 TEXT" in shown
+
+
 @pytest.mark.certifies(925)
 def test_each_used_budget_is_sent_once():
     async def test(night):
