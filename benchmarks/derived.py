@@ -88,9 +88,9 @@ async def _search(report: Report, count: int) -> None:
 
     vocabulary = ["".join(random.choices(ascii_lowercase, k=7)) for _ in range(WORDS)]
 
-    def text(words: int, first: int = 1) -> str:
+    def text(words: int, first: int = 1, last: int = WORDS) -> str:
         """A word's share falls with its rank, as in a language."""
-        ranks = (first * (WORDS / first) ** random.random() for _ in range(words))
+        ranks = (first * (last / first) ** random.random() for _ in range(words))
         return " ".join(vocabulary[int(rank) - 1] for rank in ranks)
 
     pages.write(commands.SET_SPACE, arguments.SetSpace(key="eng"))
@@ -117,14 +117,21 @@ async def _search(report: Report, count: int) -> None:
 
     records = (record(id, one.digest) for id, one in (index.documents() or {}).items())
     report.add(subject, "memory", "MB", _megabytes(table.put, records))
-    times = []
-    for _ in range(60):
+
+    async def search_ms(words: str) -> float:
         query = unit([random.gauss() for _ in range(NUMBERS)])
-        args, began = arguments.SearchPages(query=text(4, FILLER)), time.process_time()
+        args, began = arguments.SearchPages(query=words), time.process_time()
         scan = await table.matrices["pages"].scan(query, 0.1)
         found = with_index(questions.SEARCH, index, similar=scan).run(pages.tables, args)
-        times.append(1000 * (time.process_time() - began))
         assert (found.ranking, found.unembedded) == ("hybrid", 0)
         assert found.hits or count < 100  # a few pages may lack all words of a query
-    report.add(subject, "a search, median", "ms CPU", median(times))
-    report.add(subject, "a search, p95", "ms CPU", quantiles(times, n=20)[-1])
+        return 1000 * (time.process_time() - began)
+
+    uncommon, common = [], []
+    for _ in range(60):
+        uncommon.append(await search_ms(text(4, first=FILLER)))
+        common.append(await search_ms(text(4, last=FILLER)))
+    p95, common_p95 = (quantiles(times, n=20)[-1] for times in (uncommon, common))
+    report.add(subject, "a search, median", "ms CPU", median(uncommon))
+    report.add(subject, "a search, p95", "ms CPU", p95)
+    report.add(subject, "a search for common words, p95", "ms CPU", common_p95, common_p95 / p95)

@@ -1,5 +1,7 @@
 """Ranked search, and the index behind it."""
 
+import re
+
 import pytest
 
 from crewlet.features.pages import commands, questions
@@ -192,3 +194,17 @@ def test_a_symbol_that_belongs_to_a_name_counts(wiki, name):
         assert wiki.found(query)[0] == "eng/Guide", query
     assert name in wiki.read(questions.SEARCH, query=name).hits[0].snippet
     assert len(wiki.found(bare)) == 2
+
+
+def test_a_page_with_common_words_is_scored_once(wiki, monkeypatch):
+    for number in range(6):
+        wiki.new(f"p{number}", "pager keys" if number % 2 else "keys of the pager")
+    wiki.new("other", "keys")
+    index = caught_up(SearchIndex(PAGES.corpus), wiki)
+    scores = []
+    index._db.create_scalar_function("counted", lambda score: scores.append(score) or score)
+    counting = re.sub(r"bm25\(.*?\)", r"counted(\g<0>)", index_module._SEARCH)
+    monkeypatch.setattr(index_module, "_SEARCH", counting)
+    found = index.search(wiki.tester.tables, "pager keys")
+    assert [match.matched for match in found.matches] == ["all"] * 6 + ["some"]
+    assert len(scores) == 7

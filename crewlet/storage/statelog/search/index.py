@@ -9,7 +9,7 @@ import threading
 import time
 import unicodedata
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, NamedTuple
 
 import apsw
 from msgspec.structs import replace
@@ -23,6 +23,7 @@ from crewlet.storage.statelog.search.text import (
     attempts,
     indexed,
     name_parts,
+    pieces,
     terms,
     with_symbols,
 )
@@ -56,10 +57,16 @@ _SPELLED: Final = "spelled"
 """The same words with their endings: the beginning of a word can be longer than its stem."""
 
 _SEARCH: Final = """
-SELECT id, bm25({0}, ?4, 1.0) AS score FROM {0} JOIN document ON no = {0}.rowid
-WHERE {0} MATCH ?1 AND ?2 IN ('', grp)
-ORDER BY no IN (SELECT rowid FROM spelled(?3)) DESC, score, id LIMIT ?5
+SELECT no NOT IN (SELECT value FROM json_each(:typed)), bm25({0}, :weight, 1.0), id
+FROM {0} JOIN document ON no = {0}.rowid
+WHERE {0} MATCH :query AND :group IN ('', grp)
+  AND +{0}.rowid NOT IN (SELECT rowid FROM {0}(:but))
+ORDER BY 1, 2, 3 LIMIT :limit
 """
+_AS_TYPED: Final = "SELECT count(*), json_group_array(rowid) FROM spelled(?)"
+_NOTHING: Final = '""'
+"""An empty phrase matches no document."""
+
 _START: Final = (-1, "")
 
 
@@ -70,38 +77,60 @@ def digest_of(group: str, title: str, body: str) -> bytes:
 _HIDDEN: Final = digest_of("", "", "")
 
 
+class _Scored(NamedTuple):
+    """A row of `_SEARCH`. The best sorts first; `tier` is 0 if it has the text as typed."""
+
+    tier: int
+    bm25: float
+    id: str
+
+
 def _by_words(
     db: apsw.Connection, text: str, group: str, limit: int, *, each: bool = False
 ) -> dict[str, ByWords]:
     """Documents with all words come first, and among them those with the text as it was typed.
 
     With `each`, the limit is that of each attempt."""
-    if not (queries := [query for _, query in attempts(terms(text))]):
+    if not (wanted := terms(text)):
         return {}
-    whole, beginnings, *loose = queries
+    whole, beginnings, *loose = (query for _, query in attempts(wanted))
     hits: dict[str, ByWords] = {}
     typed = as_typed(text)
+    ((typed_count, typed_in),) = db.execute(_AS_TYPED, (typed,))
+    shared = {"typed": typed_in, "weight": TITLE_WEIGHT, "group": group, "limit": limit}
 
-    def add(table: str, query: str, *, has_all: bool = True) -> None:
-        if each or len(hits) < limit:
-            values = (query, group, typed, TITLE_WEIGHT, limit)
-            for id, bm25 in db.execute(_SEARCH.format(table), values):
-                hits.setdefault(id, ByWords(-bm25, has_all))
+    def best(table: str, query: str, but: str = _NOTHING) -> list[_Scored]:
+        if not each and len(hits) >= limit:
+            return []
+        values: dict[str, Any] = {**shared, "query": query, "but": but}
+        return [_Scored(*row) for row in db.execute(_SEARCH.format(table), values)]
+
+    def add(rows: list[_Scored], *, has_all: bool = True) -> None:
+        for row in rows:
+            hits.setdefault(row.id, ByWords(-row.bm25, has_all))
 
     if symbols := with_symbols(text):
-        add(_STEMS, f"{whole} {symbols}")
+        add(best(_STEMS, f"{whole} {symbols}"))
     # Beside a document with C++, one that has only C has not all words.
     is_best = not hits
-    add(_STEMS, whole, has_all=is_best)
+    with_all = best(_STEMS, whole)
+    add(with_all, has_all=is_best)
     has_whole_words = bool(hits)
-    add(_SPELLED, f"{typed} AND {beginnings}", has_all=is_best)
+    if typed_count > sum(row.tier == 0 for row in with_all):
+        add(best(_SPELLED, f"{typed} AND {beginnings}"), has_all=is_best)
     if not has_whole_words:
-        add(_SPELLED, beginnings)
-        add(_STEMS, beginnings)
+        add(best(_SPELLED, beginnings))
+        add(best(_STEMS, beginnings))
     if symbols and '"' not in text:  # a quoted phrase stays required
-        add(_STEMS, f"{symbols} AND ({' OR '.join([symbols, *loose])})", has_all=False)
+        add(best(_STEMS, f"{symbols} AND ({' OR '.join([symbols, *loose])})"), has_all=False)
+    is_plain = all(not term.quoted and pieces(term) == [term.text] for term in wanted)
     for query in loose:
-        add(_STEMS, query, has_all=False)
+        if with_all and is_plain:
+            # Both queries give a document the same score, and scoring takes most of the time.
+            rows = sorted(with_all + best(_STEMS, query, but=whole))[:limit]
+        else:
+            rows = best(_STEMS, query)
+        add(rows, has_all=False)
     return hits
 
 
