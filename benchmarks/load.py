@@ -34,9 +34,12 @@ class Load(Struct, frozen=True):
 
 
 class Figure(Struct, frozen=True):
+    """A p99 keeps its `samples`, so that those of several rounds can be pooled."""
+
     metric: str
     unit: str
     value: float
+    samples: tuple[float, ...] = ()
 
 
 async def measure(call: Call, load: Load, root: psutil.Process) -> list[Figure]:
@@ -102,7 +105,8 @@ async def _timed(call: Call, since: float) -> float:
 
 
 def _latencies(what: str, taken: list[float]) -> list[Figure]:
+    taken_ms = tuple(sorted(1000 * one for one in taken))
     return [
-        Figure(f"{what}, p{per_cent}", "ms", 1000 * percentile(sorted(taken), per_cent))
-        for per_cent in (50, 99)
+        Figure(f"{what}, p50", "ms", percentile(taken_ms, 50)),
+        Figure(f"{what}, p99", "ms", percentile(taken_ms, 99), taken_ms),
     ]

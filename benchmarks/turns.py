@@ -2,7 +2,7 @@
 
 Nodes are separate processes, handlers do nothing, and servers sync each write. DBOS and Temporal do
 the same work under the same load where they are installed. Each figure is the median of the rounds,
-and each round starts new processes on new folders.
+but a p99 is that of all their calls. Each round starts new processes on new folders.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import secrets
 import sys
 import tempfile
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,6 +30,7 @@ from benchmarks.member import Member, Order, until
 from benchmarks.peers import workflows
 from benchmarks.report import Report
 from benchmarks.rounds import compare, in_turns
+from benchmarks.rows import percentile
 
 TTL_S: Final = 20.0
 PLACED_S: Final = 120.0
@@ -57,7 +58,7 @@ FULL: Final = Size(
     subjects=(*NODES, *workflows.PEERS),
     rounds=5,
     seats=60,
-    load=Load(callers=32, warm_s=1.0, saturated_s=5.0, singles=50, steady_s=1.5),
+    load=Load(callers=32, warm_s=1.0, saturated_s=5.0, singles=200, steady_s=1.5),
 )
 QUICK: Final = Size(
     subjects=(ONE_NODE, *workflows.PEERS),
@@ -81,11 +82,17 @@ async def measure(report: Report, size: Size) -> None:
     absent = {one: workflows.missing(one) for one in size.subjects if one not in NODES}
     subjects = [one for one in size.subjects if not absent.get(one)]
     values: dict[tuple[str, str], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    pooled: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     for subject in in_turns(subjects, size.rounds):
         print(f"turns: {subject}", file=sys.stderr)
         for figure in await _round(subject, size):
             values[figure.metric, figure.unit][subject].append(figure.value)
+            if figure.samples:
+                pooled[figure.metric][subject] += figure.samples
     for (metric, unit), measured in values.items():
+        if metric in pooled:
+            _compare_p99(report, pooled[metric], metric, unit)
+            continue
         compare(report, measured, DBOS, metric, unit)
         if metric == SATURATION:
             if DBOS_WEBHOOK in measured:
@@ -96,6 +103,13 @@ async def measure(report: Report, size: Size) -> None:
     for subject, why in absent.items():
         if why:
             report.missing(subject, why)
+
+
+def _compare_p99(report: Report, calls: Mapping[str, list[float]], metric: str, unit: str) -> None:
+    p99 = {subject: [percentile(sorted(times), 99)] for subject, times in calls.items()}
+    compare(report, p99, DBOS, metric, unit)
+    for subject, times in calls.items():
+        report.add(subject, f"{metric} from", "calls", len(times))
 
 
 async def count_syncs(report: Report, size: Size) -> None:

@@ -105,6 +105,19 @@ def test_the_load_keeps_as_many_calls_under_way_as_there_are_callers() -> None:
     ]
 
 
+def test_turns_takes_a_p99_from_the_calls_of_all_rounds(monkeypatch) -> None:
+    times = iter(range(1000))
+
+    async def one_round(subject, size):
+        samples = tuple(next(times) for _ in range(size.load.singles))
+        return [load.Figure("p99", "ms", samples[-2], samples)]
+
+    monkeypatch.setattr(turns, "_round", one_round)
+    report = Report("turns")
+    asyncio.run(turns.measure(report, dataclasses.replace(turns.FULL, subjects=(turns.ONE_NODE,))))
+    assert [(row.unit, row.value) for row in report.rows] == [("ms", 990), ("calls", 1000)]
+
+
 def test_turns_reports_the_median_round_and_names_missing_peers(monkeypatch) -> None:
     rates = iter([30.0, 10.0, 14.0])
 
