@@ -41,6 +41,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "dashboard": "from a click to the drawn page, with 3,000 items and 200 agents",
     "search": "how well the search of pages ranks, on SciFact (needs SCIFACT_DIR)",
     "derived": "time and memory of search by meaning and of usage, at two sizes",
+    "command": "CPU time of `crewlet work ls`, beside a Python that does nothing",
 }
 """The benchmarks, and what each answers."""
 

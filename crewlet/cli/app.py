@@ -14,13 +14,13 @@ import click
 
 from crewlet.cli.backup import backup, restore
 from crewlet.cli.check import check
-from crewlet.cli.commands import OPERATING, SETTINGS
+from crewlet.cli.commands import OPERATING
 from crewlet.cli.completion_scripts import VARIABLE, complete_names, completion
 from crewlet.cli.demo import demo
 from crewlet.cli.doctor import doctor
 from crewlet.cli.evaluation.command import evaluate
 from crewlet.cli.exits import USAGE, Failed
-from crewlet.cli.groups import OrderedGroup, find, unknown
+from crewlet.cli.groups import SETTINGS, OrderedGroup, find, unknown
 from crewlet.cli.init import init
 from crewlet.cli.mcp import mcp
 from crewlet.cli.options import examples

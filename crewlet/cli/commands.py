@@ -20,7 +20,7 @@ from crewlet.cli.dlq import dlq
 from crewlet.cli.events import event, events
 from crewlet.cli.exits import OK, USAGE
 from crewlet.cli.fleet import drain, lease, node, status
-from crewlet.cli.groups import OrderedGroup, below, unknown
+from crewlet.cli.groups import SETTINGS, OrderedGroup, below, unknown
 from crewlet.cli.iam import iam
 from crewlet.cli.inspection import consumer, inbox, plain, trace
 from crewlet.cli.integrations import integrations
@@ -97,16 +97,8 @@ OPERATING: Final = (
 )
 """The commands that send requests to a node, in the order that `help` lists them."""
 
-seat.listing = seats
-
 LEAVE: Final = ("exit", "quit")
 HELP: Final = "help"
-
-
-SETTINGS: Final[dict[str, Any]] = {
-    "help_option_names": ["-h", "--help"],
-    "max_content_width": 100,
-}
 
 console = OrderedGroup(
     "crewlet",

@@ -32,9 +32,11 @@ def main() -> NoReturn:
 
         sys.exit(pipe(path))
     try:
-        from crewlet.cli.app import run
+        from crewlet.cli.loader import load
 
-        sys.exit(stopped if (stopped := stop_was_asked()) is not None else run(sys.argv[1:]))
+        run = load(sys.argv[1:])
+        gc.freeze()  # or the collections at the exit scan all that was imported
+        sys.exit(stopped if (stopped := stop_was_asked()) is not None else run())
     except Exception:
         # An import may turn the handler's SystemExit into another error. Python 3.11 does so for
         # a signal that arrives while it creates an enum.

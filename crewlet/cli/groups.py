@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
 import click
+
+SETTINGS: Final[dict[str, Any]] = {
+    "help_option_names": ["-h", "--help"],
+    "max_content_width": 100,
+}
 
 SYNONYMS: Final = {
     "ls": "list",
@@ -76,6 +80,8 @@ def find(root: click.Command, words: Sequence[str]) -> tuple[click.Command, Sequ
 
 def unknown(word: str, known: Sequence[str]) -> str:
     """Return the message for a word that is not a command."""
+    import difflib
+
     near = difflib.get_close_matches(word, known, n=3)
     hint = f"did you mean {' or '.join(near)}? " if near else ""
     hint = f"{HINTS[word]}; " if word in HINTS else hint

@@ -270,6 +270,9 @@ def seats(data: Path, out: Output) -> None:
     out.rows(map(in_words, rows) if out.format == "table" else rows, COLUMNS)
 
 
+seat.listing = seats
+
+
 def in_words(row: bytes) -> bytes:
     """Name a seat's only hold as the dashboard does. An operator's hold keeps its key."""
     shown = json.loads(row)

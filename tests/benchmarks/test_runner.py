@@ -10,7 +10,7 @@ import pytest
 from benchmarks import __main__ as runner
 from benchmarks.report import MISSING, Report
 
-LONG = ("actors", "agents", "boot", "idle", "fleet", "record", "runs", "statelog")
+LONG = ("actors", "agents", "boot", "idle", "fleet", "record", "runs", "statelog", "command")
 LONG += ("aged", "dashboard", "learning", "catch_up", "slow_disk", "turns", "busy_seat", "task")
 """Slow even with --quick. Other tests here and in tests/end_to_end run parts of them."""
 
