@@ -96,7 +96,7 @@ async def open_bare(urls: Urls) -> AsyncIterator[Loop]:
         yield BareLoop(http, tools)
 
 
-class _LocalTool:
+class LocalTool:
     """A ToolSource whose tool does nothing."""
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
@@ -137,7 +137,7 @@ class NodeLoop(Loop):
     async def _handle(self, turn: Turn) -> Outcome:
         context = node_context(turn)
         assert context is not None and context.agents is not None
-        sources = (*context.agents.tool_sources, _LocalTool())
+        sources = (*context.agents.tool_sources, LocalTool())
         context.agents = replace(context.agents, tool_sources=sources)
         self._result = await self._work(turn)
         return self._result if isinstance(self._result, Ack) else Ack()

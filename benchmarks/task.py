@@ -18,12 +18,15 @@ from statistics import mean, median
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from benchmarks.agent_loops import LocalTool
+from benchmarks.agent_servers import LOCAL
 from benchmarks.report import Report
 from benchmarks.task_projects import Project, Registry, projects, serving, sh
 from crewlet import Node
 from crewlet.agents.models.scripted import URL, ModelRequest, ScriptedModel, Step, standing_in
 from crewlet.agents.workspaces.sandbox import is_confined
 from crewlet.company import parse_company
+from crewlet.features.feature import Host, Parts
 from crewlet.testing.local_company import LocalCompany
 
 ROUNDS: Final = 15
@@ -108,11 +111,11 @@ async def _item(company: LocalCompany, plan: Plan, project: Project, number: int
 
 
 async def _rounds(report: Report, name: str, node: Node, plan: Plan) -> None:
-    """The limit's round has a writing tool that starts no process."""
+    """The limit's round calls the tool of the benchmark `agents` that does nothing."""
     steps = []
     for number in range(ROUNDS):
         steps.append(Step("workspace_run", {"command": f"true {number}"}))
-        steps.append(Step("workspace_create", {"path": f"{number}.pyc", "text": ""}))
+        steps.append(Step(LOCAL, {"text": f"step {number}"}))
     plan.follow(*steps)
     await node.request("dev", "Run nothing", timeout_s=WITHIN_S)
     took = [later - earlier for earlier, later in pairwise(plan.asked_at)][: len(steps)]
@@ -137,7 +140,13 @@ def _node(folder: Path, project: Project, registry: Registry) -> Node:
         "workspace": workspace | {"setup": project.setup, "check": project.check, "merge": "auto"},
         "roles": [{"name": "Ada", "kind": "human"}, {"name": "Dev", "memory": False}],
     }
-    return Node(parse_company(json.dumps(company)), folder=folder, data=folder / "data", web=False)
+    node = Node(parse_company(json.dumps(company)), folder=folder, data=folder / "data", web=False)
+    node.features.append(_local_tool)
+    return node
+
+
+async def _local_tool(host: Host) -> Parts:
+    return Parts(tools=(LocalTool(),))
 
 
 async def _measure(
