@@ -106,12 +106,13 @@ class Checkout:
     async def create(self, fetched: Fetched) -> list[str]:
         """Like `update`. The folder appears when it is complete."""
         path = self.path.with_suffix(".new")
-        new = Checkout(path, self.clone, self.origin, self._env, self._one_host)
+        new = Checkout(path, self.clone, self.origin, self._env, self._one_host, fetched.base)
         await asyncio.to_thread(remove_tree, new.path)
         new.path.mkdir()
         await new._tree.init(self.origin.branch)
         new._tree.exclude(["__pycache__/"])  # or each run of Python would look like work
-        notes = await new.update(fetched)
+        await new._reclaimed()
+        notes = await new._follow(fetched, is_empty=True)
         new.path.rename(self.path)
         self._base = fetched.base
         self.fetched_head = new.fetched_head
@@ -129,11 +130,19 @@ class Checkout:
         seen = await tree.commit_of(refs.ORIGIN + branch)
         if seen and await self._contains("HEAD", seen):
             await tree.git("update-ref", PUSHED, seen)
+        return await self._follow(fetched, seen)
+
+    async def _follow(
+        self, fetched: Fetched, seen: str = "", *, is_empty: bool = False
+    ) -> list[str]:
+        """Reclaim the tree first. `seen` is as in `_found`."""
+        tree = self._tree
+        branch = self.origin.branch
         upstream = await self._upstream(fetched)
         self.fetched_head = upstream.pushed
         names = {"branch": branch, "base": fetched.base, "default": fetched.default}
         await asyncio.to_thread(refs.lend, tree.git_dir, _lent(fetched, upstream), **names)
-        found = await self._found(upstream, seen)
+        found = Found(head="", on=branch) if is_empty else await self._found(upstream, seen)
         move = await self._move_for(found, upstream)
         whole = move == "stay" or await tree.fetch_lfs(upstream.target)
         moved = move != "stay" and await self._move(move, upstream)
