@@ -2,31 +2,30 @@
 
 It joins a loopback port to the gateway's socket, runs the program and enforces the limits. It may
 run in a container with another Python, so it imports only from the standard library of 3.8.
+Each command waits for those imports. With `socket`, `signal`, `subprocess`, `json` and `pathlib`,
+Python would take more than twice as long to start.
 
-SETTINGS is a JSON object. `socket` and `port` name both ends, and `proxy` makes the port the
-program's proxy. `start` is given in a container, which gets the program's variables under that
-name. `memory_mb` and `processes` are limits, or 0. On macOS `socket` is empty, because the
-gateway itself listens on the port.
+SETTINGS is `PORT,PROXY,MEMORY_MB,PROCESSES,START,SOCKET`. SOCKET and PORT name both ends, and a
+PROXY of 1 makes the port the program's proxy. START is given in a container, which gets the
+program's variables under that name. MEMORY_MB and PROCESSES are limits, or 0. On macOS SOCKET is
+empty, because the gateway itself listens on the port.
 """
 
 from __future__ import annotations
 
-import json
+import _signal as signal  # type: ignore[import-not-found]
+import _socket as socket
 import os
 import resource
-import signal
-import socket
-import subprocess
 import sys
 import threading
-from contextlib import suppress
-from pathlib import Path
+from contextlib import closing, suppress
 
 POLL_S = 0.1
 TERM_GRACE_S = 1.5
 """Less than the node waits before SIGKILL, which would not reach a container."""
 
-KILLED = 128 + signal.SIGKILL
+KILLED: int = 128 + signal.SIGKILL
 
 
 def connect(path: str) -> socket.socket:
@@ -50,7 +49,7 @@ def pump(source: socket.socket, target: socket.socket) -> None:
 
 
 def join(inner: socket.socket, path: str) -> None:
-    with suppress(OSError, RuntimeError), inner, connect(path) as outer:
+    with suppress(OSError, RuntimeError), closing(inner), closing(connect(path)) as outer:
         inner.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         sending = threading.Thread(target=pump, args=(inner, outer), daemon=True)
         sending.start()
@@ -58,17 +57,29 @@ def join(inner: socket.socket, path: str) -> None:
         sending.join()
 
 
+def _listen(port: int) -> socket.socket:
+    listener = socket.socket()
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener.bind(("127.0.0.1", port))
+    listener.listen(128)
+    return listener
+
+
 def serve(listener: socket.socket, path: str) -> None:
     while True:
         with suppress(OSError, RuntimeError):
-            threading.Thread(target=join, args=(listener.accept()[0], path), daemon=True).start()
+            descriptor, _ = listener._accept()  # type: ignore[attr-defined]
+            inner = socket.socket(fileno=descriptor)
+            threading.Thread(target=join, args=(inner, path), daemon=True).start()
 
 
 def variables_from(path: str, name: str) -> dict[str, str]:
     """Ask the gateway, and end the container when it closes the connection."""
-    line = connect(path).makefile("rwb")
-    line.write(f"START {name} HTTP/1.1\r\nHost: gateway\r\n\r\n".encode())
-    line.flush()
+    import json
+
+    outer = connect(path)
+    outer.sendall(f"START {name} HTTP/1.1\r\nHost: gateway\r\n\r\n".encode())
+    line = os.fdopen(outer.detach(), "rb")
     variables: dict[str, str] = json.loads(line.readline())
 
     def watch() -> None:
@@ -83,9 +94,9 @@ def variables_from(path: str, name: str) -> dict[str, str]:
 def excess(memory_mb: int, processes: int) -> str:
     """Say which limit the other processes have passed. /proc lists only this sandbox's."""
     kib = tasks = 0
-    for folder in Path("/proc").iterdir():
-        if folder.name.isdigit() and int(folder.name) not in (1, os.getpid()):
-            with suppress(OSError), (folder / "status").open("rb") as status:
+    for name in os.listdir("/proc"):
+        if name.isdigit() and int(name) not in (1, os.getpid()):
+            with suppress(OSError), open(f"/proc/{name}/status", "rb") as status:
                 for line in status:
                     if line.startswith((b"RssAnon:", b"RssShmem:", b"VmSwap:")):
                         kib += int(line.split()[1])
@@ -98,15 +109,23 @@ def excess(memory_mb: int, processes: int) -> str:
     return ""
 
 
-def wait(child: subprocess.Popen[bytes], memory_mb: int, processes: int) -> int:
-    """The sandbox ends with this process, and takes the others with it."""
-    while True:
-        with suppress(subprocess.TimeoutExpired):
-            code = child.wait(POLL_S if memory_mb or processes else None)
-            return code if code >= 0 else 128 - code
+def _exit_with(child: int) -> None:
+    _, status = os.waitpid(child, 0)
+    os._exit(os.WEXITSTATUS(status) if os.WIFEXITED(status) else 128 + os.WTERMSIG(status))
+
+
+def wait(child: int, memory_mb: int, processes: int) -> int:
+    """Exit with the child, or return at a limit. The sandbox and its processes end with this one.
+
+    The main thread enforces the limits, so that an error there ends the sandbox too."""
+    waiting = threading.Thread(target=_exit_with, args=(child,), daemon=True)
+    waiting.start()
+    while waiting.is_alive():
+        waiting.join(POLL_S if memory_mb or processes else None)
         if passed := excess(memory_mb, processes):
             print(f"error: the sandbox was ended at {passed}", file=sys.stderr, flush=True)
-            return KILLED
+            break
+    return KILLED
 
 
 def java_proxy(port: int) -> str:
@@ -116,18 +135,15 @@ def java_proxy(port: int) -> str:
 
 
 def main(text: str, *argv: str) -> int:
-    settings = json.loads(text)
+    *numbers, start, path = text.split(",", 5)
+    port, proxy, memory_mb, processes = map(int, numbers)
     variables = dict(os.environ)
-    path = settings["socket"]
-    port = settings["port"]
-    processes = settings["processes"]
     signal.signal(signal.SIGTERM, lambda *_: None)  # in bwrap, the program gets its own
     if port and path:
-        listener = socket.create_server(("127.0.0.1", port), backlog=128)
-        threading.Thread(target=serve, args=(listener, path), daemon=True).start()
-    if settings["start"]:
-        variables.update(variables_from(path, settings["start"]))
-    if settings["proxy"]:
+        threading.Thread(target=serve, args=(_listen(port), path), daemon=True).start()
+    if start:
+        variables.update(variables_from(path, start))
+    if proxy:
         url = f"http://127.0.0.1:{port}"
         own = {"http": url, "https": url, "all": url, "no": "127.0.0.1,localhost,::1"}
         for name, value in own.items():
@@ -139,19 +155,21 @@ def main(text: str, *argv: str) -> int:
         # It stops a fork bomb between two polls. The margin is for the relay's own threads.
         with suppress(ValueError):
             resource.setrlimit(resource.RLIMIT_NPROC, (2 * processes + 512,) * 2)
+    ignored_by_python = (signal.SIGPIPE, signal.SIGXFSZ)
     try:
-        child = subprocess.Popen(argv, env=variables)
+        child = os.posix_spawnp(argv[0], argv, variables, setsigdef=ignored_by_python)
     except OSError as error:
         print(f"error: cannot start {argv[0]} in the sandbox: {error.strerror}", file=sys.stderr)
         return 127
 
     def terminate(*_: object) -> None:
-        child.terminate()
+        with suppress(ProcessLookupError):
+            os.kill(child, signal.SIGTERM)
         threading.Timer(TERM_GRACE_S, os._exit, (KILLED,)).start()
 
-    if settings["start"]:
+    if start:
         signal.signal(signal.SIGTERM, terminate)
-    return wait(child, settings["memory_mb"], processes)
+    return wait(child, memory_mb, processes)
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ IDLE_GRACE_S: Final = 0.5
 BUSY_GRACE_S: Final = 5.0
 """The same for a process that is still computing or loading, as it does on its way to `setsid`."""
 
+_FIRST_POLL_S: Final = 0.001
 _POLL_S: Final = 0.02
 _BUSY: Final = (psutil.STATUS_RUNNING, psutil.STATUS_DISK_SLEEP)
 _GUARD: Final = 'read -r group || exit; read -r _; kill -s KILL -- "-$group"'
@@ -62,14 +63,17 @@ async def left_in(group: int) -> int:
     started = loop.time()
     before = [psutil.STATUS_RUNNING]
     while _exists(group):
+        known = set(psutil.pids())
         now = _states(group)
+        if not now and known.issuperset(psutil.pids()):
+            return 0  # only zombies, as bwrap leaves one, and nothing was forked during the look
         waited_s = loop.time() - started
         # Two looks, because one can miss a process that is forked meanwhile.
         busy = any(state in _BUSY for state in before + now)
         if not (before or now) or waited_s >= (BUSY_GRACE_S if busy else IDLE_GRACE_S):
             return len(now)
         before = now
-        await asyncio.sleep(_POLL_S)
+        await asyncio.sleep(min(_FIRST_POLL_S + waited_s, _POLL_S) if now else _POLL_S)
     return 0
 
 

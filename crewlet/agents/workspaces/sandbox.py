@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -92,16 +92,16 @@ def confined(
     named = existing(readable)
     installed = existing([*tools, Path(sys.prefix), Path(sys.base_prefix), *_packages()])
     if closed is None:
-        installed = {path for path in installed if any(map(path.is_relative_to, private))}
+        installed = _within(installed, private)
     else:
         covered = existing(closed) - private
-        covered = {path for path in covered if not any(map(path.is_relative_to, named))}
+        covered -= _within(covered, named)
         installed -= covered
         named |= existing([Path("/etc/resolv.conf")])  # often a link into /run
-    shown = named | {path for path in installed if not any(map(path.is_relative_to, masked))}
+    shown = named | (installed - _within(installed, masked))
     if closed is not None:
         visible = [*shown, *_system_folders()]
-        masked = {path for path in masked | covered if any(map(path.is_relative_to, visible))}
+        masked = _within(masked | covered, visible)
     if syscalls.MACOS:
         system = [Path("/")] if closed is None else _system_folders()
         access: dict[Path, seatbelt.Access] = dict.fromkeys([*system, *shown], "read")
@@ -118,7 +118,7 @@ def confined(
     if offline:
         words.append("--unshare-net")
     words += ["--setenv", MARK, "1"]
-    for path in sorted(mounts):  # a folder sorts before its contents
+    for path in _needed(mounts):
         words += [*mounts[path], str(path)]
     if closed is not None:
         words += _links_to([*readable, *writable, *tools], mounts)
@@ -129,6 +129,22 @@ def confined(
     # SIGTERM would end bwrap, and with it the command before its time to clean up.
     env = shutil.which("env", path=absolute_path()) or "env"  # this one runs unconfined
     return [env, "--ignore-signal=TERM", *words, "--", "env", "--default-signal=TERM", *argv]
+
+
+def _within(paths: Iterable[Path], folders: Iterable[Path]) -> set[Path]:
+    """Like `is_relative_to`, which is too slow for each pair before each command."""
+    starts = tuple(f"{folder}/" for folder in folders)
+    return {path for path in paths if f"{path}/".startswith(starts)}
+
+
+def _needed(mounts: Mapping[Path, tuple[str, ...]]) -> Iterator[Path]:
+    """Leave out a read-only path that the mount around it shows already, as mounts take time."""
+    read_only = dict.fromkeys(_system_folders(), True)
+    for path in sorted(mounts):  # a folder sorts before its contents
+        is_shown = next((read_only[one] for one in path.parents if one in read_only), False)
+        read_only[path] = mounts[path] == ("--ro-bind", str(path))
+        if not (is_shown and read_only[path]):
+            yield path
 
 
 def _system_folders() -> list[Path]:
@@ -149,12 +165,16 @@ def _links_to(paths: Iterable[Path], mounts: Mapping[Path, tuple[str, ...]]) -> 
     """Mounts are made at real paths, so the links on the way to them must be made too."""
     links: dict[Path, Path] = {}
     left = [path.absolute() for path in filter(os.path.exists, paths)]
+    seen: set[Path] = set()
     while left:
-        path = left.pop()
-        for step in filter(os.path.islink, (path, *path.parents)):
-            if (link := step.parent.resolve() / step.name) not in links:
-                links[link] = link.readlink()
-                left.append(link.parent / links[link])
+        if (step := left.pop()) in seen:
+            continue
+        seen.add(step)
+        left.append(step.parent)
+        if os.path.islink(step):  # noqa: PTH114 - it accepts a closed folder
+            link = step.parent.resolve() / step.name
+            links[link] = link.readlink()
+            left.append(link.parent / links[link])
     words: list[str] = []
     for link, target in links.items():
         inside = next((mounts[folder] for folder in link.parents if folder in mounts), None)
@@ -164,8 +184,8 @@ def _links_to(paths: Iterable[Path], mounts: Mapping[Path, tuple[str, ...]]) -> 
 
 
 def existing(paths: Iterable[Path]) -> set[Path]:
-    found = filter(os.path.exists, paths)  # unlike `Path.exists`, it accepts a closed folder
-    return {Path(path).resolve() for path in found} - {Path("/")}
+    found = filter(os.path.exists, set(paths))  # unlike `Path.exists`, it accepts a closed folder
+    return {Path(os.path.realpath(path)) for path in found} - {Path("/")}
 
 
 def _on_path() -> list[Path]:
