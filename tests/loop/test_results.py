@@ -7,10 +7,11 @@ import json
 import pytest
 
 from crewlet.agents import prompt
+from crewlet.agents.calls import repeated_call
 from crewlet.agents.compaction import MAX_IMAGES
 from crewlet.agents.history import HAS_RESULTS
 from crewlet.agents.log_state import NO_IMAGES
-from crewlet.agents.session import REPLAYED
+from crewlet.agents.session import REPLAYED, UNKNOWN
 from crewlet.company import Company
 from crewlet.turn import Abandon, Ack, Nak
 from tests.doubles import Answer, Vendor
@@ -110,6 +111,14 @@ def test_from_the_third_equal_result_the_model_is_told(monkeypatch, rounds) -> N
     assert Rig(monkeypatch, vendor).run(wait_s=20) == Ack("done")
     assert "same arguments and result" not in str(vendor.seen[2].messages)
     assert "3 times with the same arguments and result" in read(vendor)
+
+
+def test_a_call_that_was_interrupted_three_times_is_no_repetition() -> None:
+    call = {"id": "a", "type": "function", "function": {"name": "comment", "arguments": "{}"}}
+    asked = {"role": "assistant", "content": "", "tool_calls": [call]}
+    result = {"role": "tool", "tool_call_id": "a"}
+    assert repeated_call([asked, result | {"content": "added"}] * 3) is not None
+    assert repeated_call([asked, result | {"content": UNKNOWN}] * 3) is None
 
 
 def images_in(asked) -> int:
