@@ -68,6 +68,11 @@ def test_only_what_a_request_adds_is_bounded_by_its_bytes():
     assert Parts({"messages": [old, old]}).most_tokens((first, 9000)) > 49_000
 
 
+def test_what_a_provider_counts_beyond_the_bytes_is_reserved_again():
+    short = Parts({"messages": [{"content": "hi"}]})
+    assert short.most_tokens((short, 20_000)) == 20_000
+
+
 def test_a_name_covers_its_dated_versions_and_an_alias_its_family():
     exact = ProgramSpec(name="codex", model="gpt-5.4", other_models=("*-mini",))
     assert all(map(exact.names_model, ["gpt-5.4", "gpt-5.4-2026-03-05", "gpt-5-mini"]))

@@ -68,7 +68,10 @@ class Parts:
         """
         most = _bytes(self._sizes)
         if earlier is not None:
-            most = min(most, earlier[1] + _bytes(self._sizes - earlier[0]._sizes))
+            parts, counted = earlier
+            # A router may add text of its own to each request, which only its count reveals.
+            most += max(0, counted - _bytes(parts._sizes) - TEMPLATE_TOKENS)
+            most = min(most, counted + _bytes(self._sizes - parts._sizes))
         return most + TEMPLATE_TOKENS
 
 
