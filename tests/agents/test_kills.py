@@ -186,4 +186,4 @@ def test_a_node_that_was_frozen_past_its_lease_begins_no_call(stage):
     assert stage.comments() == ["task-1."] and not stage.model.told
     shown = crewlet(successor.company.data, "seat", "log", "dev", f"event:{event_id}")
     kinds = re.findall(r"^ +\d+  (\w+)", shown.stdout, re.MULTILINE)
-    assert " ".join(kinds) == "start events user call tool assistant end"
+    assert " ".join(kinds) == "start events system user call tool assistant end"

@@ -375,7 +375,7 @@ def test_the_record_of_protocol_1_stays_readable():
 
 @pytest.mark.long
 @in_loop
-async def test_an_acp_agent_that_passes_no_gateway_is_charged_its_allowance(
+async def test_an_acp_agent_that_passes_no_gateway_is_charged_an_estimate(
     start, program, model, origin, tmp_path, monkeypatch
 ):
     monkeypatch.setenv("ANTHROPIC_BASE_URL", model.url)
@@ -385,4 +385,7 @@ async def test_an_acp_agent_that_passes_no_gateway_is_charged_its_allowance(
     async with start(workspace={"repo": str(origin)}, budget={"day": "9 USD"}) as acme:
         await acme.node.send("dev", "fix it")
         await acme.outcome("ack")
-        assert (await acme.ask("budget.ls"))[0]["spent"] == 2
+        spent = (await acme.ask("budget.ls"))[0]["spent"]
+        ((cost, _),) = await acme.spent()
+    assert 0 < spent < 2
+    assert cost == pytest.approx(spent, abs=1e-6)

@@ -34,6 +34,7 @@ LINE_COMMENT = "Cover negative numbers too."
 MERGE = "@reviewer please merge"
 BROKEN = "def add(a, b):\n    return a - b\n"
 TEST = "from calc import add; assert add(-2, 3) == 1; print(7 * 191)"
+PUSHED = r"`pushed \w+ to crewlet/fixer/[\w-]+: "
 
 ANSWERS = {
     "triage": "A bug; I assigned it.",
@@ -207,6 +208,8 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
             acme.rests("reviewer")
             acme.node.kill()  # 3: the approval waits
             acme.start(dies_after_a_write=True)
+        # Gitea refuses a merge while it still checks the last push for conflicts.
+        until(lambda: gitea.api("ada", "GET", f"pulls/{PULL}")["mergeable"], "it can be merged")
         gitea.comment("ada", PULL, "yes")
         if kills:
             acme.dies()  # 4: the pull request is merged, and the node does not know that
@@ -225,8 +228,12 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
         assert text in b64decode(gitea.api("ada", "GET", f"contents/{path}")["content"]).decode()
     assert gitea.api("ada", "GET", f"issues/{ISSUE}")["state"] == "closed"
 
-    assert sorted(gitea.comments(ISSUE)) == [ANSWERS["triage"], ANSWERS["fixed"]]
+    triaged, fixed = sorted(gitea.comments(ISSUE))
+    assert triaged == ANSWERS["triage"]
+    assert re.fullmatch(rf"{PUSHED}calc.py \+1 -1`\n\n{ANSWERS['fixed']}", fixed)
     thread = ["question" if "merge_pr" in text else text for text in gitea.comments(PULL)]
+    line, thread[1] = thread[1].split("\n\n")
+    assert re.match(PUSHED, line) and "test_calc.py +1" in line
     read, tested, merged = (ANSWERS[name] for name in ("read", "tested", "merged"))
     assert thread == [read, tested, MERGE, "question", "yes", merged]
 
