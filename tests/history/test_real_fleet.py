@@ -29,6 +29,7 @@ def test_each_answer_names_the_killed_the_stopped_and_the_older_node(tmp_path: P
             first = first or company
             company.file = first.file
             settings = f"stream: {{type: nats, url: '{url}'}}\nnode: {{id: {id}}}\n"
+            settings += "lease: {ttl_s: 120}\n"  # the stopped node must stay a member meanwhile
             env = {"PYTHONPATH": str(tmp_path)} if id == "older" else {}
             nodes[id] = company.start(*node_file(company, settings), env=env)
             stack.callback(nodes[id].kill)

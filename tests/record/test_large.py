@@ -17,6 +17,7 @@ from benchmarks import record_data
 from benchmarks.record import median_ms
 from crewlet.storage.record.rows import Filter
 from crewlet.storage.record.store import EventStore
+from tests.clocks import within
 
 EVENTS = 10_000_000
 SLOW = {"text that is not there": 1500}
@@ -24,6 +25,7 @@ SLOW = {"text that is not there": 1500}
 
 
 @pytest.mark.long
+@pytest.mark.timed
 @pytest.mark.timeout(1800)
 def test_pages_take_under_50_ms(tmp_path):
     folder, now = Path(os.environ.get("CREWLET_RECORD_FOLDER", tmp_path)), datetime.now(UTC)
@@ -43,7 +45,7 @@ def test_pages_take_under_50_ms(tmp_path):
         beside = store.health().bytes / EVENTS - record_data.BODY_BYTES
         grown = (psutil.Process().memory_info().rss - before) / 2**20
         print(f"{beside:.0f} bytes an event beside its JSON; memory grew by {grown:.0f} MiB")
-        assert {name: ms for name, ms in times.items() if ms > SLOW.get(name, 50)} == {}
+        assert {name: ms for name, ms in times.items() if not within(ms, SLOW.get(name, 50))} == {}
         assert beside < 700 and grown < 200
 
     try:

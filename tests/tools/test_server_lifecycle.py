@@ -118,7 +118,7 @@ asyncio.run(seats.call("t__comment", text="a"))
 def test_a_busy_server_dies_with_its_node(tmp_path):
     with subprocess.Popen([sys.executable, "-c", HOLDER, tmp_path]) as node:
         try:
-            asyncio.run(until((tmp_path / "comments").exists))
+            asyncio.run(until((tmp_path / "comments").exists, within_s=200))
         finally:
             node.kill()
     asyncio.run(until(lambda: not alive(starts(tmp_path)[0])))

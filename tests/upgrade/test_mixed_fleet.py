@@ -180,6 +180,8 @@ def test_a_higher_protocol_refuses_and_changes_nothing(stored, code_of, tmp_path
     node.call("seat.pause", handle="s1")
     node.send("s1", "waiting")
     until(lambda: len(node.events("operator_acted")) == 2, why="the old node has written all")
+    if stored.number >= 3:  # it creates this log in the background
+        until(lambda: ("stream", "CREWLET_USAGE_LOG") in asyncio.run(broker_state(url)))
     before = until(lambda: settled_state(url), why="the old node is idle")
     assert any(key[0] == "consumer" for key in before)
 
