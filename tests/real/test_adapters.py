@@ -19,6 +19,9 @@ from tests.docs.pages import section
 from tests.doubles import Answer, Failure, Vendor
 from tests.real.parts import need
 
+# pytest-xdist crashes on this warning, because only a worker can import its class.
+pytestmark = pytest.mark.filterwarnings("ignore:This run is about to make model request")
+
 COMPANY = """
 name: Shop
 project: SUP
