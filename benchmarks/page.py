@@ -1,4 +1,4 @@
-"""Write the tables of docs/benchmarks.md from the stored results: `python -m benchmarks.page`.
+"""Write the tables of the two pages from the stored results: `python -m benchmarks.page`.
 
 A result is what `python -m benchmarks NAME --save` has kept as benchmarks/results/NAME.json.
 In the page a table stands between two comments, and only what is between them is rewritten:
@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import json
 import re
-import sys
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -26,7 +25,7 @@ from benchmarks.report import MISSING, Row
 
 HERE: Final = Path(__file__).parent
 RESULTS: Final = HERE / "results"
-PAGE: Final = HERE.parent / "docs" / "benchmarks.md"
+PAGES: Final = (HERE.parent / "docs" / "benchmarks.md", RESULTS / "README.md")
 
 TABLE: Final = re.compile(
     r"(<!-- results: (?P<options>[^>]*?) -->\n).*?(<!-- end of results -->)", re.DOTALL
@@ -151,16 +150,13 @@ def shown(value: float) -> str:
 def save(result: Mapping[str, Any]) -> None:
     """Store a run's result, and rewrite its tables."""
     (RESULTS / f"{result['name']}.json").write_text(json.dumps(result) + "\n")
-    PAGE.write_text(rewritten(PAGE.read_text(), stored()))
+    write_pages()
 
 
-def main() -> int:
-    before = PAGE.read_text()
-    after = rewritten(before, stored())
-    PAGE.write_text(after)
-    print("the tables are up to date" if before == after else "tables rewritten")
-    return 0
+def write_pages() -> None:
+    for page in PAGES:
+        page.write_text(rewritten(page.read_text(), stored()))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    write_pages()

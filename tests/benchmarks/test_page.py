@@ -23,12 +23,12 @@ RESULT = Result(
 
 
 def test_the_page_agrees_with_the_results() -> None:
-    text = page.PAGE.read_text()
+    text = "".join(one.read_text() for one in page.PAGES)
     assert rewritten(text, page.stored()) == text, "run `python -m benchmarks.page`"
 
 
 def test_every_result_is_on_the_page_and_every_benchmark_has_its_part() -> None:
-    text = page.PAGE.read_text()
+    text = "".join(one.read_text() for one in page.PAGES)
     tables = {view_of(found["options"]).name for found in page.TABLE.finditer(text)}
     assert tables == page.stored().keys() == set(NAMES)
     assert set(NAMES) == {
