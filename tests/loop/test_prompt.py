@@ -167,6 +167,9 @@ def test_a_text_that_starts_with_a_call_makes_it(monkeypatch, text):
         f"```json\n{LOOK}\n```\nThis would look.",
         f'{{"type": "function", "function": {LOOK}}}',
         "look(at=1)",
+        f"Here's the call to do that:\n\n{LOOK}",
+        f"I will look.\n<tool_call>{LOOK}</tool_call>",
+        f"The corrected answer:\n\n{json.dumps(json.loads(LOOK), indent=2)}\nThat is all.",
     ],
 )
 def test_a_call_that_cannot_be_made_is_never_the_answer(monkeypatch, text):

@@ -21,6 +21,9 @@ _NAME_FIRST: Final = re.compile(r"`?([\w-]+)`?:?\s*\(?(?=\{)")
 _LIKE_PYTHON: Final = re.compile(r"""[`\[]?([\w-]+)\((?:\w+ ?=|["']|\)\]?$)""")
 _NAME: Final = re.compile(r"""["'](?:name|tool|function)["']\s*:\s*["'][a-z][\w.-]*["']""")
 _ARGUMENTS: Final = re.compile(r"""["'](?:arguments|parameters|args)["']\s*:\s*["']?\{""")
+_CALL_LINE: Final = re.compile(
+    rf'^(?:{_ANY_MARK})? ?\[?\{{\s*"name":\s*"([\w-]+)",\s*"(?:arguments|parameters)"', re.MULTILINE
+)
 _FIRST_KEY: Final = re.compile(
     r"""\[?\s*\{\s*["'](?:name|tool|tool_calls?|function|type|id|arguments)["']"""
 )
@@ -53,13 +56,20 @@ def calls_in(text: str, names: Collection[str]) -> list[Json]:
             calls.append({"name": one["name"], "arguments": arguments})
     rest = _unframed(after)
     is_example = text.startswith("`") or "\n" not in after.removesuffix(rest)
-    return [] if rest and (is_example or is_call_markup(rest, names)) else calls
+    return [] if rest and (is_example or _starts_like_call(rest, names)) else calls
 
 
 def is_call_markup(text: str, names: Collection[str] = ()) -> bool:
-    """Whether the text begins like a tool call, and so is no answer for a reader.
+    """Whether the text tries to call a tool, and so is no answer for a reader.
 
-    `names` are the offered tools. A model without any may well answer with such JSON."""
+    `names` are the offered tools. A model without any may well answer with such JSON. After a
+    sentence, a call in a code block is an example."""
+    prose = "".join(text.split("```")[::2])
+    has_call = any(name in names for name in _CALL_LINE.findall(prose))
+    return has_call or _starts_like_call(text, names)
+
+
+def _starts_like_call(text: str, names: Collection[str]) -> bool:
     if text.startswith(_CALL_STARTS):
         return True
     text = _unframed(text)
