@@ -145,7 +145,8 @@ def require(tables: Tables, reference: str) -> Page:
     if namesakes := _with_title(tables, known, address[1] if address else reference):
         hint = f"did you mean {' or '.join(namesakes)}?"
     elif address is None and not names.is_id(reference.strip().lower()):
-        hint = f"name a page by its id or as SPACE/Title, such as {(known or ['eng'])[0]}/Runbook"
+        example = f"{(known or ['eng'])[0]}/Runbook"
+        hint = f"search for it, or name a page by its id or as SPACE/Title, such as {example}"
     elif address is not None and known and address[0] not in known:
         hint = f"the spaces are {', '.join(known)}"
     else:
