@@ -177,7 +177,7 @@ def test_a_nearly_full_budget_or_a_failing_model_holds_no_seat():
     async def test(school):
         await correct(school, Failure(401, "bad key"), issue=1)
         await correct(school, Answer("{", cut=True), issue=2)
-        await school.say("@octo-dev hi", Answer("Done.", usage=(920_000, 1)), issue=3)
+        await school.say("@octo-dev hi", Answer("Done.", usage=(1, 920_000)), issue=3)
         await school.say(f"@octo-dev {CORRECTION}", issue=3)
         assert await school.values("reflection_completed", "skipped") == ["model"] * 2 + ["budget"]
         assert len(school.small.seen) == 2 and await school.prompt()
