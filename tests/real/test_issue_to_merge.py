@@ -219,6 +219,10 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
             acme.rests(handle)
         assert acme.node.call("dlq.list") == []
 
+    check_results(gitea, models)
+
+
+def check_results(gitea, models):
     assert len(gitea.api("ada", "GET", "pulls?state=all")) == 1
     pull = gitea.api("ada", "GET", f"pulls/{PULL}")
     assert (pull["user"]["login"], pull["merged_by"]["login"]) == ("fixer", "reviewer")
