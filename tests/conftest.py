@@ -63,15 +63,17 @@ def pytest_configure(config: pytest.Config) -> None:
     clocks.is_benchmark = config.getoption("markexpr") == "timed"
     logs.use_standard_logging()
     gc.set_threshold(YOUNG[0])  # as in a node; the default collects 30 times as often
-    if config.getoption("markexpr") != "long":
+    if not config.getoption("markexpr").startswith("long"):
         os.environ.setdefault("PYTHONHASHSEED", "0")  # for the workers and other child processes
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the cases of a `sampled` test `long`, apart from the first and every n-th."""
+    """Mark as `long` each campaign, and a `sampled` test's cases but the first and every n-th."""
     seen: Counter[str] = Counter()
     for item in items:
+        if item.get_closest_marker("campaign"):
+            item.add_marker(pytest.mark.long)
         if (sampled := item.get_closest_marker("sampled")) and not item.get_closest_marker("long"):
             test = item.nodeid.partition("[")[0]
             if seen[test] % sampled.kwargs["every"]:

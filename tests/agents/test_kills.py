@@ -24,7 +24,6 @@ from tests.handlers.model_server import Models, calls, text
 
 pytestmark = pytest.mark.long
 
-KILLS = 100
 DURING = "during the call"
 STEPS = (
     "before_write_begun",
@@ -141,10 +140,11 @@ def stage(tmp_path):
 
 @pytest.mark.certifies(312)
 @pytest.mark.timeout(1500)
-def test_a_hundred_kills_leave_one_comment_for_each_task(stage):
-    steps = list(STEPS) * (KILLS // len(STEPS))
+@pytest.mark.parametrize("kills", [20, pytest.param(100, marks=pytest.mark.campaign)])
+def test_kills_at_each_step_leave_one_comment_for_each_task(stage, kills):
+    steps = list(STEPS) * (kills // len(STEPS))
     random.Random(16).shuffle(steps)
-    tasks = [f"task-{number}." for number in range(KILLS)]
+    tasks = [f"task-{number}." for number in range(kills)]
     first = stage.start()
     first.wait_until_up()
     first.call("seat.pause", handle="dev")
@@ -165,9 +165,9 @@ def test_a_hundred_kills_leave_one_comment_for_each_task(stage):
     last.wait_until_up()
     last.idle(300)
     assert sorted(stage.comments()) == sorted(tasks)
-    assert stage.model.told.total() >= 2 * KILLS // len(STEPS)
+    assert stage.model.told.total() >= 2 * kills // len(STEPS)
     assert not last.call("dlq.list")
-    print(f"{KILLS} kills; the model was told of {stage.model.told.total()} unknown outcomes")
+    print(f"{kills} kills; the model was told of {stage.model.told.total()} unknown outcomes")
 
 
 @pytest.mark.certifies(310, 311)

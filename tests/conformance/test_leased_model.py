@@ -245,7 +245,7 @@ def test_a_few_histories():
     run_state_machine_as_test(Owners, settings=FEW)
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.timeout(1800)
 def test_many_histories():
     run_state_machine_as_test(Owners, settings=settings(FEW, max_examples=5000))

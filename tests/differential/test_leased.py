@@ -48,7 +48,7 @@ def test_a_few_scripts(bench: Bench, script) -> None:
     assert difference is None, difference
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.timeout(3600)
 @seed(1)
 @settings(MANY, max_examples=100)

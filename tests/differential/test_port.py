@@ -30,7 +30,7 @@ def test_a_few_scripts(bench: Bench, script: port_steps.Script) -> None:
     assert parted is None, parted
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.timeout(3600)
 @seed(1)
 @MANY

@@ -64,7 +64,7 @@ def test_stops_at_random_moments_lose_and_repeat_nothing(tmp_path: Path) -> None
     _rounds(Company(tmp_path), 6, seed=37)
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.field("C37")
 @pytest.mark.parametrize("seed", range(3))
 def test_three_hundred_stops_at_random_moments(tmp_path: Path, seed: int) -> None:

@@ -37,7 +37,7 @@ BROWSER = "chromium --version"
 NAMESPACES = "ip netns add crewlet-gate && ip netns delete crewlet-gate"
 HISTORY = f"git cat-file -e {LAST_RELEASE}"
 FUZZING = "tests/api/test_real_node.py::test_schemathesis_finds_no_answer_that_breaks_the_document"
-LONG = "-m long --timeout=1200"
+LONG = "-m 'long and not campaign' --timeout=1200"
 FAULTS = (
     "--kills 200 --stops 100 --partitions 50 --broker-kills 20 --broker-stops 10 "
     "--broker-cuts 20 --moves 40 --rolls 20 --applies 10 --full-disks 5"

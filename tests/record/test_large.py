@@ -24,7 +24,7 @@ SLOW = {"text that is not there": 1500}
 """The search ends at its time budget."""
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.timed
 @pytest.mark.timeout(1800)
 def test_pages_take_under_50_ms(tmp_path):

@@ -138,7 +138,7 @@ def played(seed, seen, faults_s=120.0):
 
 
 @pytest.mark.certifies(596)
-@pytest.mark.parametrize("seeds", [(4, 7), pytest.param(range(100), marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [(4, 7), pytest.param(range(100), marks=pytest.mark.campaign)])
 @pytest.mark.timeout(900)
 def test_a_seat_has_at_most_one_live_run_and_each_start_has_one_end(seeds):
     seen = Counter()

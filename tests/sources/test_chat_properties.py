@@ -227,7 +227,7 @@ def test_t20_a_text_of_megabytes_is_parsed_quickly(vendor: str, piece: str) -> N
         sources.delivery_key(vendor, chats.JSON, body)
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.timeout(900)
 @pytest.mark.timed
 def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:

@@ -80,7 +80,7 @@ def test_t20_a_6_mib_body_is_parsed_quickly() -> None:
 FUZZ_SEED = 20_260_301
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.timeout(900)
 @pytest.mark.timed
 def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:

@@ -171,7 +171,7 @@ def test_t20_a_body_of_megabytes_is_parsed_quickly(path: str, piece: str) -> Non
             assert_sound(one, source.vendor)
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.timeout(900)
 @pytest.mark.timed
 def test_t20_100000_mutated_payloads_are_each_parsed_quickly() -> None:

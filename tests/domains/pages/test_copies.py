@@ -81,7 +81,7 @@ def test_random_commands_give_equal_copies_and_a_sound_tree(seed):
     check_history(seed)
 
 
-@pytest.mark.long
+@pytest.mark.campaign
 def test_many_random_histories():
     for seed in range(12, 500):
         check_history(seed)
