@@ -16,6 +16,7 @@ from crewlet.broker.jetstream.api import Api, timestamp
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
 from crewlet.broker.jetstream.nats_client import SUBSCRIPTIONS
+from crewlet.broker.jetstream.receipts import HAND_BACK
 from crewlet.broker.jetstream.subscription import NatsMessage
 from crewlet.errors import BrokerRefused
 from tests.broker.real import bodies, box, connected, send, shared, started, until, work
@@ -145,6 +146,23 @@ def test_backlogs_stay_below_the_default_max_pending(kind, mailboxes, messages, 
             assert client._connection._client.stats["reconnects"] == 0
 
     asyncio.run(asyncio.wait_for(play(), 100))
+
+
+@pytest.mark.real
+@pytest.mark.field("L3")
+def test_repairs_read_large_messages_within_the_default_max_pending(tmp_path):
+    async def play():
+        async with client_at(tmp_path, JETSTREAM) as client:
+            boxes = [shared(f"m{at}") for at in range(14)]
+            for mailbox in boxes:
+                await client.ensure(mailbox)
+                await client.publish(mailbox.topic, b"x" * (8 << 20), message_id="")
+                assert await client.fetch(await client.attach(mailbox, 1), 1, 60.0)
+            repairs = (client._mailboxes.reclaim(one, lambda _: HAND_BACK) for one in boxes)
+            assert await asyncio.gather(*repairs) == [1] * len(boxes)
+            assert client._connection._client.stats["reconnects"] == 0
+
+    asyncio.run(play())
 
 
 @pytest.mark.real
