@@ -150,6 +150,32 @@ def test_backlogs_stay_below_the_default_max_pending(kind, mailboxes, messages, 
 
 @pytest.mark.real
 @pytest.mark.field("L3")
+def test_pulls_that_began_before_other_attachments_count_towards_max_pending(tmp_path, monkeypatch):
+    asked = []
+
+    async def unanswered(self, left_s):
+        asked.append(self._max_bytes)
+        return await self._wait(60)
+
+    async def play():
+        async with connected(tmp_path) as client:
+            monkeypatch.setattr(pull.Pull, "_pull", unanswered)
+            fetches = []
+            for at in range(10):
+                await client.ensure(mailbox := shared(f"m{at}"))
+                attachment = await client.attach(mailbox, 1)
+                fetches.append(asyncio.create_task(client.fetch(attachment, 100, 60.0)))
+            await until(lambda: attachment._end is not None)
+            assert len(asked) > 3 and sum(asked) < 64 << 20
+            for fetch in fetches:
+                fetch.cancel()
+            await asyncio.wait(fetches)
+
+    asyncio.run(play())
+
+
+@pytest.mark.real
+@pytest.mark.field("L3")
 def test_repairs_read_large_messages_within_the_default_max_pending(tmp_path):
     async def play():
         async with client_at(tmp_path, JETSTREAM) as client:

@@ -287,7 +287,11 @@ class Pull:
         budget = self._budget
         self._max_bytes = budget.backlog_bytes
         if not budget.crowded:
-            return await self._pull(left_s)
+            budget.early += 1
+            try:
+                return await self._pull(left_s)
+            finally:
+                budget.early -= 1
         if not self._backlog:
             self._max_bytes = budget.idle_bytes
             reason = await self._pull(left_s)

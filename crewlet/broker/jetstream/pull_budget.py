@@ -24,10 +24,14 @@ Admit = Callable[[], None]
 
 
 class PullBudget:
-    """`pulls` is the number of attachments. Slots are given in the order of the requests."""
+    """`pulls` is the number of attachments. Slots are given in the order of the requests.
+
+    `early` counts the open pulls that were sent without a slot, before it was `crowded`.
+    """
 
     def __init__(self) -> None:
         self.pulls = 0
+        self.early = 0
         self._holders: set[Admit] = set()
         self._waiting: dict[Admit, None] = {}
 
@@ -38,15 +42,20 @@ class PullBudget:
 
     @property
     def backlog_bytes(self) -> int:
-        return BACKLOG_BYTES // max(1, min(self.pulls, SLOTS))
+        return BACKLOG_BYTES // SLOTS  # also for a single pull, which others may join
 
     @property
     def idle_bytes(self) -> int:
         return max(LEAST_BYTES, IDLE_BYTES // max(1, self.pulls))
 
+    @property
+    def _has_room(self) -> bool:
+        """One slot always remains, because early pulls may wait for minutes."""
+        return len(self._holders) < max(1, SLOTS - self.early)
+
     def enter(self, admit: Admit) -> bool:
         """Take a slot. If none is free, returns False and calls `admit` once it has one."""
-        if len(self._holders) < SLOTS:
+        if self._has_room and not self._waiting:
             self._holders.add(admit)
             return True
         self._waiting[admit] = None
@@ -56,7 +65,7 @@ class PullBudget:
         """Give up the slot, or the wait for one."""
         self._holders.discard(admit)
         self._waiting.pop(admit, None)
-        if self._waiting and len(self._holders) < SLOTS:
+        while self._waiting and self._has_room:
             first = next(iter(self._waiting))
             del self._waiting[first]
             self._holders.add(first)
