@@ -108,15 +108,17 @@ def test_a_rolling_restart_moves_seats_once_a_stop_and_once_back(
 
 @pytest.mark.long
 @pytest.mark.field("C34")
-def test_a_rolling_restart_that_waits_for_no_node(tmp_path: Path) -> None:
+@TIMED
+def test_a_rolling_restart_that_waits_for_no_node(tmp_path: Path, timed: bool) -> None:
     """If a start takes longer than 2 s, two nodes are down or join at the same time."""
-    asyncio.run(_roll(tmp_path, ready=False))
+    asyncio.run(_roll(tmp_path, ready=False, timed=timed))
 
 
 @pytest.mark.long
 @pytest.mark.field("C34")
-def test_a_roll_in_which_one_node_never_comes_back(tmp_path: Path) -> None:
-    asyncio.run(_roll(tmp_path, ready=True, comes_back=False))
+@TIMED
+def test_a_roll_in_which_one_node_never_comes_back(tmp_path: Path, timed: bool) -> None:
+    asyncio.run(_roll(tmp_path, ready=True, comes_back=False, timed=timed))
 
 
 async def _stop_at_any_moment(folder: Path, rounds: int, *, far: bool) -> None:

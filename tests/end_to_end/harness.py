@@ -29,9 +29,13 @@ SECRET = "only for tests"
 UP_WITHIN_S = 30.0
 
 TIMED = pytest.mark.parametrize(
-    "timed", [pytest.param(False, id="untimed"), pytest.param(True, marks=pytest.mark.long)]
+    "timed",
+    [
+        pytest.param(False, id="untimed"),
+        pytest.param(True, marks=[pytest.mark.timed, pytest.mark.campaign]),
+    ],
 )
-"""Runs a test once more as `long`, where it may also check how long something took. The other
+"""Runs a test once more for `make bench`, where it also checks how long something took. The gate's
 tests share their cores, so any process can stall there for seconds."""
 
 COMPANY = """

@@ -19,6 +19,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.clocks import within
 from tests.end_to_end.commands import servers_below
 from tests.end_to_end.harness import Company, comment, until
 
@@ -192,6 +193,7 @@ def test_leaving_the_block_leaves_nothing_behind(tmp_path: Path, how: str, code:
 
 
 @pytest.mark.long
+@pytest.mark.timed
 @pytest.mark.field("C29")
 def test_a_collector_that_does_not_answer_delays_nothing(tmp_path: Path) -> None:
     """One collector refuses the connection; the other accepts it and never replies."""
@@ -209,10 +211,10 @@ def test_a_collector_that_does_not_answer_delays_nothing(tmp_path: Path) -> None
             try:
                 began = time.monotonic()
                 assert node.post("issue_comment", comment(1, "@octo-dev look")) == 202
-                assert time.monotonic() - began < 1
+                assert within(time.monotonic() - began, 1)
                 until(lambda company=company: company.lines("end"), why="worked")
                 began = time.monotonic()
                 assert node.stop() == 0
-                assert time.monotonic() - began < 3
+                assert within(time.monotonic() - began, 3)
             finally:
                 node.end()

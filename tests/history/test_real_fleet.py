@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from crewlet.node.verbs.history import READS
+from tests.clocks import within
 from tests.end_to_end.commands import crewlet, nats_server, node_file
 from tests.end_to_end.harness import Company, until
 
@@ -18,6 +19,7 @@ OLDER = "from crewlet.storage.history import wire\nwire.VERSION = 0\n"
 
 
 @pytest.mark.long
+@pytest.mark.timed
 @pytest.mark.certifies(189, 190, 191)
 def test_each_answer_names_the_killed_the_stopped_and_the_older_node(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(OLDER)
@@ -49,7 +51,7 @@ def test_each_answer_names_the_killed_the_stopped_and_the_older_node(tmp_path: P
         for name in (*READS, "search"):
             began = time.monotonic()
             answer = asker.call(f"history.{name}", **({"id": ids[name]} if name in ids else {}))[0]
-            assert time.monotonic() - began < 2, name
+            assert within(time.monotonic() - began, 2), name
             assert missing(answer).keys() == {"killed", "stopped", "older"}, name
             assert not answer["coverage"]["complete"]
         done = crewlet(first.data, "turn", "ls")
