@@ -55,6 +55,19 @@ def test_a_script_gets_the_notice_of_a_question_and_answers_it_by_its_run_id():
     night.play(test, lambda request: asks(None, request), company=company, more=night.NOTIFY)
 
 
+def test_why_names_an_open_question_until_it_is_answered():
+    async def test(team):
+        await team.new(assignee="dev")
+        text = "it waits on ENG-1 for ada to answer: MIT or Apache-2.0?"
+        why = await team.first.one("why", handle="dev")
+        assert (why["code"], why["text"]) == ("question", f"{text} (`crewlet answer ENG-1 TEXT`)")
+        assert (await team.first.one("why", handle="ops"))["code"] == "idle"
+        await team.comment("Take MIT", by=ADA)
+        assert (await team.first.one("why", handle="dev"))["code"] == "idle"
+
+    in_team(test, asks)
+
+
 def test_an_open_question_is_not_asked_twice_and_goes_with_its_item():
     async def test(team):
         await team.new(assignee="dev")

@@ -5,6 +5,7 @@ The other modules are imported on first use, because they import the tracker.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import timedelta
 from typing import Final
 
@@ -16,6 +17,7 @@ from crewlet.features.domains.calls import author_of
 from crewlet.features.feature import Host, Parts, Singleton
 from crewlet.features.operation import KNOWN, SHOWN, Rows, Verbs
 from crewlet.features.report.results import CompanyReport, ReportArgs
+from crewlet.features.todo import Todo
 
 VERBS: Final = Verbs[Host]()
 
@@ -35,8 +37,17 @@ async def setup(host: Host) -> Parts:
 
             tasks.start(Sender(host).for_node(), name="node-alarms")
 
+    async def questions(handle: str) -> Sequence[Todo]:
+        if not host.company().projects:
+            return ()
+        from crewlet.features.report.reader import questions_on_items
+
+        return await questions_on_items(host, handle)
+
     singleton = Singleton("report", for_fleet, when=_notifies)
-    return Parts(verbs=VERBS.bound(host), singletons=(singleton,), follow=(follow,))
+    return Parts(
+        verbs=VERBS.bound(host), singletons=(singleton,), follow=(follow,), questions=(questions,)
+    )
 
 
 def _notifies(company: Company) -> bool:

@@ -21,7 +21,7 @@ from crewlet.features.report.results import CompanyReport, Finished, ReportCover
 from crewlet.features.retention.keepers import NodeRetention
 from crewlet.features.stalls import rules, survey
 from crewlet.features.stalls.seats import ITSELF
-from crewlet.features.todo import open_requests
+from crewlet.features.todo import Todo, open_requests
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import CLOSED, OpenItems, Progress, Since
 from crewlet.redaction import redacted
@@ -31,6 +31,7 @@ from crewlet.storage.history.wire import NO_BODY
 from crewlet.storage.record.rows import micros
 
 PART_S: Final = 10.0
+QUESTIONS_S: Final = 1.0
 BACKUP_EVERY: Final = timedelta(days=7)
 MAX_EVENTS: Final = 5000
 MAX_ITEMS: Final = 100
@@ -210,6 +211,19 @@ class Reader:
     def _miss(self, part: str, reason: str) -> None:
         self.report.coverage.complete = False
         self.report.coverage.missing[part] = redacted(reason)
+
+
+async def questions_on_items(host: Host, handle: str) -> list[Todo]:
+    """Return the questions to people on a seat's items, each with its words as `text`."""
+    try:
+        async with asyncio.timeout(QUESTIONS_S):
+            found = await survey.open_items(host)
+    except survey.UNREADABLE:  # `why` is needed most when a part of the node does not work
+        return []
+    humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
+    rows = (needs.of_item(one, humans, None) for one in found.items if one.item.assignee == handle)
+    asked = [row for row in rows if row is not None and row.kind == "asked"]
+    return [replace(row, text=text.short(row.question)) for row in asked[:MAX_ITEMS]]
 
 
 def _last_checks(checks: Sequence[WorkChecked]) -> dict[str, WorkChecked]:

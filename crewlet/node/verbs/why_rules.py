@@ -12,6 +12,7 @@ from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet.broker.health import Trouble
 from crewlet.broker.port import DeadLetter, Waiting
+from crewlet.features.todo import Todo
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.revisions.retirement import SeatRecord, delete_at
 from crewlet.node.seats import outage_text
@@ -69,6 +70,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     dead_shared: int = 0
     last_outage: Outage | None = None
     later_turns: tuple[RunningTurn, ...] = ()
+    questions: tuple[Todo, ...] = ()
 
     @property
     def turns(self) -> tuple[RunningTurn, ...]:
@@ -294,6 +296,9 @@ def _people(facts: Facts) -> Iterator[Reason]:
         )
         text = f"it waits {since} for {waits_for(run)} {what} {question.text}"
         yield Reason(code, f"{text} (`{command_for(run)}`){untold}")
+    for row in facts.questions:
+        text = f"it waits on {row.id} for {' or '.join(row.people)} to answer: {row.text}"
+        yield Reason("question", f"{text} (`crewlet answer {argument(row.id)} TEXT`)")
 
 
 def _mail(facts: Facts) -> Iterator[Reason]:
@@ -352,7 +357,8 @@ RULES: Final[tuple[Rule, ...]] = (
 
 
 def _idle(facts: Facts) -> Reason:
-    return Reason("idle", f"nothing holds {facts.handle} up: it is idle, and no message waits")
+    text = f"nothing holds {facts.handle} up: it is idle, and no message waits"
+    return Reason("idle", f"{text}; `crewlet report` lists items that are blocked or stopped")
 
 
 def removed(handle: str, record: SeatRecord) -> Reason:
