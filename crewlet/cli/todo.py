@@ -21,6 +21,7 @@ from crewlet.cli.table import Column
 from crewlet.cli.terminal import visible
 from crewlet.cli.todo_items import item_rows
 from crewlet.cli.work_code import branches_of
+from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import publication_of
 from crewlet.wording import argument
 
@@ -35,8 +36,8 @@ _DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
 
 
 def _with_subject(row: Row) -> Row:
-    if asked := publication_of(row["tool"], row.get("arguments", "")):
-        return {**row, "about": asked.action}
+    if action := action_of(row["tool"], row.get("arguments", "")):
+        return {**row, "about": action}
     call = row["tool"] and f"{row['tool']} {row['arguments']}"
     about = call or row.get("question") or row["text"]
     options = " | ".join(row.get("options") or ())

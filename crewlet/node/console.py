@@ -24,6 +24,7 @@ from crewlet.events.phases import Spend
 from crewlet.features.domains.verbs import READ, DomainCall
 from crewlet.node.node import Node
 from crewlet.sources import vendors
+from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import publication_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 from crewlet.wording import counted
@@ -201,7 +202,8 @@ class Progress:
         if source == "tracker":
             text = f"on {key} {text}"
         code = run.request and publication_of(run.request.tool, run.request.arguments)
-        text += code.action if code else run.question.text
+        action = run.request and action_of(run.request.tool, run.request.arguments)
+        text += action or run.question.text
         self._console.step(run.question.at, run.handle, "waits", text, spend)
         if is_repeat:
             return

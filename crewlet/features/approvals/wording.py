@@ -9,6 +9,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from crewlet.inbound.quotes import own_and_quoted
+from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Run, command_for
@@ -109,10 +110,9 @@ def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
     assert run.question is not None
     head = "Reminder:" if request.notices else ""
     if request.kind == "approval":
-        action = f"call `{request.tool}`"
+        action = action_of(request.tool, request.arguments) or f"call `{request.tool}`"
         content = request.arguments
         if asked := publication_of(request.tool, request.arguments):
-            action = asked.action
             content = "\n".join(asked.lines()).replace("`", "'")
         shown = content[:SHOWN].replace("`", "\\u0060")
         what = f"{run.handle} asks for approval to {action}:\n```\n{shown}\n```"

@@ -10,8 +10,6 @@ import json
 import math
 from typing import Final
 
-from msgspec import Struct
-
 from crewlet.agents.models.reply import Call as ToolCall
 from crewlet.agents.ports import Approver
 from crewlet.company.sections.budget import MICRO, Limit
@@ -30,18 +28,11 @@ from crewlet.turns.contract.decision import Approved, Decision, Parked
 from crewlet.turns.contract.outcomes import OverBudget
 from crewlet.turns.contract.turn import Abandon, Outcome, Suspend, Turn
 from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.runs.actions import RAISE as RAISE  # released here
+from crewlet.turns.runs.actions import Raise as Raise
 from crewlet.turns.runs.events import ENDS
 
-RAISE: Final = "item.raise_budget"
-"""The name of the call that is approved. No tool can have it, because of the dot."""
-
 CENT: Final = MICRO // 100
-
-
-class Raise(Struct, frozen=True):
-    item: str
-    from_usd: float
-    to_usd: float
 
 
 async def setup(host: Host) -> Parts:

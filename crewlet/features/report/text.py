@@ -9,6 +9,7 @@ from zoneinfo import ZoneInfo
 
 from crewlet.events.bodies import WorkChecked
 from crewlet.features.report.results import CompanyReport, Need
+from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import publication_of
 from crewlet.wording import counted
 
@@ -74,7 +75,7 @@ def need_line(row: Need) -> Line:
         "asked": row.question.replace("```", ""),
         "stalled": row.fix,
         "failed": f"failed: {row.text}",
-    }.get(row.kind, row.text)
+    }.get(row.kind, action_of(row.tool, row.arguments) or row.text)
     if code := publication_of(row.tool, row.arguments):
         what = ". ".join(
             filter(None, (code.action, code.check.rstrip("."), f"Files: {', '.join(code.files)}"))

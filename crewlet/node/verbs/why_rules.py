@@ -19,6 +19,7 @@ from crewlet.node.seats import outage_text
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.turns.running import RunningTurn, Waker
+from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.active import RUN
 from crewlet.turns.runs.state_machine import Run, RunState, command_for, waits_for
 from crewlet.turns.steps import NO_HANDLER
@@ -294,7 +295,8 @@ def _people(facts: Facts) -> Iterator[Reason]:
         untold = (
             f"; not notified: {request.notice_error}" if request and request.notice_error else ""
         )
-        text = f"it waits {since} for {waits_for(run)} {what} {question.text}"
+        action = request and action_of(request.tool, request.arguments)
+        text = f"it waits {since} for {waits_for(run)} {what} {action or question.text}"
         yield Reason(code, f"{text} (`{command_for(run)}`){untold}")
     for row in facts.questions:
         text = f"it waits on {row.id} for {' or '.join(row.people)} to answer: {row.text}"
