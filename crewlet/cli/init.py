@@ -38,10 +38,12 @@ OWN_CODE: Final = ("python", "command", "openai")
 PROVIDERS: Final = ("anthropic", "openai", "gemini")
 HANDLERS: Final = click.Choice(("agent", "claude", "codex", "gemini", *OWN_CODE))
 
+_LOCAL: Final = "local"
 _WORKERS: Final = {
     "anthropic": ("agent", "anthropic"),
     "openai": ("agent", "openai"),
     "google": ("agent", "gemini"),
+    _LOCAL: ("agent", _LOCAL),
     **{name: (name, None) for name in ("claude", "codex", "gemini", "python", "command")},
 }
 """The answers to "Who does the work?", with their handler and provider."""
@@ -133,6 +135,10 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     if handler in OWN_CODE:
         _own_code(replace(options, handler=handler), _Questions(silent=True), out)
         return
+    if provider == _LOCAL:
+        provider = "openai"
+        url = ask(options.base_url, "What is the server's URL?", "http://127.0.0.1:8080/v1")
+        options = replace(options, base_url=url)
     model = options.model
     if (handler, provider) == ("agent", "openai") and options.base_url:
         model = ask(model, "Which model of that server?", None)
@@ -201,7 +207,8 @@ def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) ->
             for name, reason in found.items():
                 click.echo(visible(f"  found {name}: {reason}"), err=True)
             click.echo(
-                "  anthropic, openai and google are models; the others are programs", err=True
+                "  anthropic, openai, google and local are models; the others are programs",
+                err=True,
             )
         first = next(iter(found), "anthropic")
         handler, provider = _WORKERS[ask(None, "Who does the work?", first, click.Choice(_WORKERS))]

@@ -147,6 +147,15 @@ def test_a_local_model_is_free_and_may_be_slow(crewlet, host, is_free):
 
 
 @pytest.mark.real
+def test_init_asks_for_the_url_and_the_name_of_a_local_model(crewlet, monkeypatch):
+    monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
+    code, out, _ = crewlet("init", stdin="Sell tea\nlocal\nhttp://localhost:1/v1\nqwen\nnone\n")
+    assert code == 0 and "secret set" not in out
+    endpoint = company().models["main"].endpoint
+    assert (endpoint.base_url, endpoint.model) == ("http://localhost:1/v1", "qwen")
+
+
+@pytest.mark.real
 def test_an_endpoint_gets_the_same_questions_and_a_proposal_of_setup(crewlet, monkeypatch):
     monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
     git("init", "-q")
