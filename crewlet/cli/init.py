@@ -185,7 +185,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         written.append(folder / here.NEW_REPO)
     stored = env_file.read(folder)
     steps = [f"crewlet secret set {name}" for name in keys if not stored.get(name)]
-    task = f"send {company.seats[2].handle} {argument(template.first_task)} --wait"
+    task = f"work new {argument(template.first_task)} --assignee {company.seats[2].handle}"
     steps += ["crewlet doctor    # tries the model and a turn in the sandbox", "crewlet up"]
     steps += [f"crewlet {task}    # in a second terminal"]
     _report(out, company, written, steps, [name for name in keys if stored.get(name)])
