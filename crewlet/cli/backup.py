@@ -73,6 +73,7 @@ def backup(folder: Path, verify: bool, no_events: bool, data: Path, out: Output)
         _warn(f"the parts are not of one instant: they were copied within {span_s:.1f} s")
     if manifest.missing:
         raise Failed(_lacks(manifest), PARTIAL)
+    _warn("the backup is complete, and each file has been checked")
 
 
 def _lacks(manifest: Manifest) -> str:

@@ -154,7 +154,7 @@ def test_a_fleet_comes_back_from_one_backup(members, tmp_path):
         until(lambda: len(spent(nodes[0])) == 2 and all(spent(nodes[0]).values()), 60)
         least, before = spent(nodes[0]), stored(first)
         run(second, "backup", tmp_path / "backup")
-        assert "not of one instant" in run.said
+        assert "not of one instant" in run.said and "the backup is complete" in run.said
         stop.set()
         busy.join()
         most = spent(nodes[0])
