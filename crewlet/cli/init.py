@@ -135,13 +135,9 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     if handler in OWN_CODE:
         _own_code(replace(options, handler=handler), _Questions(silent=True), out)
         return
-    if provider == _LOCAL:
+    if handler == "agent" and provider in ("openai", _LOCAL):
+        options = _with_server(options, ask, is_local=provider == _LOCAL)
         provider = "openai"
-        url = ask(options.base_url, "What is the server's URL?", "http://127.0.0.1:8080/v1")
-        options = replace(options, base_url=url)
-    model = options.model
-    if (handler, provider) == ("agent", "openai") and options.base_url:
-        model = ask(model, "Which model of that server?", None)
     key = here.key_variable(handler, provider, options.base_url or "", variables)
     keys = {key: variables.get(key) or ("" if ask.silent else here.ask_for_key(key))} if key else {}
     usual = here.default_repo(folder) if template is TEMPLATES["software"] else here.NONE
@@ -167,7 +163,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         workers=tuple(map(str.strip, options.roles)) or (template.worker,),
         handler=handler,
         provider=provider,
-        model=model or "",
+        model=options.model or "",
         base_url=options.base_url or "",
         key=key,
         repo=in_file,
@@ -191,6 +187,16 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     _report(out, company, written, steps, [name for name in keys if stored.get(name)])
     for line in notes:
         note(visible(line))
+
+
+def _with_server(options: _Options, ask: _Questions, *, is_local: bool) -> _Options:
+    url = options.base_url
+    if is_local:
+        url = ask(url, "What is the server's URL?", "http://127.0.0.1:8080/v1")
+    if not url:
+        return options
+    model = ask(options.model, "Which model of that server?", None)
+    return replace(options, base_url=url, model=model)
 
 
 def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) -> tuple[str, str]:
