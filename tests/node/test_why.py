@@ -15,6 +15,7 @@ from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet import topics
 from crewlet.broker.port import DeadLetter, Waiting
+from crewlet.features.todo import Todo
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.verbs.why_rules import Facts, reasons
 from crewlet.turns.context import OpenQuestion
@@ -74,7 +75,10 @@ def states(*, in_flight: int) -> MailboxState:
     return MailboxState(topics.inbox_of("dev"), waiting=0, in_flight=in_flight)
 
 
+ASKED = Todo(kind="asked", id="ENG-1", handle="dev", conversation="", since=AT, text="Which?")
+
 SITUATIONS = (
+    seen(questions=(ASKED,)),
     facts(full=False),
     facts(full=True),
     seen(mail=states(in_flight=0)),
