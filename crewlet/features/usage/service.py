@@ -95,4 +95,9 @@ class Usage:
 
     async def _publish(self) -> None:
         with suppress(CrewletError), self._failure.watching():
-            await self._publisher.publish()
+            try:
+                await self._publisher.publish()
+            except CrewletError:
+                # A fleet that stops together loses its majority. The next start publishes the rest.
+                if not self._host.vitals.is_stopping():
+                    raise
