@@ -40,7 +40,7 @@ _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
     "--port",
     type=click.IntRange(0, 65535),
     metavar="N",
-    help="Port of the HTTP server; 0 selects a free port.",
+    help="Port of the webhooks; 0 selects a free port. The node file has `dashboard.port`.",
 )
 @click.option("--apply", is_flag=True, help="Make the file the active revision of the company.")
 @click.option(
