@@ -1,4 +1,4 @@
-"""The parts of the gate, in the order in which they run. Each has the machine to itself."""
+"""The parts of the gate, in the order in which they run."""
 
 from __future__ import annotations
 
@@ -20,6 +20,9 @@ class Part:
     """The usual time on two cores."""
     commands: tuple[str, ...]
     needs: tuple[str, ...] = ()
+    lane: int | None = None
+    """Lanes 1 and 2 run side by side, because many tests wait more than they compute. A part
+    without a lane comes after both, and has the machine to itself."""
 
 
 def pytest(name: str, selection: str) -> str:
@@ -47,33 +50,65 @@ MIXED = f"--seed $SEED --release {LAST_RELEASE}"
 PARTS = (
     Part(
         "test",
-        minutes=4,
+        minutes=5,
+        lane=1,
         commands=('make test PYTEST_OPTIONS=--certified="$RESULTS/test.certified"',),
         needs=("npm --version",),
     ),
-    Part("thespian", minutes=1, commands=("python -m tests.thespian.run",)),
     Part(
         "real",
-        minutes=11,
+        minutes=15,
+        lane=1,
         commands=(pytest("real", "-n 4 -m 'not (quick or long)'"),),
         needs=(SANDBOX, BROWSER, HISTORY, "git lfs version"),
     ),
     Part(
         "long",
-        minutes=12,
+        minutes=28,
+        lane=1,
         commands=(pytest("long", f"-n 4 {LONG} --ignore tests/dashboard --deselect {FUZZING}"),),
         needs=(SANDBOX, HISTORY),
     ),
     Part(
         "browser",
-        minutes=4,
+        minutes=8,
+        lane=1,
         commands=(pytest("browser", f"-n 2 {LONG} tests/dashboard"),),
         needs=(BROWSER, "npm --version"),
     ),
-    Part("mutants", minutes=7, commands=("python -m tests.mutants --jobs 3",), needs=(SANDBOX,)),
+    Part(
+        "outside",
+        minutes=18,
+        lane=2,
+        commands=('python -m tests.real -rfEs --certified="$RESULTS/outside.certified"',),
+        needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
+    ),
+    Part(
+        "fuzzing",
+        minutes=6,
+        lane=2,
+        commands=(pytest("fuzzing", f"-n 0 {FUZZING}"),),
+        needs=("python -m pip install --quiet -c constraints.txt schemathesis",),
+    ),
+    Part("thespian", minutes=2, lane=2, commands=("python -m tests.thespian.run",)),
+    Part(
+        "night",
+        minutes=5,
+        lane=2,
+        commands=("python -m tests.night",),
+        needs=(SANDBOX, "python -m tests.real.parts node claude"),
+    ),
+    Part(
+        "mutants",
+        minutes=11,
+        lane=2,
+        commands=("python -m tests.mutants --jobs 3",),
+        needs=(SANDBOX,),
+    ),
     Part(
         "simulations",
-        minutes=5,
+        minutes=8,
+        lane=2,
         # Fixed seeds for the state logs, because that campaign fails if it misses a rare event.
         commands=(
             simulate("statelog", "1", 2000),
@@ -81,6 +116,7 @@ PARTS = (
             simulate("concurrent", "$SEED", 40),
         ),
     ),
+    Part("soak", minutes=1, lane=2, commands=("python -m tests.chaos.agent_soak --turns 1500",)),
     Part(
         "chaos",
         minutes=5,
@@ -91,7 +127,7 @@ PARTS = (
     ),
     Part(
         "chaos-logs",
-        minutes=6,
+        minutes=8,
         commands=(
             f"python -m tests.chaos.state_logs --minutes 3 {MIXED}",
             "python -m tests.chaos.state_logs.identity --minutes 1 --seed $SEED",
@@ -99,25 +135,6 @@ PARTS = (
         ),
         needs=(NAMESPACES, HISTORY),
     ),
-    Part(
-        "fuzzing",
-        minutes=2,
-        commands=(pytest("fuzzing", f"-n 0 {FUZZING}"),),
-        needs=("python -m pip install --quiet -c constraints.txt schemathesis",),
-    ),
-    Part(
-        "outside",
-        minutes=15,
-        commands=('python -m tests.real -rfEs --certified="$RESULTS/outside.certified"',),
-        needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
-    ),
-    Part(
-        "night",
-        minutes=4,
-        commands=("python -m tests.night",),
-        needs=(SANDBOX, "python -m tests.real.parts node claude"),
-    ),
-    Part("soak", minutes=1, commands=("python -m tests.chaos.agent_soak --turns 1500",)),
     Part(
         "contract",
         minutes=1,

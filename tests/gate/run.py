@@ -6,8 +6,10 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -33,6 +35,8 @@ class Gate:
     def __init__(self, parts: Sequence[Part], folder: Path, seed: int) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self._parts = parts
+        self._saving = threading.Lock()
+        self._interrupted = threading.Event()
         self._folder = folder
         self._file = folder / "results.json"
         path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
@@ -47,12 +51,23 @@ class Gate:
         A part that has a result keeps it, so that a race cannot be retried into a pass.
         """
         chosen = [part for part in self._parts if not names or part.name in names]
-        for part in chosen:
+        with ThreadPoolExecutor(1) as pool:
+            second = pool.submit(self._run_parts, [part for part in chosen if part.lane == 2])
+            try:
+                self._run_parts([part for part in chosen if part.lane == 1])
+                second.result()
+            except BaseException:
+                self._interrupted.set()  # Ctrl-C reaches only the main thread
+                raise
+        self._run_parts([part for part in chosen if part.lane is None])
+        return all(self.results[part.name].outcome == PASSED for part in chosen)
+
+    def _run_parts(self, parts: Sequence[Part]) -> None:
+        for part in parts:
             if self.results[part.name].outcome == NOT_RUN:
                 print(f"{part.name}: about {part.minutes} min, see {self._log(part)}", flush=True)
                 self._run_part(part)
                 print(self._row(part.name), flush=True)
-        return all(self.results[part.name].outcome == PASSED for part in chosen)
 
     def table(self) -> str:
         return "\n".join(map(self._row, self.results))
@@ -93,19 +108,23 @@ class Gate:
                 stderr=log,
                 start_new_session=True,
             )
+        deadline = time.monotonic() + 60 * HUNG * part.minutes
         try:
-            code = process.wait(60 * HUNG * part.minutes)
-        except subprocess.TimeoutExpired:
-            return f"stopped after {HUNG * part.minutes} min"
+            while (code := process.poll()) is None:
+                if self._interrupted.wait(0.1):
+                    raise KeyboardInterrupt
+                if time.monotonic() > deadline:
+                    return f"stopped after {HUNG * part.minutes} min"
         finally:
             _end_group(process)
         return f"exit code {code}" if code else ""
 
     def _save(self, part: Part, result: Result) -> None:
-        self.results[part.name] = result
-        draft = self._file.with_suffix(".new")
-        draft.write_bytes(msgspec.json.format(msgspec.json.encode(self.results)))
-        draft.replace(self._file)
+        with self._saving:
+            self.results[part.name] = result
+            draft = self._file.with_suffix(".new")
+            draft.write_bytes(msgspec.json.format(msgspec.json.encode(self.results)))
+            draft.replace(self._file)
 
 
 def _end_group(process: subprocess.Popen[bytes]) -> None:

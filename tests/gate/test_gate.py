@@ -43,5 +43,15 @@ def test_a_part_that_cannot_run_has_not_passed_and_runs_once_it_can(tmp_path):
     assert play(parts, tmp_path) == (True, [PASSED])
 
 
+def test_two_lanes_run_at_once_and_before_the_parts_without_one(tmp_path):
+    meet = 'touch "$RESULTS/{}"; until test -e "$RESULTS/{}"; do sleep 0.05; done'
+    parts = [
+        Part("last", 1, (IS_MENDED,)),
+        Part("a", 1, (meet.format("a", "b"),), lane=1),
+        Part("b", 1, (meet.format("b", "a"), 'touch "$RESULTS/mended"', "false"), lane=2),
+    ]
+    assert play(parts, tmp_path) == (False, [PASSED, PASSED, FAILED])
+
+
 def test_a_part_that_hangs_fails(tmp_path):
     assert play([Part("a", 0.001, ("exec sleep 600",))], tmp_path) == (False, [FAILED])
