@@ -290,6 +290,29 @@ def test_a_stored_event_whose_publish_got_no_answer_is_refilled(tmp_path, end):
     run_virtual(main)
 
 
+def test_an_event_that_is_stored_long_after_its_cancelled_publish_is_refilled(tmp_path):
+    async def main():
+        async with node_on(tmp_path, MemoryBroker()) as node:
+            await asyncio.sleep(10)
+            publish = node.broker.publish
+            on_its_way = []
+
+            async def cancelled(*args, **more):
+                node.broker.publish = publish
+                on_its_way.append(publish(*args, **more))
+                raise asyncio.CancelledError
+
+            node.broker.publish = cancelled
+            sent = event(id="late", node="", at=node.clock.now())
+            await asyncio.wait([asyncio.create_task(node.queue.record(sent))])
+            await asyncio.sleep(12)
+            await on_its_way[0]
+            await asyncio.sleep(30)
+            assert [row.id for row in await walk(node.record.page)].count("late") == 1
+
+    run_virtual(main)
+
+
 def test_a_duplicate_is_recorded_only_if_it_may_be_the_own_unconfirmed_try():
     async def main():
         client, recorded = MemoryBroker().client("n1"), []

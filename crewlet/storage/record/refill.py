@@ -29,6 +29,10 @@ LONGEST_RETRY_S: Final = 600.0
 BACKDATED: Final = 60 * MINUTE
 """How much older than its publish an event may be and still be refilled."""
 
+LATE_S: Final = 30.0
+"""A publish may reach its stream after the first refill, for example when an election ends. So a
+second one follows. The longest measured election took 12 s."""
+
 log = structlog.get_logger(__name__)
 
 
@@ -44,7 +48,9 @@ class Refill:
     def look_for(self, topic: str, event: Event) -> None:
         """Ask for a refill after a publish without an answer: only the broker knows its result."""
         if matches(topics.EVENTS, topic):
-            self._store.gaps.refill_from(micros(event.timestamp) - OVERLAP)
+            since = micros(event.timestamp) - OVERLAP
+            self._store.gaps.refill_from(since)
+            asyncio.get_running_loop().call_later(LATE_S, self._store.gaps.refill_from, since)
 
     async def run(self) -> None:
         loop = asyncio.get_running_loop()
