@@ -65,9 +65,9 @@ class Gate:
     def _run_parts(self, parts: Sequence[Part]) -> None:
         for part in parts:
             if self.results[part.name].outcome == NOT_RUN:
-                print(f"{part.name}: about {part.minutes} min, see {self._log(part)}", flush=True)
+                _say(f"{part.name}: about {part.minutes} min, see {self._log(part)}")
                 self._run_part(part)
-                print(self._row(part.name), flush=True)
+                _say(self._row(part.name))
 
     def table(self) -> str:
         return "\n".join(map(self._row, self.results))
@@ -125,6 +125,10 @@ class Gate:
             draft = self._file.with_suffix(".new")
             draft.write_bytes(msgspec.json.format(msgspec.json.encode(self.results)))
             draft.replace(self._file)
+
+
+def _say(line: str) -> None:
+    print(f"{line}\n", end="", flush=True)  # one write, because both lanes print
 
 
 def _end_group(process: subprocess.Popen[bytes]) -> None:
