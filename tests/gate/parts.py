@@ -57,14 +57,14 @@ PARTS = (
     ),
     Part(
         "real",
-        minutes=15,
+        minutes=17,
         lane=1,
         commands=(pytest("real", "-n 4 -m 'not (quick or long)'"),),
         needs=(SANDBOX, BROWSER, HISTORY, "git lfs version"),
     ),
     Part(
         "long",
-        minutes=28,
+        minutes=36,
         lane=1,
         commands=(pytest("long", f"-n 4 {LONG} --ignore tests/dashboard --deselect {FUZZING}"),),
         needs=(SANDBOX, HISTORY),
@@ -78,14 +78,14 @@ PARTS = (
     ),
     Part(
         "outside",
-        minutes=18,
+        minutes=49,
         lane=2,
         commands=('python -m tests.real -rfEs --certified="$RESULTS/outside.certified"',),
         needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
     ),
     Part(
         "fuzzing",
-        minutes=6,
+        minutes=8,
         lane=2,
         commands=(pytest("fuzzing", f"-n 0 {FUZZING}"),),
         needs=("python -m pip install --quiet -c constraints.txt schemathesis",),
