@@ -79,7 +79,7 @@ class Played:
         return [event for event in self.events if event.type == type]
 
 
-async def publish(node: Node, played: Played) -> None:
+async def publish(node: Node, provider: Provider, played: Played) -> None:
     """200 messages for 60 conversations, over the first ten minutes."""
     chance = random.Random(8)
     conversations = [*range(CONVERSATIONS)] + chance.choices(range(CONVERSATIONS), k=140)
@@ -96,6 +96,8 @@ async def publish(node: Node, played: Played) -> None:
         )
         await node.queue.publish(topics.inbox(seat), event)
         played.sent[key].append(event.id)
+        # At once, because a seat that is not held would go on for thousands of turns.
+        assert len(provider.asked[seat]) <= 20, "the seat is held"
 
 
 def play(provider: Provider, monkeypatch: pytest.MonkeyPatch) -> Played:
@@ -119,7 +121,7 @@ def play(provider: Provider, monkeypatch: pytest.MonkeyPatch) -> Played:
             admin=False,
         )
         async with node:
-            await publish(node, played)
+            await publish(node, provider, played)
             await asyncio.sleep(30 * MINUTE - loop.time())
             for seat in SEATS:
                 played.why += (await Operated(node).ask("why", handle=seat))[:1]
