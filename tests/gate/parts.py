@@ -102,7 +102,7 @@ PARTS = (
         "mutants",
         minutes=11,
         lane=2,
-        commands=("python -m tests.mutants --jobs 3",),
+        commands=('python -m tests.mutants --jobs 3 --results "$RESULTS"',),
         needs=(SANDBOX,),
     ),
     Part(

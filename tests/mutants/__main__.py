@@ -6,9 +6,11 @@ Exits with 1 if a mutant is not caught or differs from baseline.txt, and with 2 
 from __future__ import annotations
 
 import argparse
+import json
 import sys
 import time
 from collections.abc import Sequence
+from pathlib import Path
 
 from tests.mutants import baseline
 from tests.mutants.campaign import Campaign
@@ -19,6 +21,7 @@ def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="tests.mutants", description="Run the mutants.")
     parser.add_argument("names", nargs="*", metavar="NAME", help="only these mutants")
     parser.add_argument("--jobs", type=int, default=2, help="mutants run at once (default 2)")
+    parser.add_argument("--results", type=Path, help="the gate's folder for this commit")
     parser.add_argument("--list", action="store_true", help="list the mutants, run nothing")
     parser.add_argument("--write", action="store_true", help="write baseline.txt, run nothing")
     given = parser.parse_args(arguments)
@@ -30,7 +33,14 @@ def main(arguments: Sequence[str]) -> int:
     if given.write:
         baseline.BASELINE.write_text(baseline.text_of(MUTANTS.values()))
         return 0
-    return _run(given.names or list(MUTANTS), given.jobs)
+    passed = passed_in(given.results) if given.results else set()
+    return _run(given.names or list(MUTANTS), Campaign(given.jobs, passed))
+
+
+def passed_in(folder: Path) -> set[str]:
+    """Return the tests that the finished parts of the gate report as passed."""
+    reports = [json.loads(file.read_text()) for file in folder.glob("*.certified")]
+    return {test for one in reports for tests in one["passed"].values() for test in tests}
 
 
 def _list(names: Sequence[str]) -> int:
@@ -43,9 +53,8 @@ def _list(names: Sequence[str]) -> int:
     return 0
 
 
-def _run(names: Sequence[str], jobs: int) -> int:
+def _run(names: Sequence[str], campaign: Campaign) -> int:
     began = time.monotonic()
-    campaign = Campaign(jobs)
     try:
         verdicts = [campaign.judge(MUTANTS[name]) for name in names]
         caught = 0

@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import tempfile
 import threading
+from collections.abc import Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
@@ -48,9 +49,13 @@ class Verdict(msgspec.Struct, frozen=True):
 
 
 class Campaign:
-    """Judges mutants in parallel. Mutants with the same tests share one unpatched run."""
+    """Judges mutants in parallel. Mutants with the same tests share one unpatched run.
 
-    def __init__(self, jobs: int) -> None:
+    The tests in `passed` need none, because they have passed on this code already.
+    """
+
+    def __init__(self, jobs: int, passed: Iterable[str] = ()) -> None:
+        self._passed = set(passed)
         self._pool = ThreadPoolExecutor(max_workers=jobs)
         self._lock = threading.Lock()
         self._clean: dict[tuple[str, ...], Future[Report]] = {}
@@ -59,8 +64,9 @@ class Campaign:
         return self._pool.submit(self._judge, mutant)
 
     def _judge(self, mutant: Mutant) -> Verdict:
-        clean = self._run_clean(mutant.cases)
-        if missing := [case for case in mutant.cases if not _among(case, clean.passed)]:
+        unknown = tuple(case for case in mutant.cases if case not in self._passed)
+        clean = self._run_clean(unknown) if unknown else Report()
+        if missing := [case for case in unknown if not _among(case, clean.passed)]:
             return Verdict(mutant, "unclean", f"fails without the mutant: {missing[0]}")
         return judged(mutant, run(mutant.cases, mutant.name))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -184,6 +185,25 @@ def test_a_test_that_fails_without_the_mutant_catches_nothing() -> None:
     campaign._run_clean = lambda cases: Report(FAILED)  # type: ignore[method-assign]
     assert campaign.judge(ONE).result().result == "unclean"
     campaign.end()
+
+
+@pytest.mark.parametrize(("outcome", "runs"), [("passed", [ONE.name]), ("failed", [""])])
+def test_only_a_test_that_passed_in_the_gate_is_spared_its_clean_run(
+    outcome, runs, tmp_path, monkeypatch
+):
+    report = {"passed": {}} | {outcome: {"12": ONE.cases}}
+    (tmp_path / "test.certified").write_text(json.dumps(report))
+    mutants = []
+
+    def run(cases, mutant):
+        mutants.append(mutant)
+        return Report(FAILED)
+
+    monkeypatch.setattr("tests.mutants.campaign.run", run)
+    campaign = Campaign(1, command.passed_in(tmp_path))
+    assert campaign.judge(ONE).result().caught == (outcome == "passed")
+    campaign.end()
+    assert mutants == runs
 
 
 def test_an_unknown_name_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
