@@ -161,8 +161,9 @@ def test_an_item_and_its_turns_link_to_each_other(open_tab, full):
     main = titled(tab, "ENG-1: Sign-up")
     for text in ("Release 1.2", "Add a test for narrow screens", "filed it", "asks Boss"):
         assert text in main.inner_text()
-    main.get_by_title("Open the turn").first.click()
-    titled(tab, "Turn").locator(".facts").get_by_role("link", name="ENG-1", exact=True).click()
+    for nth in (0, 1):  # one turn was woken by the item, and the other only commented on it
+        titled(tab, "ENG-1: Sign-up").get_by_title("Open the turn").nth(nth).click()
+        link(titled(tab, "Turn").locator(".facts"), "ENG-1").click()
     titled(tab, "ENG-1: Sign-up").get_by_role("link", name=re.compile(r"^\d+ turn")).click()
     link(titled(tab, "tracker:ENG-1").locator(".facts"), "ENG-1").click()
     link(titled(tab, "ENG-1: Sign-up"), "how to roll back").click()

@@ -102,6 +102,6 @@ def fill(site):
             read(site, "work.show", key="ENG-1"),
             read(site, "page.show", page="eng/Deploys"),
         )
-        return item["questions"] and item["turns"] and page["version"] == 2
+        return item["questions"] and len(item["turns"]) >= 2 and page["version"] == 2
 
     until(worked, 60, why="dev has asked and edited")

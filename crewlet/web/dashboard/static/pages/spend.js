@@ -31,7 +31,7 @@ const REQUESTS = figure("Requests", (row) => number(row.requests), true);
 const SPENT = [figure("Tokens", (row) => number(row.tokens)), figure("Cost", cost)];
 
 function itemLink(key) {
-  const link = subjectHref(key.replace(" ", ":"));
+  const link = subjectHref(key);
   return link ? html`<a href=${link}>${key.split(" ")[1]}</a>` : key;
 }
 

@@ -40,9 +40,12 @@ export function ConversationLink({ id }) {
   return id ? html`<a href=${href("conversations", id)}>${id}</a>` : null;
 }
 
-/** The address of the item or page that a key such as `tracker:ENG-7` names, if it names one. */
+/** A conversation is `tracker:ENG-7`, and what a turn is charged to is `tracker ENG-7`. */
+const SUBJECT = /^(tracker|pages)[: ]([\w-]+)$/;
+
+/** The address of the item or page that a key names, if it names one. */
 export function subjectHref(key) {
-  const [, domain, id] = /^(tracker|pages):([\w-]+)$/.exec(key ?? "") ?? [];
+  const [, domain, id] = SUBJECT.exec(key ?? "") ?? [];
   return id && href(domain === "tracker" ? "work" : "pages", id);
 }
 
@@ -50,8 +53,9 @@ export function subjectHref(key) {
 export function subjectFact(workItem, conversation) {
   const key = [workItem, conversation].find(subjectHref);
   if (!key) return workItem && workItem !== conversation && ["Work item", workItem];
-  const name = key.startsWith("pages:") ? "Page" : "Work item";
-  return [name, html`<a href=${subjectHref(key)}>${key.slice(key.indexOf(":") + 1)}</a>`];
+  const [, domain, id] = SUBJECT.exec(key);
+  const name = domain === "pages" ? "Page" : "Work item";
+  return [name, html`<a href=${subjectHref(key)}>${id}</a>`];
 }
 
 /** Text that a person or a model wrote, with its line breaks. Long text opens on request. */
