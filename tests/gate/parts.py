@@ -71,7 +71,7 @@ PARTS = (
     ),
     Part(
         "browser",
-        minutes=8,
+        minutes=19,
         lane=1,
         commands=(pytest("browser", f"-n 2 {LONG} tests/dashboard"),),
         needs=(BROWSER, "npm --version"),
@@ -90,11 +90,11 @@ PARTS = (
         commands=(pytest("fuzzing", f"-n 0 {FUZZING}"),),
         needs=("python -m pip install --quiet -c constraints.txt schemathesis",),
     ),
-    Part("thespian", minutes=2, lane=2, commands=("python -m tests.thespian.run",)),
+    Part("thespian", minutes=3, lane=1, commands=("python -m tests.thespian.run",)),
     Part(
         "night",
         minutes=5,
-        lane=2,
+        lane=1,
         commands=("python -m tests.night",),
         needs=(SANDBOX, "python -m tests.real.parts node claude"),
     ),
