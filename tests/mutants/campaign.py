@@ -19,8 +19,9 @@ from tests.mutants.report import Report
 
 ROOT: Final = Path(__file__).parents[2]
 
-CASE_S: Final = 60
-RUN_S: Final = 240.0
+CASE_S: Final = 300
+RUN_S: Final = 600.0
+"""Both only catch a hang. A case may need 20 s of CPU, and get a third of a core in the gate."""
 
 CAUGHT: Final = "caught"
 
