@@ -67,11 +67,15 @@ def test_the_first_inhibitor_that_works_runs_only_while_a_turn_does(monkeypatch,
 
     async def main():
         busy = False
-        task = asyncio.create_task(awake.keep_awake(lambda: busy, commands))
+        looked = asyncio.Event()
+        task = asyncio.create_task(awake.keep_awake(lambda: looked.set() or busy, commands))
         for busy in (True, False, True):
             while held.exists() != busy:
                 assert not task.done()
                 await asyncio.sleep(0.01)
+        # asyncio kills a child whose start is cancelled, and this one would leave its file.
+        looked.clear()
+        await looked.wait()
         task.cancel()
         await asyncio.wait([task])
         assert not held.exists()
