@@ -115,6 +115,31 @@ def test_a_follower_doubts_when_its_consumer_or_stream_is_deleted(tmp_path):
 
 
 @pytest.mark.real
+@pytest.mark.parametrize(("astray", "seqs", "doubts"), [(3, [1], 0), (1000, [], 1)])
+def test_a_follower_waits_a_moment_for_the_way_to_its_new_consumer(
+    astray, seqs, doubts, tmp_path, monkeypatch
+):
+    async def play():
+        async with connected(tmp_path) as client:
+            log = await created(client)
+            await log.add("a")
+            connection = client._api.connection
+            send = connection.send
+            wrong = ["no.responder"] * astray
+
+            def send_astray(subject, *args, **options):
+                is_early = wrong and f".MSG.NEXT.{log.stream}." in subject
+                return send(wrong.pop() if is_early else subject, *args, **options)
+
+            monkeypatch.setattr(connection, "send", send_astray)
+            listener = await log.follow()
+            await until(lambda: listener.entries or listener.doubts)
+            assert (listener.seqs, listener.doubts) == (seqs, doubts)
+
+    asyncio.run(play())
+
+
+@pytest.mark.real
 @pytest.mark.parametrize("then_more", [True, pytest.param(False, marks=pytest.mark.long)])
 def test_a_follower_doubts_instead_of_skipping_a_lost_delivery(then_more, tmp_path):
     async def play():

@@ -39,7 +39,13 @@ instead of seconds keeps a blocked event loop from looking like a silent server.
 UNUSED_S: Final = 30
 """The server deletes a consumer that has had no pull for this long."""
 
+EARLY_PULLS: Final = 40
+EARLY_PAUSE_S: Final = 0.05
+"""A cluster confirms a consumer before each server knows the way to it. Until it has answered,
+this many pulls that find no responder are repeated."""
+
 _HEARTBEAT: Final = "100"
+_NO_RESPONDER: Final = "503"
 _EXPIRED: Final = "408"
 _EXHAUSTED: Final = ("batch completed", "message size exceeds maxbytes")
 
@@ -84,6 +90,7 @@ class JetStreamFollower:
         self._entries: list[LogEntry] = []
         self._pending: int = info["num_pending"]
         self._silent_checks = 0
+        self._early_pulls = EARLY_PULLS
         self._large_reads = connection.large_reads
         self._pulls: dict[str, float] = {}
         """When each open pull counts as ended, by its reply subject."""
@@ -133,6 +140,12 @@ class JetStreamFollower:
     def _on_message(self, message: NatsMessage) -> None:
         if self._in_doubt:
             return
+        if self._early_pulls and not message.reply and status(message) == _NO_RESPONDER:
+            self._early_pulls -= 1
+            self._pulls.pop(message.subject, None)
+            self._loop.call_later(EARLY_PAUSE_S, self._pull)
+            return
+        self._early_pulls = 0
         self._silent_checks = 0
         if not message.reply:
             self._on_status(message)
