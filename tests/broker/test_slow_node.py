@@ -64,11 +64,12 @@ def test_a_slow_node_works_off_large_messages(
                             rounds += 1
                             await asyncio.wait({draining}, timeout=0.2)
                     await draining
-                    peak = tracemalloc.get_traced_memory()[1]
+                    kept, peak = tracemalloc.get_traced_memory()
                 finally:
                     tracemalloc.stop()
                     draining.cancel()
                 assert peak < 2 * MAX_FETCH_BYTES
+                assert kept < 3 * RECORD_BYTES, "settled messages wait for a garbage collection"
                 assert proxy.passed < 1.6 * size, "messages were read again and again"
 
     asyncio.run(play())
