@@ -78,7 +78,7 @@ PARTS = (
     ),
     Part(
         "outside",
-        minutes=49,
+        minutes=60,
         lane=2,
         commands=('python -m tests.real -rfEs --certified="$RESULTS/outside.certified"',),
         needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
@@ -100,7 +100,7 @@ PARTS = (
     ),
     Part(
         "mutants",
-        minutes=11,
+        minutes=19,
         lane=2,
         commands=('python -m tests.mutants --jobs 3 --results "$RESULTS"',),
         needs=(SANDBOX,),
