@@ -77,6 +77,30 @@ async def test_a_key_that_is_overwritten_during_the_snapshot_is_kept(tmp_path, m
         assert await broker.store.put(TOKENS, "new", b"") > spent["later"]
 
 
+@pytest.mark.parametrize("astray", [3, 10_000])
+@in_loop
+async def test_a_pull_without_a_responder_is_repeated_and_then_named(astray, tmp_path, monkeypatch):
+    async with running(tmp_path / "old") as broker:
+        await broker.store.put(RUNS, "spent", b"0")
+        connection = broker._api.connection
+        send = connection.send
+        wrong = ["no.responder"] * astray
+
+        def send_astray(subject, *args, **options):
+            is_early = wrong and ".MSG.NEXT.KV_crewlet_runs." in subject
+            return send(wrong.pop() if is_early else subject, *args, **options)
+
+        monkeypatch.setattr(connection, "send", send_astray)
+        monkeypatch.setattr(snapshots, "EARLY_PAUSE_S", 0)
+        monkeypatch.setattr(snapshots, "TRIES", 1)
+        missing = {}
+        await stage(broker, tmp_path / "new", missing=missing)
+    if astray == 3:
+        assert (wrong, missing) == ([], {})
+    else:
+        assert missing["KV_crewlet_runs"].startswith("no server answers")
+
+
 @in_loop
 async def test_a_restore_that_was_cut_off_goes_on_and_has_the_waiting_mail(tmp_path, monkeypatch):
     async with running(tmp_path / "old") as broker:
