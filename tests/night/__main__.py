@@ -77,6 +77,17 @@ def is_morning(company):
     return False
 
 
+def wait_for_last_report(company, endpoint):
+    """The next report may have been begun before the last merge; the one after it cannot."""
+    sent = len(endpoint.notices)
+
+    def has_come():
+        reports = [one["text"] for one in endpoint.notices[sent:] if one["kind"] == "report"]
+        return len(reports) > 1
+
+    company.until(has_come, "two reports")
+
+
 def play(company, endpoint):
     company.write(endpoint)
     company.start()
@@ -92,8 +103,7 @@ def play(company, endpoint):
         fault(company, endpoint)
     company.until(lambda: is_morning(company), "all work is done or waits")
     say("all work is done or waits")
-    sent = len(endpoint.notices)
-    company.until(lambda: "report" in [one["kind"] for one in endpoint.notices[sent:]], "a report")
+    wait_for_last_report(company, endpoint)
     print(company.run(*CREWLET, "report"))
     report = company.json("report")
     passed = True

@@ -18,6 +18,7 @@ from crewlet.features.alarms import feature as alarms
 from crewlet.features.outbound.hook import post_notice
 from crewlet.features.report import text, troubles
 from crewlet.features.report.feature import VERBS
+from crewlet.features.report.reader import Reader
 from crewlet.features.report.results import CompanyReport
 from crewlet.node.console import Console, Progress
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
@@ -173,6 +174,48 @@ def test_the_report_is_sent_when_empty_after_a_failure_and_after_a_stop():
         await sleep(100)
         assert ["ENG-1" in one for one in night.texts("report")] == [False, True, False]
 
+    play(test, more=EVERY_FIVE)
+
+
+@pytest.mark.parametrize(("outage_s", "outcome"), [(400, "merged 9a1c07e"), (700, "check unknown")])
+def test_a_sent_report_waits_some_minutes_for_a_missing_part(monkeypatch, outage_s, outcome):
+    async def broken(*_):
+        raise StoreUnavailable("no leader")
+
+    async def test(night):
+        while not night.notices:
+            await sleep(1)
+        await night.new(assignee="code")
+        await checked(night, "ENG-1", "merged")
+        await night.set(state="done")
+        with monkeypatch.context() as patch:
+            patch.setattr(Reader, "_events", broken)
+            await sleep(outage_s)
+        await sleep(400)
+        (sent,) = (one for one in night.texts("report") if "ENG-1" in one)
+        assert f"ENG-1 Fix it: {outcome}" in sent
+
+    play(test, more=EVERY_FIVE)
+
+
+@pytest.mark.parametrize("closed_s", [-0.5, 0.5])
+def test_an_item_that_closes_as_a_report_is_due_is_sent_once_with_its_check(monkeypatch, closed_s):
+    done = Reader._done
+
+    async def slowly(self):
+        await sleep(0.7)
+        await done(self)
+
+    async def test(night):
+        await night.new(assignee="code")
+        await sleep(600 - night.first.node.clock.now().timestamp() % 300 + closed_s)
+        await night.set(state="done", wait_s=1.5)
+        await checked(night, "ENG-1", "merged")
+        await sleep(400)
+        sent = "".join(one.partition("Done")[2] for one in night.texts("report"))
+        assert sent.count("ENG-1") == sent.count("ENG-1 Fix it: merged") == 1
+
+    monkeypatch.setattr(Reader, "_done", slowly)
     play(test, more=EVERY_FIVE)
 
 

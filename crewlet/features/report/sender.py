@@ -18,12 +18,15 @@ from crewlet.features.alarms.feature import NodeAlarms
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
 from crewlet.features.report import text, troubles
-from crewlet.features.report.reader import Reader
+from crewlet.features.report.reader import SETTLING, Reader
 from crewlet.features.report.troubles import Told, Trouble
 from crewlet.features.stalls.survey import UNREADABLE
 
 SWEEP_S: Final = 60.0
 KEY: Final = "report.sent"
+
+INCOMPLETE_WAIT: Final = timedelta(minutes=5)
+"""How long a report waits for a part that cannot be read, because the next does not repeat it."""
 
 WITHOUT_STORE: Final = ("broker_away", "storage_full")
 """No singleton keeps its lease during these alarms, so each node sends its own."""
@@ -45,6 +48,7 @@ class Sender:
         self._host = host
         self._sent = Sent()
         self._seen: set[str] = set()
+        self._first_try: datetime | None = None
 
     async def for_fleet(self, lease: SeatLease) -> None:
         """The row is written after sending, so a crash may repeat a notice but loses none."""
@@ -77,12 +81,25 @@ class Sender:
         now = self._host.clock.now()
         if not self._host.company().approvals.report:
             self._sent.report = None
+            self._first_try = None
         elif self._sent.report is None:
             self._sent.report = now
         elif (due := self._next_report()) is not None and due <= now:
-            report = await Reader(self._host, self._sent.report).read()
-            if await self._send("report", text.notice(report)):
-                self._sent.report = report.until
+            await self._send_report(self._sent.report)
+
+    async def _send_report(self, since: datetime) -> None:
+        reader = Reader(self._host, since)
+        # An item closes a moment before its check is recorded.
+        await asyncio.sleep(SETTLING.total_seconds())
+        report = await reader.read()
+        # What has closed meanwhile belongs to the next report.
+        report.done = [row for row in report.done if row.at < report.until]
+        self._first_try = self._first_try or report.until
+        if not report.coverage.complete and report.until - self._first_try < INCOMPLETE_WAIT:
+            log.info("report_postponed", missing=sorted(report.coverage.missing))
+        elif await self._send("report", text.notice(report)):
+            self._sent.report = report.until
+            self._first_try = None
 
     async def _alarms(self) -> None:
         if self._host.company().approvals.alarms_after_s:
