@@ -15,7 +15,7 @@ from handler_turns import Overdue, a_turn, until
 from structlog.testing import capture_logs
 
 from crewlet.company import HandlerSpec
-from crewlet.errors import ConfigError
+from crewlet.errors import ConfigError, StorageFull, StoreUnavailable
 from crewlet.handlers import build_handler, wrap
 from crewlet.turn import Abandon, Ack, Answered, Defer, Nak, Suspend, Turn
 from crewlet.turns.contract.outcomes import NO_RUN_ID, TimedOut
@@ -114,6 +114,17 @@ class TestErrors:
                 assert len(outcome.reason) <= 500
         if isinstance(error, ValueError):
             assert [entry["event"] for entry in logs].count("handler_raised") == 2
+
+    @pytest.mark.parametrize("kind", [StoreUnavailable, StorageFull, OSError])
+    def test_only_an_outage_of_the_broker_is_logged_without_a_traceback(self, kind) -> None:
+        async def work(turn: Turn) -> None:
+            raise kind("no answer")
+
+        with capture_logs() as logs:
+            assert outcome_of_call(work) == Nak(f"{kind.__name__}: no answer")
+        (entry,) = logs
+        assert entry["exception"].endswith(f"{kind.__name__}: no answer")
+        assert ("Traceback" in entry["exception"]) is (kind is OSError)
 
     def test_a_handler_that_cancels_itself_is_a_nak(self) -> None:
         async def work(turn: Turn) -> None:
