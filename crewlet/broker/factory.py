@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Final, assert_never
 
@@ -14,6 +15,7 @@ from actors.delivery import Mailbox
 from actors.ports import PUBLISH_S, NoMailbox, NotLive, Receipt, Unavailable
 from crewlet import topics
 from crewlet.broker.coordination.protocol import DEFAULT_TTL_S
+from crewlet.broker.delayed_events import DelayedEvents
 from crewlet.broker.health import Trouble
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
@@ -74,7 +76,7 @@ class EmbeddedBroker(JetStreamBroker):
         self.linger_s = 0.0
         server.on_failure = lambda reason: self.on_failure(reason)  # noqa: PLW0108 - set later
         self.logs.check_space = self._check_log_space
-        self._dropped_events = 0
+        self._delayed = DelayedEvents(super().publish, lambda: not server.space.scarce)
         self._ensured: dict[Mailbox, None] = {}
         self._restoring: asyncio.Task[None] | None = None
         if settings.alone and not settings.folder:
@@ -91,24 +93,26 @@ class EmbeddedBroker(JetStreamBroker):
     async def publish(
         self, topic: str, body: bytes, *, message_id: str, within_s: float = PUBLISH_S
     ) -> Receipt:
-        """Discard events while space is scarce. The history of a turn can be larger than its
+        """Delay events while space is scarce. The history of a turn can be larger than its
         message, so a long backlog would otherwise use up the reserve."""
         if topic.startswith(_EVENTS):
             if self._server.space.scarce:
                 self._connection.check_live()
-                if not self._dropped_events:
-                    log.error("event_history_suspended", note="the broker's disk is almost full")
-                self._dropped_events += 1
+                self._delayed.add(topic, body, message_id)
                 return Receipt(position=0, duplicate=False)
-            if self._dropped_events:
-                log.warning("event_history_resumed", events_lost=self._dropped_events)
-                self._dropped_events = 0
+            await self._delayed.flush(within_s)  # so that a turn's end follows its start
         try:
             return await super().publish(topic, body, message_id=message_id, within_s=within_s)
         except NoMailbox:
             if self._restoring is None or self._restoring.done():
                 raise
             raise Unavailable("the restarted broker's mailboxes are being created") from None
+
+    async def retained(self, pattern: str, since: datetime) -> AsyncIterator[Sequence[bytes]]:
+        if not await self._delayed.flush(PUBLISH_S):
+            raise Unavailable("the events that waited for disk space are still being stored")
+        async for page in super().retained(pattern, since):
+            yield page
 
     async def ensure(self, mailbox: Mailbox) -> bool:
         created = await super().ensure(mailbox)
@@ -124,6 +128,7 @@ class EmbeddedBroker(JetStreamBroker):
         try:
             if self._restoring is not None:
                 self._restoring.cancel()
+            await self._delayed.stop(PUBLISH_S)
             await super().stop()
             await asyncio.sleep(self.linger_s)
             self.linger_s = 0.0

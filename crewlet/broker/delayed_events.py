@@ -1,0 +1,80 @@
+"""Keeps events in memory while the broker's disk is almost full, and stores them afterwards.
+
+The event store usually shares that disk, so this is the only copy of a turn's cost and check.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import structlog
+
+from actors.ports import BrokerError, Unavailable
+from actors.tasks import cancel_and_wait
+from crewlet.errors import CrewletError
+
+MAX_BYTES: Final = 16 * 2**20
+AGAIN_S: Final = 0.2
+
+log = structlog.get_logger(__name__)
+
+
+class DelayedEvents:
+    """`publish` is that of the broker. Events beyond `MAX_BYTES` are lost, and counted."""
+
+    def __init__(
+        self, publish: Callable[..., Awaitable[object]], has_room: Callable[[], bool]
+    ) -> None:
+        self._publish = publish
+        self._has_room = has_room
+        self._waiting: deque[tuple[str, bytes, str]] = deque()
+        self._bytes = 0
+        self._lost = 0
+        self._storing: asyncio.Task[None] | None = None
+
+    def add(self, topic: str, body: bytes, message_id: str) -> None:
+        if self._storing is None:
+            log.error("event_history_suspended", note="the broker's disk is almost full")
+            self._storing = asyncio.create_task(self._store_all())
+        if self._bytes + len(body) > MAX_BYTES:
+            self._lost += 1
+            return
+        self._waiting.append((topic, body, message_id))
+        self._bytes += len(body)
+
+    async def flush(self, within_s: float) -> bool:
+        """Wait for the events for which there is room. False if the time was too short."""
+        if self._storing is None or not self._has_room():
+            return True
+        done, _ = await asyncio.wait([self._storing], timeout=within_s)
+        return bool(done)
+
+    async def stop(self, within_s: float) -> None:
+        try:
+            await self.flush(within_s)
+        finally:
+            await cancel_and_wait(self._storing)
+
+    async def _store_all(self) -> None:
+        while self._waiting or not self._has_room():
+            if not self._has_room() or not await self._store_first():
+                await asyncio.sleep(AGAIN_S)
+        log.warning("event_history_resumed", events_lost=self._lost)
+        self._lost = 0
+        self._storing = None
+
+    async def _store_first(self) -> bool:
+        """False if it must be tried again: a server whose disk was full is restarted."""
+        topic, body, message_id = self._waiting[0]
+        try:
+            await self._publish(topic, body, message_id=message_id)
+        except Unavailable:
+            return False
+        except (BrokerError, CrewletError, ValueError):  # it would be refused again
+            self._lost += 1
+        self._waiting.popleft()
+        self._bytes -= len(body)
+        return True
