@@ -230,6 +230,19 @@ def test_the_refusal_of_an_invented_value_says_that_it_may_be_left_out():
     assert "To create a page, leave out `page`" in page["message"]
 
 
+def test_a_refusal_advises_leaving_out_only_the_argument_that_it_is_about():
+    script = [
+        Step("page_get", {"page": "rounding bug", "offset": 1}),
+        Step("work_update", {"key": "config.py", "state": "done", "comment": "Raised."}),
+        Step("work_create", {"title": "Renew it", "body": "Soon.", "parent": "our keys " * 30}),
+        Step("work_create", {"title": "Renew it", "body": "Soon.", "parent": {"a": 1}}),
+        Step("page_write", {"title": "README", "body": "New", "page": "calc.py", "version": 1}),
+    ]
+    refusals = map(json.loads, played(sends("Go"), script=script)[-1].results)
+    named = [one.get("fix", "").rpartition(": ")[2] for one in refusals]
+    assert named == ["", "", "parent", "parent", "page"]
+
+
 def test_refusals_of_the_built_in_tools_say_what_would_work():
     script = [Step("close"), Step("reply", {"answer": "x"}), Step("a2a_ask", {"to": "lead"})]
     request = played(sends("Go"), script=script)[-1]

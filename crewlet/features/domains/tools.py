@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any
@@ -127,7 +128,7 @@ async def _call(
     except (LogRefusal, Rejected, BadParams) as error:
         refusal = refusal_of(error)
         if is_model and refusal["refused"] in ("bad_params", "not_found"):
-            refusal |= _optional_in(given, tool)
+            refusal |= _optional_in(given, tool, refusal["message"])
         return ToolResult(tool_text(refusal), failed=True)
     unknown = isinstance(outcome, Written) and outcome.outcome == "unknown"
     reply = reply_of(outcome, tokens=True)
@@ -139,11 +140,26 @@ async def _call(
     return ToolResult(tool_text(reply), failed=unknown, unknown=unknown, images=images)
 
 
-def _optional_in(given: Mapping[str, Any], tool: DomainTool) -> dict[str, str]:
+def _optional_in(given: Mapping[str, Any], tool: DomainTool, message: str) -> dict[str, str]:
     """Small models invent a value for each argument, and after a refusal invent another."""
     required = described(tool).parameters.get("required", ())
-    optional = ", ".join(name for name in tool.offers if name in given and name not in required)
-    return {"fix": f"leave out those that you do not need: {optional}"} if optional else {}
+    optional = (name for name in tool.offers if name in given and name not in required)
+    refused = ", ".join(name for name in optional if _is_about(message, name, given[name]))
+    return {"fix": f"leave out those that you do not need: {refused}"} if refused else {}
+
+
+def _is_about(message: str, name: str, value: object) -> bool:
+    """A refusal has the path of its argument, or quotes the value, perhaps only its beginning."""
+    if f"$.{name}" in message:
+        return True
+    said = " ".join(_words(message))
+    values = value if isinstance(value, list) else [value]
+    beginnings = (" ".join(_words(str(one))[:3]) for one in values)
+    return any(f" {one} " in f" {said} " for one in beginnings)
+
+
+def _words(text: str) -> list[str]:
+    return re.findall(r"[\w-]+", text.casefold())
 
 
 @cache
