@@ -344,6 +344,8 @@ def test_each_used_budget_is_sent_once():
         for count, handle in enumerate(("dev", "ops"), 1):
             await night.new(assignee=handle, wait_s=450)
             assert [one["codes"] for one in night.notices] == [["held_by_budget"]] * count
+        rows = (await night.report())["needs_you"]
+        assert {row["command"] for row in rows} == {"crewlet why dev", "crewlet why ops"}
 
     def spends(request):
         return Step("work_list", {"text": f"{len(request.results)} {'x' * 4000}"})

@@ -23,7 +23,7 @@ _COMMANDS: Final = {"question": "crewlet answer {} TEXT", "failed": "crewlet dlq
 _HOLDS: Final = {
     "setup": "crewlet why {}",
     "provider": "crewlet why {}",
-    "budget": "crewlet budget ls {}",
+    "budget": "crewlet why {}",
     "no_handler": "crewlet why {}",
     "held": "crewlet why {}",
     "paused": "crewlet seat resume {}",
