@@ -57,6 +57,10 @@ class DelayedEvents:
             await self.flush(within_s)
         finally:
             await cancel_and_wait(self._storing)
+            if lost := self._lost + len(self._waiting):
+                log.error("event_history_incomplete", events_lost=lost)
+            self._waiting.clear()
+            self._lost = 0
 
     async def _store_all(self) -> None:
         while self._waiting or not self._has_room():

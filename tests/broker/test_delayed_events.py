@@ -79,3 +79,21 @@ def test_those_beyond_the_limit_are_counted_as_lost(tmp_path, monkeypatch):
     with capture_logs() as logs:
         assert asyncio.run(play()) == [b"aaa", b"c"]
     assert [one["events_lost"] for one in logs if "events_lost" in one] == [1]
+
+
+def test_those_that_wait_at_a_stop_are_counted_as_lost(tmp_path, monkeypatch):
+    async def play():
+        broker = await started(tmp_path)
+        try:
+            monkeypatch.setattr(space, "disk_usage", lambda _: (GIB, 0, 100 * MIB))
+            await until(lambda: broker._server.space.scarce)
+            for body in (b"aaa", b"bbb", b"c"):
+                await publish(broker, body)
+        finally:
+            await broker.stop()
+        await broker.stop()
+
+    monkeypatch.setattr("crewlet.broker.delayed_events.MAX_BYTES", 4)
+    with capture_logs() as logs:
+        asyncio.run(play())
+    assert [one["events_lost"] for one in logs if "events_lost" in one] == [3]
