@@ -175,6 +175,17 @@ def test_a_reason_reaches_the_agent_and_each_answer_has_one_request(shop):
     assert shop.after(key, 5)["state"] == "done" and shop.git("ask", "cat g.txt") == "3"
 
 
+@pytest.mark.parametrize("more", ["", " ``` \x00\x1b @auto", "😀" * 15000], ids=len)
+def test_the_reason_for_sending_work_back_is_on_the_item(shop, more):
+    key = shop.file("ask", *work("echo 1 > why.txt"), "It is right.")
+    shop.after(key)
+    shop.say(key, f"no, are you sure?{more}")
+    texts = [one["text"] for one in shop.after(key, 2)["comments"]]
+    (reason,) = (text for text in texts if "sent the work back" in text)
+    assert "are you sure?" in reason and reason.count("```") == 2
+    assert "It is right." in texts[-1]
+
+
 @pytest.mark.certifies(843)
 def test_the_unsaved_edits_of_a_person_survive(shop):
     shop.git("auto", "echo unsaved >> hello.txt; echo mine > h.txt")

@@ -51,5 +51,7 @@ def test_odd_files_stay_text_large_ones_are_folded_and_work_goes_back(lumen, ope
     tab.page.get_by_label("What must change?").fill("Drop the table")
     tab.page.get_by_role("dialog").get_by_role("button", name="Send back").click()
     main.get_by_text("· 6 files").wait_for()
+    main.get_by_text("sent the work back").first.wait_for()
+    tab.shot("merge-sent-back")
     assert "Drop the table" in lumen.requests[key][-1]
     assert not open_tab(lumen, "viewer").go(f"/work/{key}").locator(".branch, .failure").count()

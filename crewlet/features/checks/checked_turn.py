@@ -66,7 +66,7 @@ async def _needs_handler(of: Checking, answer: Answer) -> bool:
         for key in answer.asked.items:
             progress.claims[key] = "review"
             if answer.sends_back:
-                await of.items(log).set_state(key, "doing")
+                await of.items(log).send_back(key, answer.verdict.by, answer.verdict.text)
         await log.write(progress.row())
     return answer.sends_back or bool(progress.sent_back) or len(of.turn.events) > 1
 

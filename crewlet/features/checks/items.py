@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 NODE: Final = "crewlet"
 CLOSED: Final = ("done", "dropped")
 TRIES: Final = 5
+REASON_CHARS: Final = 4000
 
 
 def item_of(turn: Turn) -> str:
@@ -78,18 +79,26 @@ class Items:
         item = await read_item(self._logs, key) if key else None
         return item if item is not None and is_work_of(item, self._handle) else None
 
-    async def set_state(self, key: str, state: str) -> None:
+    async def set_state(self, key: str, state: str, comment: str = "") -> None:
         """The write is conditional, so that it never undoes what a person has just decided."""
         from crewlet.features.tracker.commands import UPDATE, UpdateItem
 
         for _ in range(TRIES):
             if (item := await self.own(key)) is None or item.state == state:
                 return
-            change = UpdateItem(key=key, state=cast("State", state), if_match=item.version)
+            change = UpdateItem(
+                key=key, state=cast("State", state), comment=comment, if_match=item.version
+            )
             with suppress(Rejected):
                 await self._write(UPDATE, change)
                 return
         raise StoreUnavailable(f"could not change {key}: too many concurrent changes")
+
+    async def send_back(self, key: str, person: str, reason: str) -> None:
+        """The state and the reason are one write, so a repeated turn does not comment twice."""
+        if len(reason) > REASON_CHARS:
+            reason = f"{reason[:REASON_CHARS]}\n[cut; `crewlet seat log` has more]"
+        await self.set_state(key, "doing", f"{person} sent the work back:\n{code_block(reason)}")
 
     async def ask(self, key: str, person: str | None, text: str, op_id: str) -> None:
         """A new question closes the node's earlier one, so that a person has one for each item."""
@@ -114,6 +123,12 @@ class Items:
         written = await self._logs.write(command, args, by=self._by, op_id=op_id)
         if written.outcome == "unknown":
             raise StoreUnavailable(f"the broker did not confirm the change of {args.key}")
+
+
+def code_block(text: str) -> str:
+    """A block of Markdown that the text cannot end. The tracker refuses a NUL."""
+    text = text.replace("```", "'''").replace("\x00", "")
+    return f"```\n{text}\n```"
 
 
 def _question(item: Detail) -> int | None:

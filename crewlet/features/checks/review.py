@@ -17,7 +17,7 @@ from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.events.ids import derived_id
 from crewlet.features.checks.evidence import Work, save_work, work_on
-from crewlet.features.checks.items import Items, item_of
+from crewlet.features.checks.items import Items, code_block, item_of
 from crewlet.features.checks.judge import Bases, Judge, unchanged
 from crewlet.features.checks.protect import protected
 from crewlet.features.checks.requests import Answer, MergeRequests
@@ -238,8 +238,9 @@ class Review:
 
     async def _apply_claims(self, found: Finding) -> None:
         merging = "done" if found.verdict == "merged" else "review"
+        settled = f"No answer is needed now.\n{code_block(found.text)}"
         for key, claimed in self._progress.claims.items():
-            await self._items.close_question(key, f"No answer is needed now.\n{_code(found.text)}")
+            await self._items.close_question(key, settled)
             await self._items.set_state(key, merging if self._spec.merges else claimed)
 
     async def _ask_to_merge(self, found: Finding, branch: Branch, start: str) -> None:
@@ -269,7 +270,7 @@ class Review:
         output = found.output
         if len(output) > QUESTION_CHARS:
             output = f"[cut; `crewlet work show` has more]\n{output[-QUESTION_CHARS:]}"
-        facts = _code(f"{found.text}\n\n{output}".strip())
+        facts = code_block(f"{found.text}\n\n{output}".strip())
         text = f"The work did not pass its check. What should {handle} do?\n{facts}"
         start = self._log.state.start
         assert start is not None
@@ -301,9 +302,3 @@ class Review:
     def _step(self) -> str:
         """Equal in all attempts of this turn. A turn that an answer resumes has another."""
         return f"{self._log.id}:{self._log.start}"
-
-
-def _code(text: str) -> str:
-    """A block of Markdown that the text cannot end."""
-    text = text.replace("```", "'''")
-    return f"```\n{text}\n```"
