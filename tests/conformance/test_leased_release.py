@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from actors.delivery import Done, Requeue
 from actors.system.virtual import VirtualLoop
 from tests.conformance.scripted_log import MAILBOX, ScriptedLog, Storage
@@ -30,6 +32,32 @@ def test_a_release_that_waits_for_a_purge_leaves_the_next_owners_attempts():
         assert not releasing.done()
         await releasing
         assert storage.attempts[0].deliveries == 2
+
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        runner.run(play())
+
+
+@pytest.mark.parametrize(("purge_s", "expected"), [(0, 1), (30, 2)])
+def test_only_a_prompt_purge_is_followed_by_a_write_of_attempts(purge_s, expected):
+    async def play():
+        storage = Storage()
+        storage.publish()
+        storage.settled.add(storage.publish())
+        former, _, (first, second) = await fetched_by_new_owner(storage)
+        remove = former.remove
+
+        async def remove_and_freeze(*args):
+            await remove(*args)
+            await asyncio.sleep(purge_s)
+
+        former.remove = remove_and_freeze
+        await former.leased.settle([(first, Requeue())])
+        await former.leased.settle([(second, Done())])
+        if purge_s:
+            await asyncio.sleep(purge_s / 2)
+            await fetched_by_new_owner(storage)
+        await asyncio.sleep(60)
+        assert [one.deliveries for one in storage.attempts] == [expected]
 
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(play())
