@@ -188,4 +188,5 @@ def test_random_releases_under_load_strand_lose_and_double_nothing(
             await eventually(empty)
             await owner.stop()
 
-    asyncio.run(asyncio.wait_for(play(), 100))
+    hung_after_s = operations / 10
+    asyncio.run(asyncio.wait_for(play(), hung_after_s))

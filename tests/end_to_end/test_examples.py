@@ -55,7 +55,7 @@ def test_the_simulation_example_finds_what_it_says() -> None:
         env={"PYTHONPATH": str(ROOT), "PATH": os.environ["PATH"]},
         capture_output=True,
         text=True,
-        timeout=110,
+        timeout=600,  # only for a hang: the example computes for a minute on a busy machine
         check=False,
     )
     assert run.returncode == 0, run.stderr[-2000:]
