@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from crewlet.agents.tools.limits import cut
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.errors import StoreUnavailable
 from crewlet.sources.native import TRACKER
@@ -96,9 +97,8 @@ class Items:
 
     async def send_back(self, key: str, person: str, reason: str) -> None:
         """The state and the reason are one write, so a repeated turn does not comment twice."""
-        if len(reason) > REASON_CHARS:
-            reason = f"{reason[:REASON_CHARS]}\n[cut; `crewlet seat log` has more]"
-        await self.set_state(key, "doing", f"{person} sent the work back:\n{code_block(reason)}")
+        quoted = code_block(cut(reason, REASON_CHARS))
+        await self.set_state(key, "doing", f"{person} sent the work back:\n{quoted}")
 
     async def ask(self, key: str, person: str | None, text: str, op_id: str) -> None:
         """A new question closes the node's earlier one, so that a person has one for each item."""
