@@ -1,6 +1,7 @@
 """Plays the tasks with each model, in crewlet and in the bare loop, and prints both.
 
 It fails on a false success, and if crewlet is two tasks behind the bare loop with every model.
+The models play side by side if there are cores for the `--threads` of each.
 """
 
 import argparse
@@ -8,6 +9,7 @@ import os
 import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import msgspec
@@ -37,6 +39,11 @@ roles: [{{name: Dev, goal: Make each change with a test and push it}}]
 """
 
 
+def say(text):
+    """Write once, so that the lines of two models do not mix."""
+    print(f"{text}\n", end="", flush=True)
+
+
 def in_crewlet(tasks, folder, url):
     file = folder / "company.yaml"
     file.write_text(COMPANY.format(url=url, tokens=bare.ANSWER_TOKENS, rounds=bare.ROUNDS))
@@ -62,19 +69,20 @@ def in_crewlet(tasks, folder, url):
 def compare(model, tasks, options):
     """Print the model's table. Return crewlet's verdicts, and how many the bare loop solved."""
     folder = Path(tempfile.mkdtemp(prefix=f"eval-{model}-")).resolve()
-    print(f"{model}: the requests and the nodes' data go to {folder}", flush=True)
+    say(f"{model}: the requests and the nodes' data go to {folder}")
     with (
         llama(model, options.threads, folder / "llama.log") as server,
         proxy(server, folder / "requests.jsonl", raw=options.raw) as url,
     ):
         results = in_crewlet(tasks, folder, url)
-        print("the bare loop plays ...", flush=True)
+        say(f"{model}: the bare loop plays ...")
         solved = [one.name for one in tasks if bare.solves(one, folder / "bare" / one.name, url)]
     rows = [
         table_row(one) | {"bare": "solved" if one.task in solved else "failed"} for one in results
     ]
-    print(table.plain(rows, [*COLUMNS[:2], table.Column("bare"), *COLUMNS[2:]]), end="")
-    print(f"the bare loop solved {len(solved)}", *summary(results), sep="\n", flush=True)
+    shown = table.plain(rows, [*COLUMNS[:2], table.Column("bare"), *COLUMNS[2:]])
+    totals = "\n".join([f"the bare loop solved {len(solved)}", *summary(results)])
+    say(f"\n{model}:\n{shown}{totals}")
     return [one.result for one in results], len(solved)
 
 
@@ -91,7 +99,9 @@ def main():
     for problem in install_all(["kernels"]):
         print(f"the models will be slow: {problem}")
     tasks = [task for task in TASKS if not options.task or task.name in options.task]
-    compared = [compare(model, tasks, options) for model in models]
+    at_once = max(1, os.cpu_count() // options.threads)
+    with ThreadPoolExecutor(at_once) as pool:
+        compared = list(pool.map(lambda model: compare(model, tasks, options), models))
     if any(FALSE_SUCCESS in verdicts for verdicts, _ in compared):
         return "crewlet reported a false success"
     if all(verdicts.count("solved") < solved - 1 for verdicts, solved in compared):
