@@ -6,7 +6,8 @@ import asyncio
 import functools
 import os
 import signal
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import TypeVar
 
@@ -17,7 +18,7 @@ from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import ClusterSettings, TlsSettings, membership
 from tests.broker.ports import free_ports
-from tests.broker.real import eventually, send, started, until
+from tests.broker.real import eventually, freeze, send, started, until
 
 T = TypeVar("T")
 
@@ -78,8 +79,16 @@ class Cluster:
         return client_of(self.servers[at], f"node-{at + 1}")
 
     async def leader_of(self, client: JetStreamBroker, stream: str) -> int:
-        info = await client._api.call(f"STREAM.INFO.{stream}")
-        return int(info["cluster"]["leader"].removeprefix("node-")) - 1
+        return leader_in(await client._api.call(f"STREAM.INFO.{stream}"))
+
+    @asynccontextmanager
+    async def frozen(self, members: Iterable[int]) -> AsyncIterator[None]:
+        with ExitStack() as thaw:
+            for at in members:
+                pid = self.servers[at].pid
+                thaw.callback(os.kill, pid, signal.SIGCONT)
+                await freeze(pid)
+            yield
 
     def kill(self, at: int) -> None:
         """Kill the server with SIGKILL. Its supervisor starts a new one."""
@@ -107,6 +116,11 @@ class Cluster:
 
             await eventually(current, FORMS_S)
         self._killed.clear()
+
+
+def leader_in(info: dict) -> int:
+    """The index of the server that leads the stream or consumer."""
+    return int(info["cluster"]["leader"].removeprefix("node-")) - 1
 
 
 def client_of(server: EmbeddedServer, name: str, *, patience_s: float = FORMS_S) -> JetStreamBroker:

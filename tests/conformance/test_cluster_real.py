@@ -14,7 +14,9 @@ import pytest
 
 from crewlet.broker.port import CompanyBroker
 from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_cases
-from tests.broker.cluster import Cluster
+from crewlet.testing.conformance.harness import Seat, bodies, seat
+from tests.broker.cluster import Cluster, leader_in
+from tests.broker.real import eventually
 from tests.conformance.real_harness import RealHarness, known_to_all
 
 pytestmark = pytest.mark.long
@@ -24,12 +26,12 @@ class Members:
     """A fleet's broker. Clients connect to the members in rotation."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+        self.cluster = cluster
         self._turns = itertools.count()
         self.witnesses = [cluster.client(member) for member in range(3)]
 
     def client(self, node_id: str) -> CompanyBroker:
-        return known_to_all(self._cluster.client(next(self._turns) % 3), self.witnesses)
+        return known_to_all(self.cluster.client(next(self._turns) % 3), self.witnesses)
 
     async def restart(self) -> None:
         raise NotImplementedError
@@ -76,3 +78,39 @@ def test_a_reader_that_stops_leaves_no_message_to_the_ack_window(
     (case,) = (one for one in broker_cases if one.name.startswith("a_release_that_races_mail"))
     for _ in range(4):
         test_case(case, runner, members)
+
+
+@pytest.mark.certifies(404)
+def test_a_reader_that_stops_gets_a_delivery_that_waits_for_its_majority(
+    runner: asyncio.Runner, members: Members
+) -> None:
+    """Frozen followers hold open the moment that the race above meets only by chance."""
+    harness = RealHarness(members, "majority")
+
+    async def main() -> None:
+        box = await seat(harness)
+        await box.send("a")
+        await box.client.release(box.attachment)
+        info = f"CONSUMER.INFO.{box.attachment.stream}.{box.attachment.consumer}"
+        leader = leader_in(await box.client._api.call(info))
+        client = members.witnesses[leader]
+        box = Seat(
+            client, box.mailbox, await client.attach(box.mailbox, epoch=box.attachment.epoch)
+        )
+
+        async def pending_is(count: int) -> bool:
+            return (await client._api.call(info))["num_pending"] == count
+
+        await eventually(lambda: pending_is(1))
+        async with members.cluster.frozen({0, 1, 2} - {leader}):
+            fetch = asyncio.create_task(box.fetch())
+            await eventually(lambda: pending_is(0))
+            recall = asyncio.create_task(box.attachment.recall())
+            await asyncio.wait({recall}, timeout=harness.quiet_s)
+        await recall
+        assert bodies(await fetch) == ["a"]
+
+    try:
+        runner.run(main())
+    finally:
+        runner.run(harness.close())

@@ -240,7 +240,7 @@ async def _by_position(store: DeadLetters, delivery: Delivery, reason: str) -> N
 
 @TIER.fault(
     "tests/conformance/test_cluster_real.py"
-    "::test_a_reader_that_stops_leaves_no_message_to_the_ack_window",
+    "::test_a_reader_that_stops_gets_a_delivery_that_waits_for_its_majority",
     lines=(404,),
 )
 def a_replicated_pull_is_unsubscribed(patch: Patches) -> None:
