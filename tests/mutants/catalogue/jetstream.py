@@ -125,7 +125,7 @@ def release_orphans_arriving_messages(patch: Patches) -> None:
     patch.set(JetStreamBroker, "_hand_back", end)
 
 
-@TIER.fault(real("a_cancelled_fetch_strands_nothing"), lines=(34, 35))
+@TIER.fault(client("pull.py::test_a_release_requeues_the_message_on_its_way"), lines=(34, 35))
 def pull_ends_without_a_barrier(patch: Patches) -> None:
     """A pull is unsubscribed without a barrier, so messages on their way are stranded."""
 
