@@ -6,8 +6,7 @@ import asyncio
 import functools
 import os
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import ExitStack, asynccontextmanager
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -18,7 +17,7 @@ from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import ClusterSettings, TlsSettings, membership
 from tests.broker.ports import free_ports
-from tests.broker.real import eventually, freeze, send, started, until
+from tests.broker.real import eventually, send, started, until
 
 T = TypeVar("T")
 
@@ -80,15 +79,6 @@ class Cluster:
 
     async def leader_of(self, client: JetStreamBroker, stream: str) -> int:
         return leader_in(await client._api.call(f"STREAM.INFO.{stream}"))
-
-    @asynccontextmanager
-    async def frozen(self, members: Iterable[int]) -> AsyncIterator[None]:
-        with ExitStack() as thaw:
-            for at in members:
-                pid = self.servers[at].pid
-                thaw.callback(os.kill, pid, signal.SIGCONT)
-                await freeze(pid)
-            yield
 
     def kill(self, at: int) -> None:
         """Kill the server with SIGKILL. Its supervisor starts a new one."""

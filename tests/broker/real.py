@@ -90,6 +90,18 @@ async def freeze(pid: int) -> None:
     await until(lambda: psutil.Process(pid).status() == psutil.STATUS_STOPPED)
 
 
+@contextlib.asynccontextmanager
+async def frozen(*servers):
+    pids = [server.pid for server in servers]
+    try:
+        for pid in pids:
+            await freeze(pid)
+        yield
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+
+
 async def until(holds: Callable[[], object], within_s: float = SOON_S) -> None:
     """Poll until the condition holds. Raises AssertionError after `within_s`."""
     deadline = time.monotonic() + within_s

@@ -23,7 +23,15 @@ from crewlet.broker.server.config import ServerPlan, configuration
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import ClusterSettings, StreamSettings, membership
 from crewlet.errors import BrokerRefused, ConfigError, NodeRefused, StoreUnavailable
-from tests.broker.cluster import SECRET, Cluster, answered, client_of, free_ports, stop_all
+from tests.broker.cluster import (
+    SECRET,
+    Cluster,
+    answered,
+    client_of,
+    free_ports,
+    leader_in,
+    stop_all,
+)
 from tests.broker.real import (
     bodies,
     box,
@@ -168,7 +176,7 @@ def test_a_waiting_pull_continues_when_its_durables_leader_dies(
         await first.ensure(mailbox)
         info = await first._mailboxes.info(mailbox)
         assert info is not None
-        leader = int(info["cluster"]["leader"].removeprefix("node-")) - 1
+        leader = leader_in(info)
         reader = cluster.client((leader + 1) % 3)
 
         async def has_leader() -> bool:

@@ -15,7 +15,7 @@ from actors.delivery import Mailbox, Requeue
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.dial import RECORD_BYTES
-from tests.broker.cluster import Cluster, answered, publish_all
+from tests.broker.cluster import Cluster, answered, leader_in, publish_all
 from tests.broker.real import box, emptied, eventually, freeze, send, started, until, work
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
@@ -65,7 +65,7 @@ async def _failed(cluster: Cluster, at: int, fault: str) -> AsyncIterator[None]:
 
 async def _server_of(client: JetStreamBroker, consumer: str) -> int:
     info = await client._api.call(f"CONSUMER.INFO.{names.AGENT}.{consumer}")
-    return int(info["cluster"]["leader"].removeprefix("node-")) - 1
+    return leader_in(info)
 
 
 async def _announcer_elsewhere(client: JetStreamBroker, own: int) -> int:

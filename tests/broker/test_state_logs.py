@@ -2,8 +2,6 @@
 
 import asyncio
 import contextlib
-import os
-import signal
 from functools import partial
 
 import pytest
@@ -26,7 +24,7 @@ from crewlet.broker.server import space
 from crewlet.broker.settings import StreamSettings
 from crewlet.testing.conformance.state_logs import MIB, Log
 from tests.broker.cluster import Cluster, answered, stop_all
-from tests.broker.real import connected, eventually, freeze, until
+from tests.broker.real import connected, eventually, frozen, until
 from tests.broker.servers import JETSTREAM, plain_server, proxied
 from tests.broker.test_account_limits import account, client_at, server_limits
 
@@ -285,18 +283,6 @@ async def three(folder):
     finally:
         await stop_all(clients)
         await cluster.stop()
-
-
-@contextlib.asynccontextmanager
-async def frozen(*servers):
-    pids = [server.pid for server in servers]
-    try:
-        for pid in pids:
-            await freeze(pid)
-        yield
-    finally:
-        for pid in pids:
-            os.kill(pid, signal.SIGCONT)
 
 
 async def stored(log, number):

@@ -16,7 +16,7 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_cases
 from crewlet.testing.conformance.harness import Seat, bodies, seat
 from tests.broker.cluster import Cluster, leader_in
-from tests.broker.real import eventually
+from tests.broker.real import eventually, frozen
 from tests.conformance.real_harness import RealHarness, known_to_all
 
 pytestmark = pytest.mark.long
@@ -102,7 +102,8 @@ def test_a_reader_that_stops_gets_a_delivery_that_waits_for_its_majority(
             return (await client._api.call(info))["num_pending"] == count
 
         await eventually(lambda: pending_is(1))
-        async with members.cluster.frozen({0, 1, 2} - {leader}):
+        followers = [one for at, one in enumerate(members.cluster.servers) if at != leader]
+        async with frozen(*followers):
             fetch = asyncio.create_task(box.fetch())
             await eventually(lambda: pending_is(0))
             recall = asyncio.create_task(box.attachment.recall())
