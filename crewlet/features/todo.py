@@ -17,8 +17,11 @@ from crewlet.events import decode
 from crewlet.features.people import includes, is_local
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run, RunState
+from crewlet.wording import argument
 
 FAILED_SHOWN: Final = 100
+
+_COMMANDS: Final = {"question": "crewlet answer {} TEXT", "failed": "crewlet dlq show {}"}
 
 RequestKind: TypeAlias = Literal["approval", "question", "loop", "failed", "lesson"]
 ReportKind: TypeAlias = Literal[
@@ -50,6 +53,11 @@ class Todo(Struct, frozen=True, kw_only=True):
         if self.kind != "lesson" or is_local(caller) or includes(caller.role, "operator"):
             return self
         return structs.replace(self, text="Only operators can read a lesson.")
+
+
+def command_of(kind: RequestKind | ReportKind, id: str) -> str:
+    """Return the command with which a person takes up a request."""
+    return _COMMANDS.get(kind, "crewlet approve {}").format(argument(id))
 
 
 async def open_requests(

@@ -201,6 +201,9 @@ def test_a_person_is_reminded_and_silence_becomes_a_refusal(monkeypatch) -> None
         (why,) = await office.first.ask("why", handle="dev")
         assert why["code"] == "approval" and "not notified: the post failed" in why["text"]
         assert 'for ada to approve merge {"base": "main", "pr": 7}' in why["text"]
+        (need,) = (await office.first.one("report"))["needs_you"]
+        assert need["command"] == f"crewlet approve {need['id']}"
+        assert f"(`{need['command']}`)" in why["text"]
         await asyncio.sleep(100)
         await office.replace_node("n2")
         await asyncio.sleep(400)

@@ -12,13 +12,11 @@ from crewlet.display_names import word
 from crewlet.features.alarms import Alarm
 from crewlet.features.report.results import Need
 from crewlet.features.stalls import rules
-from crewlet.features.todo import Todo
+from crewlet.features.todo import Todo, command_of
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import NODE, Progress
 from crewlet.sources.native import TRACKER
 from crewlet.wording import argument
-
-_COMMANDS: Final = {"question": "crewlet answer {} TEXT", "failed": "crewlet dlq show {}"}
 
 _HOLDS: Final = {
     "setup": "crewlet why {}",
@@ -39,10 +37,9 @@ def conversation_of(progress: Progress) -> str:
 
 def of_request(row: Todo, items: Mapping[str, Progress]) -> Need:
     """`items` are by conversation."""
-    command = _COMMANDS.get(row.kind, "crewlet approve {}").format(argument(row.id))
     about = items.get(row.conversation)
     item = None if about is None else msgspec.to_builtins(about.item)
-    return Need(**asdict(row), command=command, item=item)
+    return Need(**asdict(row), command=command_of(row.kind, row.id), item=item)
 
 
 def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | None) -> Need | None:
@@ -70,7 +67,7 @@ def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | No
                 question=text,
                 comment=asked.comment,
                 options=options,
-                command=_COMMANDS["question"].format(item.key),
+                command=command_of("question", item.key),
             )
     if item.state == "review":
         return None if facts is not None and item.key in facts.merging else row

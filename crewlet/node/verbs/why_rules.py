@@ -12,7 +12,7 @@ from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet.broker.health import Trouble
 from crewlet.broker.port import DeadLetter, Waiting
-from crewlet.features.todo import Todo
+from crewlet.features.todo import Todo, command_of
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.revisions.retirement import SeatRecord, delete_at
 from crewlet.node.seats import outage_text
@@ -21,7 +21,7 @@ from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.turns.running import RunningTurn, Waker
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.active import RUN
-from crewlet.turns.runs.state_machine import Run, RunState, command_for, waits_for
+from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 from crewlet.turns.steps import NO_HANDLER
 from crewlet.wording import argument, counted
 
@@ -289,18 +289,18 @@ def _people(facts: Facts) -> Iterator[Reason]:
         question = run.question
         if run.state is not RunState.ASKING or question is None or not (request or run.of):
             continue
-        code = "question" if request is None else _REQUESTS[request.kind]
+        kind = "question" if request is None else request.kind
         since = f"since {question.at:%Y-%m-%d %H:%M:%S} UTC"
-        what = "to approve" if code == "approval" else "to answer:"
+        what = "to approve" if kind == "approval" else "to answer:"
         untold = (
             f"; not notified: {request.notice_error}" if request and request.notice_error else ""
         )
         action = request and action_of(request.tool, request.arguments)
         text = f"it waits {since} for {waits_for(run)} {what} {action or question.text}"
-        yield Reason(code, f"{text} (`{command_for(run)}`){untold}")
+        yield Reason(_REQUESTS[kind], f"{text} (`{command_of(kind, run.run_id)}`){untold}")
     for row in facts.questions:
         text = f"it waits on {row.id} for {' or '.join(row.people)} to answer: {row.text}"
-        yield Reason("question", f"{text} (`crewlet answer {argument(row.id)} TEXT`)")
+        yield Reason("question", f"{text} (`{command_of('question', row.id)}`)")
 
 
 def _mail(facts: Facts) -> Iterator[Reason]:
