@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -15,6 +16,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 DEFAULT_DATA: Final = Path(".crewlet")
 
 COMPANY_FILE: Final = Path("company.yaml")
+
+ITEM_KEY: Final = re.compile(r"[A-Z][A-Z0-9_]*-[0-9]+")
 
 ON: Final = "crewlet.on"
 """The key of the `--on` value in click's `context.meta`."""

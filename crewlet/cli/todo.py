@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -14,7 +13,7 @@ import click
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import REFUSED, USAGE, Failed
 from crewlet.cli.node_client import UnknownVerb, ask
-from crewlet.cli.options import examples, remote_options
+from crewlet.cli.options import ITEM_KEY, examples, remote_options
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.state import StateCall
 from crewlet.cli.table import Column
@@ -153,7 +152,7 @@ def _row_of(id: str, data: Path) -> Row:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
     if found:
         return found[0]
-    if re.fullmatch(r"[A-Z][A-Z0-9_]*-[0-9]+", id):  # its merge may stand for it in the list
+    if ITEM_KEY.fullmatch(id):  # its merge may stand for it in the list
         return {"kind": "review", "id": id}
     raise Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet todo`", REFUSED)
 

@@ -10,9 +10,10 @@ import click
 
 from crewlet.cli import history
 from crewlet.cli import stdout as sink
+from crewlet.cli.exits import REFUSED, Failed
 from crewlet.cli.groups import OrderedGroup
 from crewlet.cli.node_client import ask
-from crewlet.cli.options import examples, remote_options
+from crewlet.cli.options import ITEM_KEY, examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.remote_command import DONE
 from crewlet.cli.table import Column
@@ -108,16 +109,38 @@ def _follow(id: str, data: Path, out: Output) -> None:
         click.echo(f"crewlet: this turn has no transcript: {why}", err=True)
 
 
-@click.command(epilog=examples(f"turn stop {EXAMPLE}"))
+@click.command(epilog=examples("turn stop ENG-4", f"turn stop {EXAMPLE}"))
 @click.argument("id")
 @remote_options
 def stop(id: str, data: Path, out: Output) -> None:
-    """Stop a running turn. Its seat goes on with other messages."""
+    """Stop a running turn. Its seat goes on with other messages.
+
+    ID is the turn's id, or the key of an item to stop each turn on it. The item then rests until
+    a person comments on it or changes it.
+    """
+    key = id.upper()
+    turns = _running_on(key, data) if ITEM_KEY.fullmatch(key) else [_summary_of(id, data)]
+    stops = ({"handle": turn["seat"], "turn_id": turn["id"]} for turn in turns)
+    out.rows([row for args in stops for row in ask(data, "turn.stop", args)], DONE)
+
+
+def _summary_of(id: str, data: Path) -> Mapping[str, Any]:
     _, answer = history.read(data, "turn", {"id": id})
     if answer["summary"] is None:
         history.check_complete(answer["coverage"])
-    found = answer["summary"]
-    out.rows(ask(data, "turn.stop", {"handle": found["seat"], "turn_id": found["id"]}), DONE)
+    return dict(answer["summary"])
+
+
+def _running_on(key: str, data: Path) -> list[Mapping[str, Any]]:
+    """Only a seat's latest turn counts, because a crash leaves an older one without an end."""
+    _, page = history.read(data, "turns", {"conversation": f"tracker:{key}"})
+    latest = {turn["seat"]: turn for turn in reversed(page["rows"])}
+    running = [turn for turn in latest.values() if turn["outcome"] == "running"]
+    if not running:
+        history.check_complete(page["coverage"])
+        way = f"to call off its waiting work, run `crewlet work set {key} --state dropped`"
+        raise Failed(f"no turn is running on {key}; {way}", REFUSED)
+    return running
 
 
 turn = OrderedGroup("turn", help="Past and running turns.", commands=[ls, show, stop])
