@@ -30,7 +30,8 @@ COMMANDS: Final = (
     ("dlq drop IDS", "Drop", "dlq.drop"),
     ("dlq show ID", "Show the message", "dlq.show"),
     ("dlq list", "Show failed work", "dlq.list"),
-    ("budget ls HANDLE", "Raise budget", "budget.ls"),
+    ("spend --seat HANDLE", "Raise budget", "budget.ls"),
+    ("budget ls HANDLE", "Raise budget", "budget.ls"),  # the advice of older nodes
     ("run ls HANDLE", "Show what it waits for", "run.ls"),
     ("node ls", "Show the nodes", "node.ls"),
     ("why HANDLE", "Show why", "why"),
@@ -50,7 +51,7 @@ def remedies_in(advice: str) -> tuple[Remedy, ...]:
 
 
 def remedy_of(command: str) -> Remedy | None:
-    """Return None for a command that has no button, has options, or has a placeholder."""
+    """Return None for a command that has no button, has other options, or has a placeholder."""
     try:
         given = shlex.split(command)[1:]
     except ValueError:

@@ -44,3 +44,9 @@ def test_a_providers_error_cannot_add_a_button():
     outage = f"misconfigured since 2026-01-01 09:00:00 UTC ({reason}); fix it; next try 09:01:00"
     seat = with_state(LiveSeat(handle="dev"), f"resting (held: setup): {outage}")
     assert [one.label for one in seat.remedies] == ["Try now"]
+
+
+def test_a_used_budget_has_its_button_also_in_the_words_of_an_older_node():
+    for command in ("spend --seat dev", "budget ls dev"):
+        (remedy,) = remedies_in(f"wait for the reset (`crewlet {command}`)")
+        assert (remedy.label, remedy.args) == ("Raise budget", {"handle": "dev"})

@@ -154,7 +154,7 @@ def _row_of(id: str, data: Path) -> Row:
         return found[0]
     if ITEM_KEY.fullmatch(id):  # its merge may stand for it in the list
         return {"kind": "review", "id": id}
-    raise Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet todo`", REFUSED)
+    raise Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet report`", REFUSED)
 
 
 def _settle(row: Row, text: str, data: Path, out: Output) -> None:
@@ -230,7 +230,7 @@ def _review(key: str, text: str, data: Path, out: Output) -> None:
     call = StateCall(data, True, {})
     item = call.read("work.show", {"key": key, "comments": 1})
     if item["state"] != "review":
-        raise Failed(f"{key} is not in review, but {item['state']}; see `crewlet todo`", REFUSED)
+        raise Failed(f"{key} is not in review, but {item['state']}; see `crewlet report`", REFUSED)
     for work in branches_of(data, key):
         if work["request"] and text != "yes":
             _answer(work["request"], text, data, out)

@@ -97,7 +97,7 @@ def _seat_of(data: Path, key: str) -> str:
     if key.startswith("approval-"):
         seats = [row["handle"] for row in map(json.loads, ask(data, "todo")) if row["id"] == key]
         if not seats:
-            raise Failed(f"no request {key[:64]!r} waits; see `crewlet todo`", REFUSED)
+            raise Failed(f"no request {key[:64]!r} waits; see `crewlet report`", REFUSED)
         return str(seats[0])
     pushed = [one for one in branches_of(data, key) if one["files"]]
     if not pushed:

@@ -43,7 +43,7 @@ def test_one_command_answers_each_row(run):
     assert run("work show ENG-1")["comments"][1]["choice"] == "MIT"
     assert run("work show ENG-3")["state"] == "done"
     assert run("work show ENG-4")["comments"][0]["text"] == "Add a test"
-    assert "crewlet todo" in run("answer nothing yes", 3)
+    assert "crewlet report" in run("answer nothing yes", 3)
 
 
 def test_a_file_is_attached_once_however_often_it_is_given(run, tmp_path):

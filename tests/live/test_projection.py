@@ -110,7 +110,7 @@ def test_a_turn_that_began_during_a_listing_is_newer_than_the_listing():
         ("absent", "not_here", "crewlet why dev"),
         ("resting (draining, held: run)", "run", "crewlet run ls dev"),
         ("resting (held: no handler)", "no_handler", "crewlet apply"),
-        ("resting (held: budget): day used up (10 of 10)", "budget", "crewlet budget ls dev"),
+        ("resting (held: budget): day used up (10 of 10)", "budget", "crewlet spend --seat dev"),
     ],
 )
 def test_each_state_has_its_way_out(text, state, fix):

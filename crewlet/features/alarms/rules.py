@@ -47,7 +47,7 @@ _HOLDS: Final = {
     ),
     BUDGET: (
         "a budget",
-        "wait for the reset (`crewlet budget ls {seat}`), or `crewlet apply` a higher limit",
+        "wait for the reset (`crewlet spend --seat {seat}`), or `crewlet apply` a higher limit",
     ),
 }
 

@@ -200,8 +200,9 @@ def _hold(facts: Facts, hold: str) -> Reason:
                 "setup", f"{text}; to try now: `crewlet seat release {handle} {argument(hold)}`"
             )
         case _ if hold == BUDGET and facts.outage is not None:
-            hint = f"`crewlet budget ls {handle}`; to go on sooner, `crewlet apply` a higher limit"
-            return Reason("budget", f"{facts.outage.reason}: {hint}")
+            hint = "to go on sooner, `crewlet apply` a higher limit"
+            shown = f"`crewlet spend --seat {handle}`"
+            return Reason("budget", f"{facts.outage.reason}: {shown}; {hint}")
         case _ if hold == PROVIDER and facts.outage is not None:
             text = f"its provider is {outage_text(facts.outage)}"
             return Reason(

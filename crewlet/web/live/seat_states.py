@@ -21,7 +21,7 @@ HELD: Final[Mapping[str, tuple[str, str]]] = {
     "paused": ("a person paused it", "crewlet seat resume {handle}"),
     "provider": ("its provider is unavailable", "crewlet seat release {handle} provider"),
     "setup": ("it is misconfigured", "crewlet seat release {handle} setup"),
-    "budget": ("its budget is used up", "crewlet budget ls {handle}"),
+    "budget": ("its budget is used up", "crewlet spend --seat {handle}"),
     "run": ("a long run holds it", "crewlet run ls {handle}"),
     "no_handler": ("it has no handler; add one to the company file", "crewlet apply"),
     "unconfirmed": ("its node cannot confirm its session", "crewlet node ls"),
