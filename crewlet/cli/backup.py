@@ -55,7 +55,7 @@ its streams is left as it is. Otherwise this is lost or set back:
 @data_option
 @output_option
 def backup(folder: Path, verify: bool, no_events: bool, data: Path, out: Output) -> None:
-    """Copy all that a running node or fleet stores into a new folder.
+    """Copy all that a running company stores into a new folder.
 
     It has the state logs, waiting messages, budgets, pauses, approvals, memory, conversation logs,
     revisions and tokens. Each file is checked after it is written. A damaged part is left out and
@@ -151,7 +151,7 @@ def _move(source: Path, target: Path) -> None:
 @data_option
 @output_option
 def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Output) -> None:
-    """Put a backup into a stopped node's data folder, and list what is lost.
+    """Restore a backup to a stopped node, and list what is lost.
 
     An empty folder gets everything, and its node fills an empty broker when it starts. With
     --replace or --log only the state logs are restored, and a broker is never overwritten.

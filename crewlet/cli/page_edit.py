@@ -149,7 +149,7 @@ def edit(
     replace: tuple[tuple[str, str], ...],
     **args: Any,
 ) -> None:
-    """Change a page's text, in $EDITOR unless an option gives the change.
+    """Change a page's text, in $EDITOR or as an option says.
 
     If the page changes while the editor is open, changes in different places are merged. Otherwise
     nothing is overwritten, and your text stays in a file. --file needs --version."""

@@ -34,7 +34,10 @@ from crewlet.cli.terminal import visible
 def set_fields(
     call: StateCall, out: Output, follow: tuple[str, ...], unfollow: tuple[str, ...], **args: Any
 ) -> None:
-    """Set a page's owner, review date or followers, or mark it as reviewed."""
+    """Mark a page as reviewed, or change its fields.
+
+    The fields are its owner, its review date and its followers.
+    """
     if (args["owner"], args["review_by"]) == (None, None) and not (
         follow or unfollow or args["reviewed"]
     ):

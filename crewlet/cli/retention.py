@@ -61,7 +61,7 @@ def _with_token(row: Row) -> Row:
 @click.command(epilog=examples("retention status", "retention status -o json"))
 @remote_options
 def status(data: Path, out: Output) -> None:
-    """Show each log's size and trim floor, and every node's copy of it.
+    """Show each log's size, trim floor and copies on the nodes.
 
     Records below the floor may be gone from the log. LAG and RETAINED count records. Other nodes
     report every 15 s.

@@ -106,7 +106,7 @@ def _with_questions(item: Json) -> Json:
 @web_option
 @read_options
 def show(call: StateCall, out: Output, key: str, web: bool) -> None:
-    """Show an item with its links, cost, branch, check and all comments."""
+    """Show an item with its links, cost, branch, check and comments."""
     item = call("work.show", {"key": key, "comments": BATCH})
     if web:
         open_page(call.data, out, "work", item["key"])

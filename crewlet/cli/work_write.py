@@ -241,7 +241,7 @@ def comment(call: StateCall, out: Output, text: str | None, file: str | None, **
 @_if_match
 @write_options
 def purge(call: StateCall, out: Output, yes: bool, **args: Any) -> None:
-    """Delete an item with its comments, attachments, history and costs.
+    """Delete an item with its comments, files, history and costs.
 
     This cannot be undone. To close an item without doing it, set its state to `dropped`."""
     if not yes:

@@ -3,6 +3,7 @@
 import json
 import os
 import plistlib
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -268,3 +269,12 @@ def test_the_help_has_each_command_once_under_five_topics(crewlet):
     ]
     listed = [line.split()[0] for line in lines if line.startswith("  ") and line[2:3].isalpha()]
     assert sorted(listed) == sorted(name for name, one in app.commands.items() if not one.hidden)
+
+
+def test_no_list_of_commands_cuts_a_summary(crewlet, monkeypatch):
+    from crewlet.cli.app import app
+
+    monkeypatch.setenv("COLUMNS", "80")
+    groups = [name for name, one in app.commands.items() if hasattr(one, "commands")]
+    shown = "".join(crewlet("help", topic)[1] for topic in ("--all", *groups))
+    assert not [line for line in shown.splitlines() if re.fullmatch(r"  \w+  .*\w\.\.\.", line)]
