@@ -44,7 +44,7 @@ def say(text):
     print(f"{text}\n", end="", flush=True)
 
 
-def in_crewlet(tasks, folder, url):
+def in_crewlet(model, tasks, folder, url):
     file = folder / "company.yaml"
     file.write_text(COMPANY.format(url=url, tokens=bare.ANSWER_TOKENS, rounds=bare.ROUNDS))
     command = [
@@ -58,9 +58,14 @@ def in_crewlet(tasks, folder, url):
         "-ojson",
     ]
     command += [f"--task={task.name}" for task in tasks]
-    output = subprocess.run(command, stdout=subprocess.PIPE).stdout
-    (folder / "results.json").write_bytes(output)
-    results = msgspec.json.decode(output or b"[]", type=list[Result])
+    output = folder / "results.json"
+    with (
+        output.open("w") as out,
+        subprocess.Popen(command, stdout=out, stderr=subprocess.PIPE, text=True) as playing,
+    ):
+        for line in playing.stderr:
+            say(f"{model}: {line.rstrip()}")
+    results = msgspec.json.decode(output.read_bytes() or b"[]", type=list[Result])
     if len(results) < len(tasks):
         sys.exit(f"crewlet played {len(results)} of {len(tasks)} tasks; see {folder}")
     return results
@@ -74,7 +79,7 @@ def compare(model, tasks, options):
         llama(model, options.threads, folder / "llama.log") as server,
         proxy(server, folder / "requests.jsonl", raw=options.raw) as url,
     ):
-        results = in_crewlet(tasks, folder, url)
+        results = in_crewlet(model, tasks, folder, url)
         say(f"{model}: the bare loop plays ...")
         solved = [one.name for one in tasks if bare.solves(one, folder / "bare" / one.name, url)]
     rows = [
