@@ -50,6 +50,7 @@ def test_a_script_gets_the_notice_of_a_question_and_answers_it_by_its_run_id():
         await team.comment("And the year?", by=seat("dev"), ask="ada")
         assert "Take MIT" in team.model.requests[-1].text
         assert [one["kind"] for one in team.notices] == ["question", "change"]
+        assert team.notices[1]["text"].endswith("ada answers it: `crewlet answer ENG-1 TEXT`")
 
     company = night.COMPANY.replace("{name: Docs}", "{name: Kim, kind: human}")
     night.play(test, lambda request: asks(None, request), company=company, more=night.NOTIFY)

@@ -101,10 +101,13 @@ class Notifier(NotifyHook):
         """Tell a person of a change in the tracker or the pages. Return the errors of the ways."""
         company = self._company()
         sender = delivery.sender
+        text = change.text
+        if change.to[person] == "asked":
+            text = wording.question_for_person(text)
         errors = []
         if self._poster.chat_with(sender, person):
             key = f"{delivery.position} {change.conversation}"
-            receipt = await self._poster.direct(sender, person, change.text, key=key)
+            receipt = await self._poster.direct(sender, person, text, key=key)
             errors.append("" if receipt.posted else f"the post failed: {receipt.reason}")
         if delivery.is_question:
             if change.to[person] == "asked":  # one notice names all approvers
@@ -115,7 +118,7 @@ class Notifier(NotifyHook):
                 "handle": sender,
                 "conversation": change.conversation,
                 "to": [_person(seat)],
-                "text": change.text,
+                "text": text,
                 "subject": change.subject,
                 "reason": change.to[person],
                 "position": delivery.position,

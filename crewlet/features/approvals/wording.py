@@ -24,6 +24,7 @@ _LONGEST_START: Final = 1000
 """Characters of a notice's mentions and first words."""
 
 _MENTIONS: Final = re.compile(r"(?:(?:@[^\s,:]+|<@[^>]+>|\[~[^\]]+\])[\s,:]*)*")
+_ANSWER_CALL: Final = re.compile(r'work_comment \{"key": "([^"]+)", "answers": \d+, \.\.\.\}\Z')
 _RUN_ID: Final = re.compile(r"`?\b((?:approval|question|loop)-[0-9a-f]{10})\b`?")
 _STYLED: Final = re.compile(
     r"(?:(`+|\*+|_+|[\"'])|\{\{|\u201c)([^\n]{1,60}?)(?(1)\1|(?:\}\}|\u201d))(?=[\s.!,:;]|\Z)"
@@ -175,3 +176,8 @@ def outcome(request: Request, verdict: Verdict) -> str:
         return f"{verdict.by} approved one call of {request.tool} with {request.arguments}."
     reason = f": {verdict.text}" if verdict.text else "."
     return f"{verdict.by} did not approve the call of {request.tool}, and it was not made{reason}"
+
+
+def question_for_person(text: str) -> str:
+    """Replace the tool call that ends a question on an item with the command that a person has."""
+    return _ANSWER_CALL.sub(r"`crewlet answer \1 TEXT`", text)
