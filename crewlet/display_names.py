@@ -68,7 +68,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "no_handler": "It has no handler",
         "provider": "Its provider is unavailable",
         "budget": "A budget is used up",
-        "detached": "Its inbox is detached",
+        "detached": "Its mailbox is detached",
         "not_here": "It has not started yet",
         "draining": "Its node is draining",
         "deferred": "It has put the work off",

@@ -144,7 +144,7 @@ def _owner(facts: Facts) -> Iterator[Reason]:
 def _attachment(facts: Facts) -> Iterator[Reason]:
     if facts.box is not None and not facts.box.attached:
         again = f"`crewlet seat attach {facts.handle}`"
-        yield Reason("detached", f"its inbox is detached: {again}")
+        yield Reason("detached", f"its mailbox is detached: {again}")
     if facts.connected and facts.mail is None:
         yield Reason("no_mailbox", f"it has no mailbox: `crewlet seat attach {facts.handle}`")
 
@@ -311,7 +311,7 @@ def _mail(facts: Facts) -> Iterator[Reason]:
     mail = "1 message; it" if total == 1 else f"{total} messages; the oldest"
     status = "is in flight, and" if facts.oldest_in_hand else "was tried before, and"
     tried = f"{status} " if facts.oldest.handed_out else ""
-    yield Reason("mail", f"its inbox: {mail} {tried}is {facts.oldest_s:.0f} s old")
+    yield Reason("mail", f"its mailbox: {mail} {tried}is {facts.oldest_s:.0f} s old")
 
 
 def _asked(facts: Facts) -> Iterator[Reason]:

@@ -29,7 +29,7 @@ HELD: Final[Mapping[str, tuple[str, str]]] = {
     "quiesced": ("it is quiesced", "crewlet seat unquiesce {handle}"),
     "deferred": ("its handler deferred the work; it resumes by itself", "crewlet why {handle}"),
     "draining": ("its node is draining, or hands it to another node", "crewlet why {handle}"),
-    "detached": ("its inbox is detached", "crewlet seat attach {handle}"),
+    "detached": ("its mailbox is detached", "crewlet seat attach {handle}"),
     "silent": ("its node did not answer", "crewlet node ls"),
     "not_here": ("its node has the lease and has not started it yet", "crewlet why {handle}"),
     "no_owner": ("no node works it", "crewlet node ls"),
