@@ -111,7 +111,7 @@ class Reader:
 
     def start(self, block):
         """Another test's node may have the default port."""
-        script = re.sub(r"crewlet up .*", r"exec \g<0> --port 0", block)
+        script = re.sub(r"crewlet up\b", r"exec \g<0> --port 0", block)
         with self.first_terminal.open("w") as terminal:
             self.node = subprocess.Popen(
                 ["bash", "-ec", script],
