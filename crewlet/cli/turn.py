@@ -20,6 +20,7 @@ from crewlet.cli.table import Column
 from crewlet.cli.transcript import step_text, steps_of
 from crewlet.cli.turn_tree import drawn
 from crewlet.display_names import word
+from crewlet.wording import argument
 
 EXAMPLE: Final = "5f0c1e2a-7b1d-4c55-9a0e-3d6f8b2c4e71"
 
@@ -138,7 +139,7 @@ def _running_on(key: str, data: Path) -> list[Mapping[str, Any]]:
     running = [turn for turn in latest.values() if turn["outcome"] == "running"]
     if not running:
         history.check_complete(page["coverage"])
-        way = f"to call off its waiting work, run `crewlet work set {key} --state dropped`"
+        way = f"to call off its waiting work, run `crewlet work set {argument(key)} --state dropped`"
         raise Failed(f"no turn is running on {key}; {way}", REFUSED)
     return running
 
