@@ -155,7 +155,8 @@ def program(name, executable=""):
 def install(name):
     """Install a part unless it is there. Return why that failed, or ''."""
     FOLDER.mkdir(parents=True, exist_ok=True)
-    with (FOLDER / f"{name}.lock").open("w") as lock:
+    # Not NAME.lock: a sandbox hides a folder that has a node.lock, as the data of a node.
+    with (FOLDER / f"{name}.installing").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if is_installed(name):
             return ""
