@@ -62,6 +62,16 @@ def test_only_a_mount_that_changes_nothing_is_left_out(tmp_path, closed) -> None
     assert "/usr/bin" not in argv
 
 
+@needs_bwrap
+@pytest.mark.parametrize("closed", [None, []])
+def test_a_program_in_a_hidden_folder_starts_through_its_link(tmp_path, closed) -> None:
+    sh(tmp_path, "mkdir real; cp /bin/echo real/echo; ln -s real bin")
+    program = tmp_path / "bin/echo"
+    paths = {"writable": [], "readable": [program], "hidden": [tmp_path], "closed": closed}
+    argv = confined([str(program), "started"], mode="required", **paths)
+    assert subprocess.run(argv, capture_output=True).stdout == b"started\n"
+
+
 @pytest.mark.parametrize(("afterwards", "waits"), [([1, 7], 0), ([1, 7, 8], 1)])
 def test_zombies_are_waited_for_only_after_a_fork(monkeypatch, afterwards, waits) -> None:
     monkeypatch.setattr(process_group, "_exists", lambda group: True)

@@ -120,7 +120,9 @@ def confined(
     words += ["--setenv", MARK, "1"]
     for path in _needed(mounts):
         words += [*mounts[path], str(path)]
-    if closed is not None:
+    if closed is None:
+        words += _links_to([*readable, *writable], {Path("/"): _EVERYTHING, **mounts})
+    else:
         words += _links_to([*readable, *writable, *tools], mounts)
     for path in sorted(empty) + ([Path("/")] if closed is not None else []):
         words += ["--remount-ro", str(path)]
