@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from actors.syscalls import short_address
+from crewlet.agents.gateway.server import Gateway
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.run_folder import End, RunFolder
 from tests.programs.company import until
@@ -68,6 +69,18 @@ async def test_a_held_request_reaches_the_next_node_unless_its_client_has_closed
         async with await node(folder, seen := []):
             assert await reader.read() == b"answer\n"
     assert seen == [b"POST /held\n"]
+
+
+@pytest.mark.certifies(590)
+@in_loop
+async def test_a_program_keeps_no_idle_connection_that_a_stopping_node_could_cut(tmp_path):
+    async with started(tmp_path) as folder:
+        gateway = Gateway(tmp_path, lambda: asyncio.sleep(0), secret="secret")
+        gateway.routes["mcp"] = lambda exchange: exchange.answer(200, b"done")
+        async with gateway.listening(folder.path / runner.NODE):
+            reader, _ = await sent(folder, b"POST /secret/mcp HTTP/1.1\r\nHost: a\r\n\r\n")
+            assert b"connection: close" in (await reader.readuntil(b"done")).lower()
+            assert await reader.read() == b""
 
 
 @pytest.mark.parametrize(("first", "times"), [(b"POST /a\n", 2), (b"CONNECT a:443\n", 1)])

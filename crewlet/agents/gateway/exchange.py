@@ -25,7 +25,10 @@ class Refusal(Exception):
 class Client:
     """A connection. Methods raise OSError and h11.ProtocolError."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def __init__(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, keep_alive: bool = True
+    ) -> None:
+        self.keep_alive = keep_alive
         self.reader = reader
         self.writer = writer
         self.http = h11.Connection(h11.SERVER)
@@ -110,6 +113,8 @@ class Exchange:
 
     async def begin(self, status: int, headers: Headers = ()) -> None:
         reason = next((known.phrase for known in HTTPStatus if known == status), "")
+        if not self.client.keep_alive and self.method != "CONNECT":
+            headers = [*headers, (b"connection", b"close")]
         await self.client.send(
             h11.Response(status_code=status, headers=list(headers), reason=reason)
         )

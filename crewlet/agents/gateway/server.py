@@ -55,6 +55,7 @@ class Gateway:
         self._listeners = ExitStack()
         self._under_way: set[asyncio.Future[None]] = set()
         self._is_open = True
+        self._keep_alive = True
 
     @property
     def url(self) -> str:
@@ -62,7 +63,12 @@ class Gateway:
 
     @asynccontextmanager
     async def listening(self, behind_runner: Path | None = None) -> AsyncIterator[None]:
-        """A program's runner has the socket and the port, and connects to `behind_runner`."""
+        """A program's runner has the socket and the port, and connects to `behind_runner`.
+
+        Each of its connections takes one request. The runner holds a new connection until the next
+        node listens, but a request is lost if it is sent on an idle one just as this node goes.
+        """
+        self._keep_alive = behind_runner is None
         async with self.resources, AsyncExitStack() as outer:
             outer.push_async_callback(self._connections.stop)
             stack = outer.enter_context(self._listeners)
@@ -100,8 +106,9 @@ class Gateway:
         if not on_socket:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         reader, writer = await asyncio.open_connection(sock=connection, limit=CHUNK_BYTES)
+        client = Client(reader, writer, keep_alive=self._keep_alive)
         try:
-            async for exchange in Client(reader, writer).exchanges():
+            async for exchange in client.exchanges():
                 try:
                     await self._dispatch(exchange, on_socket=on_socket or syscalls.MACOS)
                 except Refusal as refusal:
