@@ -139,7 +139,7 @@ def _running_on(key: str, data: Path) -> list[Mapping[str, Any]]:
     running = [turn for turn in latest.values() if turn["outcome"] == "running"]
     if not running:
         history.check_complete(page["coverage"])
-        way = f"to call off its waiting work, run `crewlet work set {argument(key)} --state dropped`"
+        way = f"to call it off, run `crewlet work set {argument(key)} --state dropped`"
         raise Failed(f"no turn is running on {key}; {way}", REFUSED)
     return running
 
