@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.agents.job import job_of
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.agents.turn_workspace import open_workspace, spec_of
 from crewlet.agents.workspaces.toolchains import search_path
@@ -173,7 +174,7 @@ async def _tool(shell: Shell, tool: str, check: str) -> Finding:
 
 
 async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Finding:
-    trials = Trials(turn, spec)
+    trials = Trials(job_of(turn, is_trusted=True), spec)
     ran = await trials.run_on_base(await trials.fetch(workspace.branch))
     check = f"check of {turn.seat.handle}"
     if not ran.failure:

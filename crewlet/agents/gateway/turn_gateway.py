@@ -1,4 +1,4 @@
-"""Opens the gateway of a turn, with the routes that its seat's `workspace` asks for."""
+"""Opens the gateway of a job, with the routes that its seat's `workspace` asks for."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from crewlet.agents.gateway.local_git import LocalGitRoute
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.server import Gateway, open_gateway
 from crewlet.agents.gateway.tunnel import Tunnels
+from crewlet.agents.job import Job, job_of
 from crewlet.agents.services import agents_of
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LEASES, lease_key
@@ -23,15 +24,13 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked, StoreUnavailable
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import AccessRefused
-from crewlet.turns.context import fence_of
 from crewlet.turns.contract.turn import Turn, state_of
 
 log = structlog.get_logger(__name__)
 
 
 def gateway_of(turn: Turn) -> Gateway | None:
-    gateway = state_of(turn).gateway
-    return gateway if isinstance(gateway, Gateway) else None
+    return job_of(turn).gateway
 
 
 @asynccontextmanager
@@ -40,22 +39,28 @@ async def gateway_for(turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Gateway]
     if (gateway := gateway_of(turn)) is not None:
         yield gateway
         return
+    async with new_gateway(job_of(turn), spec) as gateway:
+        with through(turn, gateway):
+            yield gateway
+
+
+@asynccontextmanager
+async def new_gateway(job: Job, spec: WorkspaceSpec) -> AsyncIterator[Gateway]:
+    """Raises SeatBlocked."""
     async with AsyncExitStack() as stack:
         try:
-            gateway = await stack.enter_async_context(open_gateway(partial(check_fence, turn)))
+            gateway = await stack.enter_async_context(open_gateway(partial(check_fence, job)))
         except OSError as error:
             fix = "check that TMPDIR is writable, and the node's limit on open files"
             raise SeatBlocked(f"cannot open the turn's gateway ({error})", fix=fix) from None
         if spec.network is not None:
-            gateway.proxy = Tunnels(Hosts(spec.network), refusals_of(turn))
-        state_of(turn).gateway = gateway
-        stack.callback(setattr, state_of(turn), "gateway", None)
+            gateway.proxy = Tunnels(Hosts(spec.network), refusals_of(job))
         yield gateway
 
 
 @contextmanager
 def through(turn: Turn, gateway: Gateway) -> Iterator[None]:
-    """Give the sandboxes that the block builds another gateway than the turn's."""
+    """Give this gateway to the turn's sandboxes that the block builds."""
     state = state_of(turn)
     own = state.gateway
     state.gateway = gateway
@@ -96,30 +101,31 @@ async def _token(turn: Turn, spec: WorkspaceSpec) -> str:
         raise Refusal(503, str(error)) from None
 
 
-async def check_fence(turn: Turn) -> None:
+async def check_fence(turn: Turn | Job) -> None:
     """Raise Refusal unless the store confirms that this node still has the seat."""
-    fence = fence_of(turn)
-    agents = agents_of(turn)
-    if fence is None or agents is None:
+    job = job_of(turn)
+    if job.fence is None or job.agents is None:
         return
     try:
-        lease = await agents.store.get(LEASES, lease_key(fence.resource))
+        lease = await job.agents.store.get(LEASES, lease_key(job.fence.resource))
     except (StoreUnavailable, TimeoutError):
         raise Refusal(503, "the node cannot confirm that it has this seat; try again") from None
-    if lease is None or lease.revision != fence.revision:
+    if lease is None or lease.revision != job.fence.revision:
         raise Refusal(409, "the seat has moved to another node")
 
 
-def refusals_of(turn: Turn) -> Refusals:
+def refusals_of(turn: Turn | Job) -> Refusals:
+    job = job_of(turn)
+
     def record(kind: str, target: str, fix: str) -> None:
-        handle = turn.seat.handle
+        handle = job.seat.handle
         log.warning("sandbox_access_refused", seat=handle, target=target, fix=fix)
-        if (agents := agents_of(turn)) is not None:
+        if (agents := job.agents) is not None:
             body = AccessRefused(
-                turn_id=turn.turn_id, agent_role=handle, kind=kind, target=target, fix=fix
+                turn_id=job.id, agent_role=handle, kind=kind, target=target, fix=fix
             )
             at = agents.clock.now()
-            trace = Trace.joined(turn.traceparent)
+            trace = Trace.joined(job.traceparent)
             agents.queue.record_soon(Event.new(body.TYPE, at=at, trace=trace, body=body))
 
     return Refusals(record)

@@ -18,6 +18,7 @@ from msgspec import Struct, structs
 
 from crewlet.agents.handlers.phase_file import PHASE_FILE, PHASES, reporting_phases
 from crewlet.agents.handlers.preflight import command_problem, script_index
+from crewlet.agents.job import job_of
 from crewlet.agents.mcp_server.address import NAME as SOCKET_NAME
 from crewlet.agents.mcp_server.address import VARIABLE as MCP_SOCKET
 from crewlet.agents.mcp_server.turn_socket import TurnSocket
@@ -95,8 +96,7 @@ def environment(
 
 def turn_variables(turn: Turn) -> dict[str, str]:
     """The variables that name the turn to each of its processes."""
-    traced = {"TRACEPARENT": turn.traceparent} if turn.traceparent else {}
-    return {"CREWLET_TURN_ID": turn.turn_id, "CREWLET_SEAT": turn.seat.handle, **traced}
+    return job_of(turn).variables
 
 
 def _resolved(folder: Path | None, program: str) -> Path:

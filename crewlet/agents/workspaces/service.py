@@ -44,7 +44,7 @@ from crewlet.errors import SeatBlocked
 from crewlet.events import types
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import adopted_by, conversation_in
-from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.contract.turn import SeatView, Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 
 SWEEP_S: Final = 6 * 3600.0
@@ -446,7 +446,10 @@ def conversation_of(turn: Turn) -> str:
 
 
 def origin_for(turn: Turn, url: str, branch: str) -> Origin:
-    seat = turn.seat
+    return origin_of(turn.seat, url, branch)
+
+
+def origin_of(seat: SeatView, url: str, branch: str) -> Origin:
     email = seat.email or f"{seat.handle}@crewlet.invalid"
     return Origin(url=url, branch=branch, name=seat.name, email=email)
 

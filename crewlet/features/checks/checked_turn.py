@@ -10,6 +10,7 @@ from functools import partial
 
 from msgspec import structs
 
+from crewlet.agents.job import job_of
 from crewlet.agents.log import ConversationLog
 from crewlet.agents.review import reviewed
 from crewlet.agents.session import agent_session
@@ -79,6 +80,8 @@ async def _review(of: Checking, turn: Turn, log: ConversationLog) -> str:
             # The retry prepares the checkout anew, and holds the seat if that is the cause.
             raise Damaged(f"the work cannot be checked: {context.state.work}")
         branch = Branch(name=of.answer.asked.branch)
+    trials = Trials(job_of(turn, is_trusted=log.state.insiders), of.spec)
+    of = structs.replace(of, trials=trials)
     context.report(CHECK, f"runs the check {named(of.spec.check)}")
     try:
         tips = await of.trials.fetch(branch.name)

@@ -9,10 +9,10 @@ import shutil
 from pathlib import Path
 from typing import Final, Literal
 
-from crewlet.agents.handlers.command import turn_variables
+from crewlet.agents.job import Job, job_of
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
-from crewlet.agents.turn_workspace import has_sandbox, sandboxed, spec_of
+from crewlet.agents.turn_workspace import has_sandbox, sandboxed
 from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.coding.files import MAX_CHARS, masked
@@ -33,12 +33,14 @@ _CREDENTIALS: Final = (
 
 
 class Shell:
-    """`home` is a folder that lasts for the turn. Without a `cache`, packages are downloaded to it.
+    """`home` is a folder that lasts for the job. Without a `cache`, packages are downloaded to it.
 
     Methods raise OSError and ValueError."""
 
-    def __init__(self, turn: Turn, checkout: Path, home: Path, cache: Path | None = None) -> None:
-        self._turn = turn
+    def __init__(
+        self, turn: Turn | Job, checkout: Path, home: Path, cache: Path | None = None
+    ) -> None:
+        self._job = job_of(turn)
         self._checkout = checkout
         self._home = home
         self._cache = cache
@@ -55,9 +57,9 @@ class Shell:
         A script of the `node` takes no program from the checkout. `setup` also finds those that
         were installed with crewlet, after all others."""
         user = Path(os.path.expanduser("~"))  # noqa: ASYNC240, PTH111 - it never raises
-        variables = child_environment("basic") | _VARIABLES | turn_variables(self._turn)
+        variables = child_environment("basic") | _VARIABLES | self._job.variables
         variables |= {"HOME": str(self._home), "PATH": absolute_path()}
-        spec = spec_of(self._turn) or WorkspaceSpec()
+        spec = self._job.spec
         variables |= tool_variables(spec, self._home, self._cache or self._home / ".cache")
         if by == "setup":
             variables["PATH"] += os.pathsep + absolute_path()
@@ -66,7 +68,7 @@ class Shell:
         bash = None if spec.wrapper else shutil.which("bash")  # an image may lack it
         argv = sandboxed(
             [bash or "sh", "-c", f"exec 2>&1; {script}", "sh", *args],
-            turn=self._turn,
+            turn=self._job,
             writable=filter(None, [self._home, self._cache]),
             hidden=[user / name for name in _CREDENTIALS],
             pushes=False,
@@ -74,7 +76,7 @@ class Shell:
             folder=self._checkout,
             connects=by != "node",
         )
-        stop = asyncio.ensure_future(self._turn.stopping())
+        stop = asyncio.ensure_future(self._job.stopping())
         try:
             ended = await run_process(
                 argv,
