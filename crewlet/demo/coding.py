@@ -12,7 +12,7 @@ from typing import Final
 
 from crewlet.agents.models.scripted import ModelRequest, ScriptedModel, Step, serve_at
 from crewlet.errors import CrewletError
-from crewlet.features.checks.items import read_item
+from crewlet.features.tracker.lookup import read_item
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.wording import CHECK_FAILED

@@ -19,6 +19,9 @@ TRACKER: Final = "tracker"
 PAGES: Final = "pages"
 NAMES: Final = (TRACKER, PAGES)
 
+NODE: Final = "crewlet"
+"""The name under which the node itself writes."""
+
 POSITION: Final = "trigger_position"
 
 OUTSIDERS_SEAT: Final = "outsiders_seat"

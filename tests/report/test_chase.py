@@ -9,11 +9,13 @@ from crewlet.broker.coordination.store import CONFIG
 from crewlet.errors import StoreUnavailable
 from crewlet.features.stalls import chaser, survey
 from crewlet.features.tracker.arguments import ListEdit
-from crewlet.storage.statelog.envelope import SEAT, Author
+from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from tests.report.night import COMPANY, NOTIFY, idle, play
 from tests.wakes.scene import ADA, seat
 
 pytestmark = pytest.mark.certifies(920)
+
+DEV_IN_A_TURN = Author(name="dev", role=SEAT, seat="dev", turn="t-1")
 
 
 def test_a_forgetful_agent_finishes_after_one_chase():
@@ -52,7 +54,8 @@ def test_an_agent_that_never_works_costs_two_turns_and_one_question(nodes):
         (lambda night: night.comment("Go on", by=ADA), ""),
         (lambda night: night.set(assignee="ops", by=seat("dev")), ""),
         (lambda night: night.comment("Soon", by=seat("dev")), "ada"),
-        (lambda night: night.set(state="doing", by=seat("dev")), "ada"),
+        (lambda night: night.set(state="doing", by=DEV_IN_A_TURN), "ada"),
+        (lambda night: night.set(state="doing", by=Author(name="dev", role=OPERATOR)), ""),
     ],
 )
 def test_only_a_person_or_a_new_assignee_starts_the_count_again(act, second):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from actors.admin import Caller, Refused
 from crewlet.features.approvals.on_items import ItemQuestions
-from crewlet.features.checks.items import read_item
 from crewlet.features.domains.calls import author_of
 from crewlet.features.domains.verbs import refused
 from crewlet.features.feature import Host
+from crewlet.features.tracker.lookup import read_item
 from crewlet.redaction import redacted_for_storage
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import LogRefusal

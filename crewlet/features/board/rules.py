@@ -13,9 +13,6 @@ from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.standing import STOPPED, Act, Standing
 from crewlet.sources.native import FOLLOWED, UNBLOCKED, UNCLAIMED
 
-NODE: Final = "crewlet"
-"""The author of the node's own comments."""
-
 PURGED: Final = "purged"
 ROUTE: Final = "route"
 
@@ -50,7 +47,7 @@ class Rules:
 
     @property
     def acts_of_people(self) -> list[Act]:
-        return [act for act in self.item.acts if self._by_person(act)]
+        return [act for act in self.item.acts if act.is_by_person(self.is_agent)]
 
     @property
     def ending(self) -> Act | None:
@@ -74,7 +71,7 @@ class Rules:
             return act.field == PURGED
         # A colleague's close ends only the assignee's work, and an accepted review not even that.
         is_accepted = act.old == "review" and act.new == "done"
-        return self._by_person(act) or (self.item.assignee == seat and not is_accepted)
+        return act.is_by_person(self.is_agent) or (self.item.assignee == seat and not is_accepted)
 
     def overruling(self, cause: Cause) -> Act | None:
         """Return the later act because of which `cause` no longer asks for work, if any."""
@@ -131,7 +128,7 @@ class Rules:
             return item.assignee != item.seat and cause.reason in (FOLLOWED, UNCLAIMED)
         if item.state in OPEN_STATES or cause.reason == ROUTE:
             return False
-        is_outranked = self._by_person(ending) and not self._fields_by_person(cause)
+        is_outranked = ending.is_by_person(self.is_agent) and not self._fields_by_person(cause)
         return cause.reason == FOLLOWED or is_outranked
 
     def _is_report_to_follower(self, cause: Cause) -> bool:
@@ -154,12 +151,6 @@ class Rules:
     def _is_own(self, act: Act) -> bool:
         """In a turn, the node also writes under names of its own, as after a check."""
         return bool(act.turn) and (act.by == self.item.seat or not self.is_agent(act.by))
-
-    def _by_person(self, act: Act) -> bool:
-        # The node posts an agent's notices under its name and without a turn, but nothing else. So
-        # any other such act is that of an operator whose login equals the agent's handle.
-        is_notice = act.field == "comment" and (act.by == NODE or self.is_agent(act.by))
-        return not act.turn and not is_notice
 
 
 def _closes(act: Act) -> bool:

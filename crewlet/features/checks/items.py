@@ -6,10 +6,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from crewlet.agents.tools.limits import cut
-from crewlet.agents.workspaces.service import conversation_of
 from crewlet.errors import StoreUnavailable
-from crewlet.sources.native import TRACKER
-from crewlet.storage.statelog.answers import Freshness
+from crewlet.features.tracker.lookup import read_item
+from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Command, Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.refusals import LogRefusal
@@ -20,16 +19,9 @@ if TYPE_CHECKING:
     from crewlet.features.tracker.arguments import State
     from crewlet.features.tracker.results import Detail
 
-NODE: Final = "crewlet"
 CLOSED: Final = ("done", "dropped")
 TRIES: Final = 5
 REASON_CHARS: Final = 4000
-
-
-def item_of(turn: Turn) -> str:
-    """Return the key of the item on whose branch the turn works, or ''."""
-    kind, _, key = conversation_of(turn).partition(":")
-    return key if kind == TRACKER else ""
 
 
 def assigner_of(item: Detail) -> str:
@@ -44,24 +36,6 @@ def is_work_of(item: Detail, handle: str) -> bool:
     if changes and changes[-1].old == handle:
         return changes[-1].by == handle
     return item.assignee in (handle, None)
-
-
-async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> Detail | None:
-    """The read includes every confirmed write, or with `stale` those that this node knows of.
-
-    Raises LogRefusal."""
-    from crewlet.features.tracker import queries, questions
-
-    if all(domain.name != TRACKER for domain in logs.domains()):
-        return None
-    try:
-        asked = queries.Show(key=key, comments=1)
-        if not stale:
-            return (await logs.read(questions.SHOW, asked, surface="seat")).value
-        known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
-        return (await logs.read(questions.SHOW, asked, surface="rest", freshness=known)).value
-    except (Rejected, ValueError):
-        return None
 
 
 class Items:

@@ -17,13 +17,14 @@ from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.events.ids import derived_id
 from crewlet.features.checks.evidence import Work, save_work, work_on
-from crewlet.features.checks.items import Items, code_block, item_of
+from crewlet.features.checks.items import Items, code_block
 from crewlet.features.checks.judge import Bases, Judge, unchanged
 from crewlet.features.checks.protect import protected
 from crewlet.features.checks.requests import Answer, MergeRequests
 from crewlet.features.checks.trial import Ran, Tips, Trials, named
 from crewlet.features.checks.verdict import Finding, Progress
 from crewlet.features.feature import Host
+from crewlet.features.tracker.lookup import item_of
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.context import confirm

@@ -11,10 +11,10 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.errors import SeatBlocked
 from crewlet.features.checks.diff import Diff, diff_of
 from crewlet.features.checks.evidence import Work, read_work
-from crewlet.features.checks.items import read_item
 from crewlet.features.domains.verbs import refused
 from crewlet.features.feature import Host
 from crewlet.features.operation import SHOWN, Rows, Verbs, agent_of
+from crewlet.features.tracker.lookup import read_item
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.turns.runs.events import ended
 from crewlet.turns.runs.publication import MERGE, publication_of

@@ -14,8 +14,8 @@ from crewlet.features.report.results import Need
 from crewlet.features.stalls import rules
 from crewlet.features.todo import Todo, command_of
 from crewlet.features.tracker.items import OPEN_STATES
-from crewlet.features.tracker.progress import NODE, Progress
-from crewlet.sources.native import TRACKER
+from crewlet.features.tracker.progress import OpenItem
+from crewlet.sources.native import NODE, TRACKER
 from crewlet.wording import argument
 
 _HOLDS: Final = {
@@ -31,18 +31,18 @@ _HOLDS: Final = {
 """The states of a seat that a person may have to end. The others pass, or raise an alarm."""
 
 
-def conversation_of(progress: Progress) -> str:
+def conversation_of(progress: OpenItem) -> str:
     return f"{TRACKER}:{progress.item.key}"
 
 
-def of_request(row: Todo, items: Mapping[str, Progress]) -> Need:
+def of_request(row: Todo, items: Mapping[str, OpenItem]) -> Need:
     """`items` are by conversation."""
     about = items.get(row.conversation)
     item = None if about is None else msgspec.to_builtins(about.item)
     return Need(**asdict(row), command=command_of(row.kind, row.id), item=item)
 
 
-def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | None) -> Need | None:
+def of_item(progress: OpenItem, people: Collection[str], facts: rules.Facts | None) -> Need | None:
     """Return the item's strongest claim on one of `people`."""
     item = progress.item
     row = Need(
@@ -82,7 +82,7 @@ def of_item(progress: Progress, people: Collection[str], facts: rules.Facts | No
     return None
 
 
-def _is_abandoned(progress: Progress, facts: rules.Facts) -> bool:
+def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:
     """Whether its assignee has left, or its chase has ended without an open question."""
     if (assignee := progress.item.assignee) and facts.company.seat(assignee) is None:
         return True

@@ -23,7 +23,7 @@ from crewlet.features.stalls import rules, survey
 from crewlet.features.stalls.seats import ITSELF
 from crewlet.features.todo import Todo, open_requests
 from crewlet.features.tracker.items import OPEN_STATES
-from crewlet.features.tracker.progress import CLOSED, OpenItems, Progress, Since
+from crewlet.features.tracker.progress import CLOSED, OpenItem, OpenItems, Since
 from crewlet.redaction import redacted
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.history.arguments import EventsArgs, SpendArgs
@@ -106,12 +106,12 @@ class Reader:
                 self._add_waiting(progress, facts)
         rows.sort(key=lambda row: _ITEM_ORDER.get(row.kind, 0))
 
-    async def _work(self) -> tuple[Sequence[Progress], rules.Facts | None]:
+    async def _work(self) -> tuple[Sequence[OpenItem], rules.Facts | None]:
         found = await self._part("items", survey.open_items(self._host)) or OpenItems([])
         self.report.coverage.omitted += found.omitted
         return found.items, await self._part("seats", survey.facts_about(self._host, found.items))
 
-    def _add_waiting(self, progress: Progress, facts: rules.Facts) -> None:
+    def _add_waiting(self, progress: OpenItem, facts: rules.Facts) -> None:
         item = progress.item
         wait = rules.wait_of(progress, facts)
         if wait == rules.STALLED and facts.now - progress.active < SETTLING:

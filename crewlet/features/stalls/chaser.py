@@ -20,8 +20,8 @@ from crewlet.features.feature import Host
 from crewlet.features.stalls import rules, survey
 from crewlet.features.stalls.rules import Chase
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
-from crewlet.features.tracker.progress import CHASE, NODE, Progress
-from crewlet.sources.native import TRACKER
+from crewlet.features.tracker.progress import CHASE, OpenItem
+from crewlet.sources.native import NODE, TRACKER
 from crewlet.storage.history.arguments import EventsArgs
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import derived_op_id
@@ -79,7 +79,7 @@ async def _comment(host: Host, chase: Chase) -> None:
     log.info("item_chased", item=item.key, seat=item.assignee, asks=chase.ask)
 
 
-async def _was_for_insiders(host: Host, progress: Progress) -> bool:
+async def _was_for_insiders(host: Host, progress: OpenItem) -> bool:
     """Whether insiders caused the last wake for the item. Stalling must gain a seat no tools.
 
     A seat that took the item itself was never woken for it, so the turn that took it counts."""

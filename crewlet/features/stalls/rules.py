@@ -17,7 +17,7 @@ from crewlet.company import Company
 from crewlet.display_names import word
 from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.stalls.seats import SeatState
-from crewlet.features.tracker.progress import NODE, Progress
+from crewlet.features.tracker.progress import OpenItem
 from crewlet.sources.native import TRACKER
 
 BUSY: Final = ("working", "slot", "retry")
@@ -52,16 +52,16 @@ class Facts(Struct, frozen=True, kw_only=True):
 class Chase(Struct, frozen=True):
     """The first chase of an item wakes its assignee. The second has the person to `ask`."""
 
-    progress: Progress
+    progress: OpenItem
     counted_from: datetime
     ask: str = ""
 
 
-def wait_of(progress: Progress, facts: Facts) -> Wait:
+def wait_of(progress: OpenItem, facts: Facts) -> Wait:
     return next(_waits(progress, facts), STALLED)
 
 
-def _waits(progress: Progress, facts: Facts) -> Iterator[Wait]:
+def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
     """Yield what may move the item, the most telling first."""
     item = progress.item
     conversation = f"{TRACKER}:{item.key}"
@@ -98,7 +98,7 @@ def _waits(progress: Progress, facts: Facts) -> Iterator[Wait]:
         yield Wait("due", f"is not due until {item.due}")
 
 
-def chases(items: Sequence[Progress], facts: Facts) -> list[Chase]:
+def chases(items: Sequence[OpenItem], facts: Facts) -> list[Chase]:
     """Return at most one for each seat, so that a backlog does not wake it all at once."""
     found: dict[str, Chase] = {}
     for progress in items:
@@ -107,7 +107,7 @@ def chases(items: Sequence[Progress], facts: Facts) -> list[Chase]:
     return list(found.values())
 
 
-def is_overdue(progress: Progress, facts: Facts) -> bool:
+def is_overdue(progress: OpenItem, facts: Facts) -> bool:
     """Whether the item is of a kind that is chased, and has been stalled for long enough."""
     is_quiet = may_stall(progress, facts.company, facts.now)
     return (
@@ -115,14 +115,14 @@ def is_overdue(progress: Progress, facts: Facts) -> bool:
     )
 
 
-def may_stall(progress: Progress, company: Company, now: datetime) -> bool:
+def may_stall(progress: OpenItem, company: Company, now: datetime) -> bool:
     """What the item alone says. A Python or command handler would not expect a chase."""
     if not is_agent_or_program(company, progress.item.assignee or ""):
         return False
     return 0 < company.approvals.stalled_after_s <= (now - progress.active).total_seconds()
 
 
-def next_chase(progress: Progress, company: Company) -> Chase | None:
+def next_chase(progress: OpenItem, company: Company) -> Chase | None:
     """None once both steps are used, or if there is no person to ask."""
     start = _counted_from(progress, company)
     made = sum(at > start for at in progress.chases)
@@ -132,11 +132,8 @@ def next_chase(progress: Progress, company: Company) -> Chase | None:
     return Chase(progress, start, approvers[0]) if made == 1 and approvers else None
 
 
-def _counted_from(progress: Progress, company: Company) -> datetime:
+def _counted_from(progress: OpenItem, company: Company) -> datetime:
     """Return the time of the last act of a person, or of the last change of assignee."""
-
-    def is_person(name: str) -> bool:
-        seat = company.seat(name)
-        return name != NODE and (seat is None or not seat.is_agent)
-
-    return max([progress.assigned, *(at for by, at in progress.acts.items() if is_person(by))])
+    agents = {seat.handle for seat in company.agents()}
+    by_people = (act.at for act in progress.last_acts if act.is_by_person(agents.__contains__))
+    return max([progress.assigned, *by_people])

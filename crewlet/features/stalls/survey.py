@@ -20,7 +20,7 @@ from crewlet.features.stalls.rules import Facts, Wait
 from crewlet.features.stalls.seats import states_of
 from crewlet.features.todo import FAILED_SHOWN, failure_row
 from crewlet.features.tracker.arguments import Arguments
-from crewlet.features.tracker.progress import OPEN, OpenItems, Progress
+from crewlet.features.tracker.progress import OPEN, OpenItem, OpenItems
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question
@@ -58,7 +58,7 @@ async def open_items(host: Host) -> OpenItems:
     return await read_tracker(host, OPEN, Arguments()) if has_tracker(host) else OpenItems([])
 
 
-async def facts_about(host: Host, items: Sequence[Progress], letters: int = FAILED_SHOWN) -> Facts:
+async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAILED_SHOWN) -> Facts:
     """`letters` limits the dead letters, because each is read with its body."""
     company = host.company()
     boxes = await host.broker.list(topics.INBOXES)

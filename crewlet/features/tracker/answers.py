@@ -12,6 +12,7 @@ from crewlet.errors import CrewletError
 from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.redaction import redacted_for_storage
+from crewlet.sources import native
 from crewlet.storage.statelog.envelope import SEAT, SYSTEM, Author
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.storage.statelog.refusals import LogRefusal
@@ -20,7 +21,7 @@ from crewlet.storage.statelog.service import StateLogService
 if TYPE_CHECKING:
     from crewlet.features.tracker.results import CommentView
 
-NODE: Final = Author(name="crewlet", role=SYSTEM)
+NODE: Final = Author(name=native.NODE, role=SYSTEM)
 
 MAX_SKEW: Final = timedelta(seconds=2)
 """A comment's time is the broker's, cut to the second."""

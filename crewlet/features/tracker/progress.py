@@ -15,6 +15,8 @@ from crewlet.features.tracker.items import Item
 from crewlet.features.tracker.listing import summary_of
 from crewlet.features.tracker.results import Summary
 from crewlet.features.tracker.schema import NAME
+from crewlet.features.tracker.standing import Act, last_acts
+from crewlet.sources.native import NODE
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Tables
 
@@ -22,9 +24,8 @@ MAX_OPEN: Final = 2000
 MAX_CLOSED: Final = 500
 MAX_QUESTION_CHARS: Final = 500
 
-NODE: Final = "crewlet"
 CHASE: Final = "nothing will move this item"
-"""The author of a chase, and words that are in its text. Stored comments are counted by them."""
+"""Words in the text of a chase. Stored comments are counted by them."""
 
 _ASKED: Final = "id IN (SELECT item FROM comment WHERE ask != '' AND answered_in = 0)"
 _LAST_ACTIVITY: Final = """SELECT max(at_us) FROM (
@@ -34,7 +35,7 @@ _LAST_ACTIVITY: Final = """SELECT max(at_us) FROM (
 )"""
 
 
-class Progress(Struct, frozen=True, kw_only=True):
+class OpenItem(Struct, frozen=True, kw_only=True):
     """An item that is open, or has an open question."""
 
     id: str
@@ -49,8 +50,7 @@ class Progress(Struct, frozen=True, kw_only=True):
     """The keys of the first open parts."""
     questions: dict[int, tuple[str, tuple[str, ...]]] = {}
     """The start and the options of each open question, by the number of its comment."""
-    acts: dict[str, datetime] = {}
-    """When each author last wrote to it outside a turn."""
+    last_acts: tuple[Act, ...] = ()
     chases: tuple[datetime, ...] = ()
     """The last two."""
     stopped: datetime | None = None
@@ -68,7 +68,7 @@ class Closed(Struct, frozen=True):
 
 
 class OpenItems(Struct, frozen=True):
-    items: list[Progress]
+    items: list[OpenItem]
     omitted: int = 0
 
 
@@ -92,13 +92,9 @@ def _open(tables: Tables, args: Arguments) -> OpenItems:
     return OpenItems([_progress(tables, item) for item in items], omitted)
 
 
-def _progress(tables: Tables, item: Item) -> Progress:
+def _progress(tables: Tables, item: Item) -> OpenItem:
     this = (item.id,)
     parts = "SELECT key FROM item WHERE parent = ? AND parent != '' AND open ORDER BY opened"
-    acts = (
-        "SELECT author, max(at_us) FROM history WHERE item = ? AND turn = ''"
-        " AND field NOT IN ('followers', 'budget') GROUP BY author"
-    )
     questions = tables.all(
         f"SELECT number, substr(text, 1, {MAX_QUESTION_CHARS}), options FROM comment"
         " WHERE item = ? AND ask != '' AND answered_in = 0 ORDER BY number LIMIT 20",
@@ -117,7 +113,7 @@ def _progress(tables: Tables, item: Item) -> Progress:
         "SELECT max(at_us) FROM history WHERE item = ? AND field = 'stopped' AND new GLOB ?",
         (item.id, f"{item.assignee} *"),
     )
-    return Progress(
+    return OpenItem(
         id=item.id,
         item=Summary(**summary_of(tables, item)),
         changed=moment(item.changed_us),
@@ -126,7 +122,7 @@ def _progress(tables: Tables, item: Item) -> Progress:
         assigned_in=assignment[0] if assignment else "",
         parts=tuple(key for (key,) in tables.all(f"{parts} LIMIT 20", this)),
         questions={n: (text, tuple(json.loads(options))) for n, text, options in questions},
-        acts={author: moment(at_us) for author, at_us in tables.all(acts, this)},
+        last_acts=last_acts(tables, item),
         chases=tuple(moment(at_us) for (at_us,) in chases),
         stopped=None if stopped_us is None else moment(stopped_us),
     )

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import datetime
 from typing import Final
 
@@ -13,6 +14,7 @@ from crewlet.features.tracker.items import Item, by_id, by_key, paths_of_key
 from crewlet.features.tracker.links import is_blocked
 from crewlet.features.tracker.queries import OneItem
 from crewlet.features.tracker.schema import NAME
+from crewlet.sources.native import NODE
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Rejected, Tables
 
@@ -41,6 +43,13 @@ class Act(Struct, frozen=True):
     field: str
     old: str
     new: str
+
+    def is_by_person(self, is_agent: Callable[[str], bool]) -> bool:
+        """`is_agent` says whether a name is the handle of an agent."""
+        # The node posts an agent's notices under its name and without a turn, but nothing else. So
+        # any other such act is that of an operator whose login equals the agent's handle.
+        is_notice = self.field == "comment" and (self.by == NODE or is_agent(self.by))
+        return not self.turn and not is_notice
 
 
 class Standing(Struct, frozen=True, kw_only=True):
@@ -96,6 +105,16 @@ def _acts(tables: Tables, item: Item, where: str) -> list[Act]:
         (item.id,),
     )
     return [Act(moment(at_us), *rest) for at_us, *rest in reversed(rows)]
+
+
+def last_acts(tables: Tables, item: Item) -> tuple[Act, ...]:
+    """Return each author's last comment and last change outside a turn, without their texts."""
+    rows = tables.all(
+        "SELECT max(at_us), position, author, turn, field, '', '' FROM history"
+        f" WHERE item = ? AND {_OUTSIDE_TURNS} GROUP BY author, field = 'comment'",
+        (item.id,),
+    )
+    return tuple(Act(moment(at_us), *rest) for at_us, *rest in rows)
 
 
 def check_not_overruled(tables: Tables, item: Item, seat: str) -> None:

@@ -1,0 +1,39 @@
+"""Finds an item for another feature. The rest of the tracker is imported on first use."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.service import StateLogService
+from crewlet.turns.contract.turn import Turn
+
+if TYPE_CHECKING:
+    from crewlet.features.tracker.results import Detail
+
+
+def item_of(turn: Turn) -> str:
+    """Return the key of the item on whose branch the turn works, or ''."""
+    kind, _, key = conversation_of(turn).partition(":")
+    return key if kind == TRACKER else ""
+
+
+async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> Detail | None:
+    """The read includes every confirmed write, or with `stale` those that this node knows of.
+
+    Raises LogRefusal."""
+    from crewlet.features.tracker import queries, questions
+
+    if all(domain.name != TRACKER for domain in logs.domains()):
+        return None
+    try:
+        asked = queries.Show(key=key, comments=1)
+        if not stale:
+            return (await logs.read(questions.SHOW, asked, surface="seat")).value
+        known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+        return (await logs.read(questions.SHOW, asked, surface="rest", freshness=known)).value
+    except (Rejected, ValueError):
+        return None
