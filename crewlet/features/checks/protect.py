@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 from typing import Final
 
-from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.company.sections.workspace import PROTECT, WorkspaceSpec
 
 ALWAYS: Final = (
     *("AGENTS.md", "AGENTS.*.md", "CLAUDE.md", "CLAUDE.*.md", "GEMINI.md"),
@@ -36,7 +36,7 @@ def protected(changes: Mapping[str, str], spec: WorkspaceSpec) -> list[str]:
         for path, status in changes.items()
         if path in scripts
         or _matches(path, ALWAYS)
-        or (status != "A" and _matches(path, spec.protect))
+        or (status != "A" and _matches(path, PROTECT if spec.protect is None else spec.protect))
     ]
 
 
