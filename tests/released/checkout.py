@@ -10,7 +10,8 @@ import pytest
 
 RELEASE = "29f3e6b"
 RELEASE_WITH_AGENTS = "8a125823"
-LAST_RELEASE = "f4d34cd1"
+RELEASE_WITH_PEOPLE = "f4d34cd1"
+LAST_RELEASE = "078e6b54"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

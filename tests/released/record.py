@@ -9,12 +9,23 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.released.checkout import LAST_RELEASE, RELEASE_WITH_AGENTS, checkout, environment
+from tests.released.checkout import (
+    LAST_RELEASE,
+    RELEASE_WITH_AGENTS,
+    RELEASE_WITH_PEOPLE,
+    checkout,
+    environment,
+)
 from tests.released.runner import HERE, run_program
 
 RECORDING = ("command_line", "config_files", "handlers")
-LATER = (("0.2", RELEASE_WITH_AGENTS, "agents"), ("0.3", LAST_RELEASE, "team"))
-"""The version, commit and program of each release after the first."""
+LATER = (
+    ("0.2", RELEASE_WITH_AGENTS, "agents"),
+    ("0.3", RELEASE_WITH_PEOPLE, "team"),
+    ("078e6b54", LAST_RELEASE, "merges"),
+)
+"""The version, commit and program of each release after the first. Two releases call themselves
+0.3, so the later one goes by its commit."""
 
 # Reads internals of the release, so it is not one of the programs.
 TABLES = """

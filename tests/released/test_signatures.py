@@ -14,6 +14,7 @@ from tests.released.checkout import (
     LAST_RELEASE,
     RELEASE,
     RELEASE_WITH_AGENTS,
+    RELEASE_WITH_PEOPLE,
     checkout,
     environment,
 )
@@ -57,9 +58,15 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
 
 
 @pytest.mark.real
-@pytest.mark.sampled(every=3)
+@pytest.mark.sampled(every=4)
 @pytest.mark.parametrize(
-    ("version", "commit"), [("0.3", LAST_RELEASE), ("0.2", RELEASE_WITH_AGENTS), ("0.1", RELEASE)]
+    ("version", "commit"),
+    [
+        ("078e6b54", LAST_RELEASE),
+        ("0.3", RELEASE_WITH_PEOPLE),
+        ("0.2", RELEASE_WITH_AGENTS),
+        ("0.1", RELEASE),
+    ],
 )
 def test_released_signatures_are_kept(version: str, commit: str, tmp_path: Path):
     names = HERE / f"names-{version}.txt"

@@ -5,7 +5,7 @@ from typing import NamedTuple
 import pytest
 
 from actors.machines.protocol import PROTOCOL
-from tests.released.checkout import LAST_RELEASE, RELEASE
+from tests.released.checkout import LAST_RELEASE, RELEASE, RELEASE_WITH_PEOPLE
 
 
 class StorageFormat(NamedTuple):
@@ -14,12 +14,13 @@ class StorageFormat(NamedTuple):
     protocol: int
 
     def __str__(self):
-        return f"format-{self.number}"
+        return f"format-{self.number}-{self.commit}"
 
 
 FORMATS = [
     StorageFormat(number=1, commit=RELEASE, protocol=1),
     StorageFormat(number=2, commit="b71f84c", protocol=2),
+    StorageFormat(number=3, commit=RELEASE_WITH_PEOPLE, protocol=3),
     StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 

@@ -8,7 +8,13 @@ import sys
 
 import pytest
 
-from tests.released.checkout import LAST_RELEASE, RELEASE_WITH_AGENTS, ROOT, checkout, environment
+from tests.released.checkout import (
+    RELEASE_WITH_AGENTS,
+    RELEASE_WITH_PEOPLE,
+    ROOT,
+    checkout,
+    environment,
+)
 
 pytestmark = pytest.mark.real
 
@@ -95,8 +101,8 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
 
 
 @pytest.mark.quick
-def test_the_stores_and_the_running_program_of_the_last_release_go_on(tmp_path):
-    released = environment(checkout(tmp_path / "code", LAST_RELEASE))
+def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path):
+    released = environment(checkout(tmp_path / "code", RELEASE_WITH_PEOPLE))
     today = {**os.environ, "PYTHONPATH": str(ROOT)}
     (old := tmp_path / "old").mkdir()
     before = play(BUILD_TEAM, old, released, "support_team")
