@@ -15,7 +15,7 @@ import structlog
 from crewlet.agents.history import hint
 from crewlet.agents.log_state import EXPOSED, LogState, shortened
 from crewlet.agents.rows import Note, Row, Said
-from crewlet.agents.threads import Post, ReadThread, Thread, ThreadUnreadable
+from crewlet.agents.threads import CHATS, Post, ReadThread, Thread, ThreadUnreadable
 from crewlet.events import types
 from crewlet.sources.native import is_native
 from crewlet.turns.contract.turn import Turn
@@ -23,6 +23,11 @@ from crewlet.turns.contract.turn import Turn
 READ_S: Final = 10.0
 MAX_POST_CHARS: Final = 4000
 MAX_THREAD_CHARS: Final = 16_000
+
+READ_UP_TO: Final = "read_up_to"
+"""The note with `Thread.last` of the latest turns. A direct chat has several threads."""
+
+KEPT_MARKS: Final = 50
 
 ABOUT: Final = "The description of what this conversation is about, as it is now:"
 _IF_NEEDED: Final = "If you need them, read them with a tool, or ask."
@@ -47,7 +52,9 @@ async def rows_before(
     description = next((one.description for one in turn.events[::-1] if one.description), "")
     thread = Thread()
     missing = ""
-    if not state.earlier and not state.event_ids:  # later messages reach a follower by themselves
+    is_first = not state.earlier and not state.event_ids
+    # A follower gets later comments by themselves, but not a chat's posts of bots, or lost ones.
+    if is_first or turn.events[-1].source in CHATS:
         try:
             thread = await _read(turn, threads)
             missing = _not_sent(turn, description)
@@ -58,11 +65,22 @@ async def rows_before(
     parts = []
     if (description := description or thread.description) and not _has(state, text, description):
         parts.append(f"{ABOUT}\n\n{description}")
-    if thread.posts:
-        parts.append(thread_text(thread.posts))
+    marks = state.notes.get(READ_UP_TO, "").split()
+    if posts := _unread(thread.posts, marks):
+        parts.append(thread_text(posts))
     rows: list[Row] = [Note(key=EXPOSED, text="yes")] if parts else []
     rows += [Said(message={"role": "user", "content": part}) for part in parts]
+    if thread.last:
+        rows.append(Note(key=READ_UP_TO, text=" ".join([*marks, thread.last][-KEPT_MARKS:])))
     return [*rows, Said(message=hint(missing))] if missing else rows
+
+
+def _unread(posts: Sequence[Post], marks: Sequence[str]) -> Sequence[Post]:
+    """The posts after the last marked one. From there on, the log has the seat's own."""
+    marked = [index for index, post in enumerate(posts) if post.id in marks]
+    if marked:
+        posts = [post for post in posts[marked[-1] + 1 :] if not post.is_own]
+    return [post for post in posts if post.text]
 
 
 def rows_after(turn: Turn, state: LogState) -> list[Row]:

@@ -1,27 +1,36 @@
-"""The earlier messages of a conversation, as a feature reads them for a seat that is new to it."""
+"""The earlier messages of a conversation, as a feature reads them for a seat that lacks them."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 
 from crewlet.turns.contract.turn import Turn
 
+CHATS: Final = ("slack", "mattermost")
+
 
 class Post(Struct, frozen=True):
+    """A chat's post has an `id`. `is_own` says that the seat wrote it."""
+
     by: str
     at: datetime | None
     text: str
+    id: str = ""
+    is_own: bool = False
 
 
 class Thread(Struct, frozen=True):
-    """What a conversation had before a turn's events. The oldest post is first."""
+    """What a conversation had before a turn's events. The oldest post is first.
+
+    In a chat, `last` is the id of the post up to which the seat then knows the thread."""
 
     description: str = ""
     posts: Sequence[Post] = ()
+    last: str = ""
 
 
 class ThreadUnreadable(Exception):

@@ -52,6 +52,20 @@ async def in_slack(scene, text, number):
     )
 
 
+async def below_a_direct_message(scene, text, number):
+    thread = {"thread_ts": "1718.001"} if number == 2 else {}
+    await scene.hear(direct(text, ts=f"1718.00{number}", **thread))
+
+
+async def after_a_direct_thread(scene, text, number):
+    thread = {"thread_ts": "1717.001"} if number == 1 else {}
+    await scene.hear(direct(text, ts=f"1718.00{number}", **thread))
+
+
+def direct(text, **more):
+    return hooks.slack(channel="D1", channel_type="im", text=f"<@UDEV> {text}", **more)
+
+
 async def on_github(scene, text, number):
     await scene.hear(hooks.github(body=f"@octo-dev {text}"))
 
@@ -62,7 +76,9 @@ async def in_a_chat(scene, text, number):
 
 
 @pytest.mark.certifies(92, 886)
-@pytest.mark.parametrize("say", [in_slack, on_github, in_a_chat])
+@pytest.mark.parametrize(
+    "say", [in_slack, on_github, in_a_chat, below_a_direct_message, after_a_direct_thread]
+)
 @pytest.mark.parametrize("moves", [False, True])
 def test_a_failed_message_is_answered_with_its_correction_and_not_again(model, say, moves):
     async def test(scene):
@@ -95,6 +111,18 @@ def test_a_comment_during_the_failing_request_stays_last_and_the_item_gets_one_a
     chain = handler.ModelChain
     monkeypatch.setattr(handler, "ModelChain", lambda specs, _: chain(specs, slow))
     in_scene(test, company=BOARD)
+
+
+@pytest.mark.certifies(886)
+def test_two_threads_of_a_direct_chat_each_get_their_own_answer(model):
+    async def test(scene):
+        model.script = [MALFORMED, "Understood."]
+        await scene.hear(direct("deploy", ts="1718.001", thread_ts="1716.001"))
+        await scene.hear(direct("any news?", ts="1718.002", thread_ts="1717.001"))
+        await asyncio.sleep(400)
+        assert [post.sent["thread_ts"] for post in scene.vendors.posts] == ["1717.001", "1716.001"]
+
+    hooks.play(test, COMPANY)
 
 
 @pytest.mark.certifies(886)
@@ -218,6 +246,80 @@ def test_a_seat_that_is_called_into_a_thread_reads_what_came_before(model, vendo
         assert is_fenced(model, "Export fails")
 
     hooks.play(test, COMPANY)
+
+
+class ChatThread:
+    def __init__(self, scene, vendor):
+        self._scene = scene
+        self._vendor = vendor
+        self._root = {}
+
+    async def post(self, text):
+        """The vendor has it, and does not deliver it."""
+        await asyncio.sleep(1)
+        sent = {"text": text, "message": text, **self._root}
+        post = self._scene.vendors.add(self._vendor, "C9", sent, "UANN").as_json()
+        self._root = self._root or {"thread_ts": post["ts"], "root_id": post["id"]}
+        return post
+
+    async def say(self, text):
+        post = await self.post(text)
+        if self._vendor == "slack":
+            said = hooks.slack(text=f"<@UDEV> {text}", ts=post["ts"], **self._root)
+        else:
+            said = hooks.mattermost(post["id"])
+            said[2].update(text=text, root_id=self._root["root_id"])
+        await self._scene.hear(said)
+
+
+@pytest.mark.certifies(1140)
+@pytest.mark.parametrize("vendor", ["slack", "mattermost"])
+def test_each_turn_reads_the_posts_that_its_log_lacks_once(model, vendor):
+    async def test(scene):
+        thread = ChatThread(scene, vendor)
+        await thread.say("Watch the export")
+        await thread.post("ALERT: disk full")
+        await thread.say("What about that?")
+        assert is_fenced(model, "ALERT: disk full")
+        await scene.move("n2")
+        await thread.say("And now?")
+        for text in ("Watch the export", "ALERT: disk full", "What about that?"):
+            assert read(model).count(text) == 1
+        assert "Understood." not in read(model)
+
+    hooks.play(test, COMPANY)
+
+
+@pytest.mark.certifies(1140)
+def test_a_post_between_two_messages_of_one_turn_is_read(model):
+    async def test(scene):
+        thread = ChatThread(scene, "slack")
+        await scene.ask("seat.pause", handle="dev")
+        await thread.say("Watch the export")
+        await thread.post("ALERT: disk full")
+        await thread.say("What about that?")
+        await scene.ask("seat.resume", handle="dev")
+        await asyncio.sleep(5)
+        assert "ALERT: disk full" in read(model)
+
+    hooks.play(test, COMPANY)
+
+
+@pytest.mark.certifies(1140)
+def test_a_later_turn_says_that_the_thread_was_unreadable_and_the_next_catches_up(model):
+    async def test(scene):
+        thread = ChatThread(scene, "slack")
+        await thread.say("Watch the export")
+        await thread.post("ALERT: disk full")
+        refusal = httpx.Response(200, json={"ok": False, "error": "ratelimited"})
+        scene.vendors.refuse["conversations.replies"] = refusal
+        await thread.say("What about that?")
+        assert "could not be read" in read(model)
+        scene.vendors.refuse.clear()
+        await thread.say("And now?")
+        assert "ALERT: disk full" in read(model)
+
+    hooks.play(test, COMPANY.replace("answers: post", ""))
 
 
 @pytest.mark.parametrize("has_thread", [False, True])

@@ -1,16 +1,15 @@
-"""Reads the thread of a chat into which a seat is called."""
+"""Reads the thread of a chat, up to the last message of a turn."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from itertools import takewhile
 from typing import Final
 
-from crewlet.agents.threads import Post, Thread, ThreadUnreadable
+from crewlet.agents.threads import CHATS, Post, Thread, ThreadUnreadable
 from crewlet.company.sections.answers import ACCOUNTS
 from crewlet.features.feature import Host
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import CHATS, place_of
+from crewlet.features.outbound.place import place_of, posts_in
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.outbound.thread import Comment
 from crewlet.redaction import redacted
@@ -22,16 +21,16 @@ _EVER: Final = datetime.fromtimestamp(0, UTC)
 async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None:
     """Implements `ReadThread`, with the seat's own token."""
     place = place_of(turn.conversation.conversation_identity, turn.events)
-    if place is None or place.vendor not in CHATS or not place.thread:
+    if place is None or place.vendor not in CHATS:
         return None
-    facts = [event.metadata for event in turn.events]
-    own = {one.get("ts") or one.get("post_id") for one in facts if not one.get("reaction")}
+    delivered = posts_in(turn.events)
+    last = delivered[-1] if delivered else ""
     # An outgoing webhook of Mattermost does not say whether its post is a reply.
     may_be_a_reply = place.vendor == "mattermost" and poster.can_post(
         turn.seat.handle, place.vendor
     )
-    if place.thread in own and not may_be_a_reply:
-        return None
+    if not place.thread or (delivered == [place.thread] and not may_be_a_reply):
+        return Thread(last=last)
     try:
         async with poster.connect(turn.seat.handle, place) as connection:
             from crewlet.features.outbound import mattermost, slack  # `connect` has loaded them
@@ -44,11 +43,18 @@ async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None
         raise ThreadUnreadable(redacted(str(failure))) from None
     # A message may be on two pages.
     in_order = sorted({one.id: one for one in found}.values(), key=lambda one: one.at or _EVER)
-    earlier = takewhile(lambda one: one.id not in own, in_order)
-    return Thread(posts=[_post(host, place.vendor, one) for one in earlier if one.text])
+    ids = [one.id for one in in_order]
+    if last in ids:  # a later post comes as a message, or with the next turn
+        in_order = in_order[: ids.index(last)]
+    posts = [
+        Post(_author(host, place.vendor, one), one.at, one.text, one.id, connection.is_own(one))
+        for one in in_order
+        if one.id not in delivered
+    ]
+    return Thread(posts=posts, last=last or (ids[-1] if ids else ""))
 
 
-def _post(host: Host, vendor: str, comment: Comment) -> Post:
+def _author(host: Host, vendor: str, comment: Comment) -> str:
     account = comment.author[0]
     seat = host.company().by_contact(ACCOUNTS[vendor][0], account)
-    return Post(account if seat is None else f"{seat.name} ({account})", comment.at, comment.text)
+    return account if seat is None else f"{seat.name} ({account})"

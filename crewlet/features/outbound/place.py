@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 from urllib.parse import urlsplit
 
 from msgspec import Struct
 
+from crewlet.agents.threads import CHATS as CHATS
 from crewlet.company.sections.answers import ACCOUNTS
 from crewlet.events import types
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import TurnEvent
-
-CHATS: Final = ("slack", "mattermost")
 
 
 class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -34,6 +32,13 @@ class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def notifications(events: Sequence[TurnEvent]) -> list[TurnEvent]:
     return [event for event in events if event.type == types.EXTERNAL_NOTIFICATION]
+
+
+def posts_in(events: Sequence[TurnEvent]) -> list[str]:
+    """The ids of the posts of a chat that these events deliver."""
+    posts = [event for event in events if not event.metadata.get("reaction")]
+    ids = (_last([post], "ts") or _last([post], "post_id") for post in posts)
+    return list(filter(None, ids))
 
 
 def place_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Place | None:
