@@ -68,6 +68,7 @@ class Vendors:
         self.requests = []
         self.faults = []
         self.refuse = {}
+        self.signs = []
 
     def add(self, vendor, path, sent, author=""):
         post = Post(len(self.posts) + 1, vendor, path, sent, self.now(), author or ACCOUNTS[vendor])
@@ -85,7 +86,7 @@ class Vendors:
             if re.search(pattern, line):
                 return response
         body = json.loads(request.content) if request.content else None
-        reads = "conversations." in path or path.endswith("/direct")
+        reads = "conversations." in path or path.endswith(("/direct", "/typing", ".setStatus"))
         reads = reads or (path == "graphql" and body["query"].startswith("query"))
         fault = self.faults.pop(0) if self.faults and body and not reads else None
         if isinstance(fault, httpx.Response):
@@ -134,6 +135,11 @@ class Vendors:
     def _slack(self, path, query, body):
         if path == "/conversations.open":
             return {"ok": True, "channel": {"id": f"D{body['users']}"}}
+        if path == "/assistant.threads.setStatus":
+            if not (body.get("channel_id") and body.get("thread_ts") and "status" in body):
+                return {"ok": False, "error": "invalid_arguments"}
+            self.signs.append((self.now(), body))
+            return {"ok": True}
         if path == "/chat.postMessage":
             return {"ok": True, "message": self.add("slack", body["channel"], body).as_json()}
         listed = self._listed("slack", query["channel"])
@@ -157,6 +163,9 @@ class Vendors:
                 return {"id": "__".join(body)}
             case ["channels", channel, "posts"]:
                 return {"posts": {one["id"]: one for one in self._listed("mattermost", channel)}}
+            case ["users", "devid", "typing"] if body.get("channel_id"):
+                self.signs.append((self.now(), body))
+                return {"status": "OK"}
             case ["users", id]:
                 return {"username": id.removesuffix("id")}
 

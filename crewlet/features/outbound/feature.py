@@ -38,7 +38,9 @@ async def post_answer(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopp
     if context is None or agents is None or not posts_answer(agents.company(), turn):
         return await call(turn)
     from crewlet.features.outbound.answers import PostingTurn  # most companies never need it
+    from crewlet.features.outbound.working_sign import with_sign
 
+    call = partial(with_sign, agents.company(), poster, call)
     try:
         return await PostingTurn(turn, context, agents, poster).run(call)
     except StoreUnavailable as error:

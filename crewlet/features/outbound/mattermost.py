@@ -47,6 +47,10 @@ class MattermostThread:
         }
         return _comment(await self._api.post("/api/v4/posts", body))
 
+    async def show_typing(self, user: str) -> None:
+        body = {"channel_id": self._channel, "parent_id": await self._find_root()}
+        await self._api.post(f"/api/v4/users/{parsed(_ID, user)[0]}/typing", body, writes=False)
+
     async def explain(self, failure: PostFailed) -> PostFailed:
         # A 403 says that the account is not in this channel. A refused token gets 401.
         return PostFailed("permanent", str(failure)) if failure.status == 403 else failure

@@ -66,6 +66,12 @@ class SlackThread:
         return self._api.refused(str(failure)) if failure.status in (403, 404) else failure
 
 
+async def set_status(api: VendorApi, channel: str, thread: str, status: str) -> None:
+    """Slack shows it after the bot's name. An empty status clears it."""
+    body = {"channel_id": channel, "thread_ts": thread, "status": status}
+    _checked(api, await api.post("/assistant.threads.setStatus", body, writes=False))
+
+
 async def direct_channel(api: VendorApi, user: str) -> str:
     answer = await api.post("/conversations.open", {"users": user}, writes=False)
     return fields.text(_checked(api, answer), "channel", "id")
