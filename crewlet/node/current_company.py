@@ -44,6 +44,7 @@ class CurrentCompany:
         """Where `build_handlers` looks for relative paths and modules."""
         self.file: Path | None = None
         """The company file that the node was started with, if it is known."""
+        self.node_file: Path | None = None
 
     def get(self) -> Company:
         """Return the company. Pass this method to a component that must see later revisions."""

@@ -15,6 +15,7 @@ from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.agents.workspaces.checkout import Conflicts
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.checks.doubts import Candidate, with_doubt
 from crewlet.features.checks.landing import land
 from crewlet.features.checks.trial import Ran, Tips, Trials, named
 from crewlet.features.checks.verdict import Finding, one_line
@@ -48,11 +49,14 @@ class Judge:
         spec: WorkspaceSpec,
         base: Base,
         on_ran: Callable[[Ran], Awaitable[None]],
+        *,
+        is_approved: bool = False,
     ) -> None:
         self._trials = trials
         self._spec = spec
         self._base = base
         self._on_ran = on_ran
+        self._is_approved = is_approved
 
     async def check(self, tips: Tips) -> Finding:
         return (await self._try(tips, f"Merge {tips.branch}"))[0]
@@ -63,7 +67,7 @@ class Judge:
             tips = await self._on_new_base(tips)
             for _ in range(LANDINGS):
                 found, commit, changes = await self._try(tips, message)
-                if found.verdict != "passed":
+                if found.verdict != "passed" or found.doubt:
                     return found
                 if why := await obstacle(found, changes):
                     return found.held_by(why)
@@ -118,8 +122,10 @@ class Judge:
         place = f"on {head[:7]} with {base}"
         if ran.failure:
             return await self._failed(tips, ran, place), "", {}
-        text = f"Check passed: {named(self._spec.check)} {place}."
-        return Finding(verdict="passed", head=head, text=text, output=ran.output), commit, changes
+        found = passed_by(ran, head, f"{named(self._spec.check)} {place}")
+        if self._spec.merges and not self._is_approved:
+            found = await with_doubt(found, self._trials, Candidate(tips, commit, changes))
+        return found, commit, changes
 
     async def _failed(self, tips: Tips, ran: Ran, place: str) -> Finding:
         text = f"{CHECK_FAILED}: {ran.failure} {place}."
@@ -137,6 +143,15 @@ class Judge:
         plain = ("-r", "-z", "--name-status", "--ignore-submodules=none")
         words = (await repository.git("diff-tree", *plain, start, commit)).split("\0")
         return dict(zip(words[1::2], words[::2], strict=False))
+
+
+def passed_by(ran: Ran, head: str, what: str) -> Finding:
+    text = f"Check passed: {what}."
+    if ran.skipped:
+        text = f"Not checked: {what} ran nothing, because {ran.skipped}."
+    return Finding(
+        verdict="passed", head=head, text=text, output=ran.output, skipped=bool(ran.skipped)
+    )
 
 
 def unchanged(tips: Tips) -> Finding:

@@ -11,7 +11,7 @@ from crewlet.agents.log import ConversationLog
 from crewlet.agents.programs.output import call_rows, stored
 from crewlet.agents.prompt import fenced
 from crewlet.agents.turn_steps import CHECK
-from crewlet.agents.workspaces.branch import Branch, changes_between, listed, shown
+from crewlet.agents.workspaces.branch import Branch, changes_between, listed
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
@@ -19,7 +19,6 @@ from crewlet.events.ids import derived_id
 from crewlet.features.checks.evidence import Work, save_work, work_on
 from crewlet.features.checks.items import Items, code_block
 from crewlet.features.checks.judge import Bases, Judge, unchanged
-from crewlet.features.checks.protect import protected
 from crewlet.features.checks.requests import Answer, MergeRequests
 from crewlet.features.checks.trial import Ran, Tips, Trials, named
 from crewlet.features.checks.verdict import Finding, Progress
@@ -71,7 +70,9 @@ class Review:
         self._progress = Progress.of(log)
         self._approved = of.answer.asked.commit if of.answer and of.answer.is_yes else ""
         base = of.bases[of.spec.repo, tips.base_name]
-        self._judge = Judge(of.trials, of.spec, base, self._record_step)
+        self._judge = Judge(
+            of.trials, of.spec, base, self._record_step, is_approved=self._is_approved
+        )
 
     @property
     def _is_approved(self) -> bool:
@@ -197,8 +198,6 @@ class Review:
         return "\n".join([f"Merge {subject}", "", *lines])
 
     async def _obstacle(self, passed: Finding, changes: Mapping[str, str]) -> str:
-        if not self._is_approved and (paths := protected(changes, self._spec)):
-            return f"It changes {listed([shown(path) for path in paths])}, so a person decides."
         now = self._of.host.company().workspaces.get(self._turn.seat.handle)
         if now is None or (now.check, now.merge) != (self._spec.check, self._spec.merge):
             return "Not merged: the seat's `workspace` was changed during the check."

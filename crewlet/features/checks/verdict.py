@@ -18,7 +18,8 @@ class Finding(Struct, frozen=True, kw_only=True):
     """The verdict on the branch at `head`. `text` says it in a line, and `output` is the check's.
 
     `merge` is the commit with which the base got the work. `reason` is that of `WorkChecked`.
-    `obstacle` is the part of `text` that says why a pass was not merged."""
+    `obstacle` is the part of `text` that says why a pass was not merged, and `doubt` the part
+    that says why it needs a person. A pass is `skipped` if its command is known not to have run."""
 
     verdict: Literal["unchanged", "failed", "passed", "merged"]
     head: str
@@ -27,6 +28,8 @@ class Finding(Struct, frozen=True, kw_only=True):
     reason: Literal["", "check", "base", "conflict", "unpushed"] = ""
     merge: str = ""
     obstacle: str = ""
+    doubt: str = ""
+    skipped: bool = False
 
     def held_by(self, obstacle: str) -> Finding:
         return structs.replace(self.adding(obstacle), obstacle=obstacle)

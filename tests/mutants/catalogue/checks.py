@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from crewlet.agents.programs import launcher
-from crewlet.features.checks import review, trial
+from crewlet.features.checks import doubts, trial
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("checks")
@@ -32,4 +32,4 @@ def each_try_gets_a_new_allowance(patch: Patches) -> None:
 @TIER.fault(f"{PROGRAMS}::test_auto_leaves_only_instructions_to_a_person[agents]", lines=(845,))
 def auto_merges_protected_files(patch: Patches) -> None:
     """An agent changes the instructions of later agents, and no person is asked."""
-    patch.set(review, "protected", lambda changes, spec: [])
+    patch.set(doubts, "protected", lambda changes, spec, files: [])

@@ -1,0 +1,59 @@
+"""The files of one commit, read from the bare clone. Functions raise GitFailed and OSError."""
+
+from __future__ import annotations
+
+import io
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.agents.workspaces.git import git
+from crewlet.agents.workspaces.repository import Repository
+
+TEXT_BYTES: Final = 1024 * 1024
+
+
+class Entry(Struct, frozen=True):
+    mode: str
+    kind: str
+    id: str
+
+
+Listing: TypeAlias = Mapping[str, Entry]
+
+
+async def listing_of(repository: Repository, commit: str) -> Listing:
+    said = await repository.git("ls-tree", "-r", "-z", commit) if commit else ""
+    rows = (row.partition("\t") for row in said.split("\0")[:-1])
+    return {path: Entry(*facts.split()) for facts, _, path in rows}
+
+
+async def texts_of(repository: Repository, files: Listing) -> dict[str, str]:
+    """Return the first TEXT_BYTES of each file."""
+    ids = {path: entry.id for path, entry in files.items() if entry.kind == "blob"}
+    if not ids:
+        return {}
+    asked = "\n".join(ids.values()).encode()
+    said = await git(repository.clone.path, "cat-file", "--batch=%(objectsize)", stdin=asked)
+    stream = io.BytesIO(os.fsencode(said))
+    contents = {path: stream.read(int(stream.readline()) + 1) for path in ids}
+    return {path: one[:TEXT_BYTES].decode("utf-8-sig", "replace") for path, one in contents.items()}
+
+
+async def restored(repository: Repository, commit: str, old: Listing, paths: Iterable[str]) -> str:
+    """Return a child of `commit` that has these paths as `old` has them, or not at all."""
+    absent = Entry("0", "blob", "0" * len(commit))
+    entries = ((path, old.get(path, absent)) for path in paths)
+    rows = os.fsencode("".join(f"{one.mode} {one.id}\t{path}\0" for path, one in entries))
+    clone = repository.clone.path
+    with TemporaryDirectory(prefix="crewlet-index-") as folder:
+        env = {"GIT_INDEX_FILE": str(Path(folder, "index"))}
+        await git(clone, "read-tree", commit, env=env)
+        await git(clone, "update-index", "-z", "--index-info", env=env, stdin=rows)
+        tree = await git(clone, "write-tree", env=env)
+    node = ("user.name=crewlet", "user.email=node@crewlet.invalid")
+    return await git(clone, "commit-tree", "-p", commit, "-m", "Restore", tree, settings=node)

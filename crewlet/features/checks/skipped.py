@@ -1,0 +1,48 @@
+"""Recognises a check that ends with 0 although its command does not run. It counts no tests."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+_GUARDED: Final = re.compile(
+    r"if (?:\[\[?|test) -[defx] (?P<path>[\w./-]+)(?: \]\]?)?[;\s]+then\s"
+    r"(?:(?!\b(?:else|elif|fi)\b).)*fi",
+    re.DOTALL,
+)
+_MAKE: Final = re.compile(r"g?make(?: -\w+)*(?: -C (?P<folder>[\w./-]+))? (?P<goal>[\w./-]+)")
+_MADE_NOTHING: Final = re.compile(
+    r"(?m)^g?make: (?:[`'](\S+)' is up to date|Nothing to be done for [`'](\S+)')\.$"
+)
+_TESTS: Final = re.compile(r"test|check|spec")
+
+
+def why_skipped(check: str, output: str, checkout: Path) -> str:
+    """Return why a check that has passed in this checkout ran nothing, or ''."""
+    guarded = _GUARDED.fullmatch(check.strip())
+    if guarded and not os.path.lexists(checkout / guarded["path"]):
+        return f"there is no {guarded['path']}"
+    for said in _MADE_NOTHING.finditer(output):
+        # In `make all test`, `setup` may have built `all`.
+        if _TESTS.search(goal := said[1] or said[2]) or said[0] == output.strip():
+            return up_to_date(goal)
+    return ""
+
+
+def make_questions(check: str, checkout: Path) -> dict[str, str]:
+    """For each goal that a file has the name of, a command that ends with 0 if make would skip it.
+
+    The output does not always tell: make may be silent, or speak another language."""
+    commands = (one.strip() for one in re.split(r"[;&|\n]|\bthen\b", check))
+    return {
+        make["goal"]: f"{make[0]} --question"
+        for make in filter(None, map(_MAKE.fullmatch, commands))
+        if _TESTS.search(make["goal"])
+        and os.path.lexists(checkout / (make["folder"] or "") / make["goal"])
+    }
+
+
+def up_to_date(goal: str) -> str:
+    return f"make has nothing to do for {goal}, which needs a recipe and `.PHONY: {goal}`"

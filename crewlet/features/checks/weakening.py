@@ -1,0 +1,83 @@
+"""Reads from a patch of test files whether later work would meet fewer tests. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+CONTEXT_LINES: Final = 20
+"""How far above a skip its condition may stand."""
+
+_LINE_CHARS: Final = 500
+
+
+def _any_of(*patterns: str) -> re.Pattern[str]:
+    return re.compile("|".join(patterns))
+
+
+_SKIP: Final = _any_of(
+    # Python
+    r"\b(mark|pytest|unittest)\.skip\b|^@skip\b|\.skipTest\(|\braise (\w+\.)?SkipTest\b",
+    r"\.xfail\b(?!\((?!\)|True|\"|reason|strict|raises|run|$))|^@(\w+\.)?expectedFailure\b",
+    r"\bskip[iI]f\((condition=)?([Tt]rue|1)\s*[,)]|\b(skipUnless|runIf)\(([Ff]alse|0)\s*[,)]",
+    r"\b__test__ *= *False",
+    # JavaScript
+    r"\b(it|test|describe|suite|context|specify|tape?|t|this|ctx|QUnit)"
+    r"(\.(concurrent|serial|sequential))?\.(skip|only|todo|fixme|failing|fails)\b",
+    r"^[xf](it|test|describe|context|specify)(\.each|[( ] *\")|\b(skip|only|todo|focus): *true\b",
+    r"^(it|test|describe)\b.*\b(skip|todo): *\"",
+    # Go, Rust
+    r"\b(t|tb|T\(\))\.Skip(f|Now)?\(|^//go:build ignore|#\[ignore\b",
+    # Java, .NET
+    r"^@([\w.]+\.)?(Disabled|Ignore)\b|@Test\(.*enabled *= *false|^\[.*\b(Ignore\b|Skip *=)",
+    # Ruby, Elixir, PHP, C and C++
+    r"^(skip|pending)($|[( ] *\")|^@(module)?tag :skip|\bmarkTest(Skipped|Incomplete)\(",
+    r"\b(GTEST_SKIP|TEST_IGNORE\w*)\(|^TEST\w*\(.*\bDISABLED_",
+)
+_STRING: Final = re.compile(r"""(["'`])(?:\\.|(?!\1)[^\\])*\1""")
+_COMMENT: Final = re.compile(r"(#(?!\[)|//(?!go:)).*")
+_CONDITION: Final = re.compile(
+    r"\b(if|unless)\b(?!\W*([Tt]rue|1)\b)|\b(elif|else|except|catch|rescue)\b|^case | \? "
+)
+
+
+class Weakening(Struct, frozen=True):
+    """`skips` has each new line that turns tests off on every machine."""
+
+    lost_lines: int
+    skips: list[str]
+
+
+def weakening_of(patch: str) -> Weakening:
+    """`patch` is in git's format, with CONTEXT_LINES."""
+    lost = 0
+    skips = []
+    hunk: list[str] | None = None
+    for line in patch.split("\n"):
+        if line.startswith("diff "):
+            hunk = None
+        elif line.startswith("@@"):
+            hunk = []
+        elif hunk is not None and line.startswith("-"):
+            lost += 1
+        elif hunk is not None:
+            code = _COMMENT.sub("", _STRING.sub('""', line[1:_LINE_CHARS]))
+            if line.startswith("+"):
+                lost -= 1
+                if _SKIP.search(code.strip()) and not _is_conditional(code, hunk[-CONTEXT_LINES:]):
+                    skips.append(line[1:].strip())
+            hunk.append(code)
+    return Weakening(max(lost, 0), skips)
+
+
+def _is_conditional(code: str, above: Sequence[str]) -> bool:
+    """Whether the line has a condition, or the block that it stands in."""
+    outer = [line for line in above if line.strip() and _indent(line) < _indent(code)]
+    return any(_CONDITION.search(line.strip()) for line in [code, *outer[-1:]])
+
+
+def _indent(line: str) -> int:
+    return len(line) - len(line.lstrip())

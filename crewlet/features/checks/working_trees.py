@@ -1,0 +1,69 @@
+"""Finds a person's checkouts of the repository, and what a check must not read in them.
+
+An editable install points there, so the tests would import the person's code and not the work.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from itertools import accumulate
+from pathlib import Path
+
+from crewlet.agents.workspaces.git import GitFailed, git
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.company.sections.workspace import WorkspaceSpec
+
+
+def checkouts_around(paths: Iterable[Path]) -> set[Path]:
+    folders = {folder for path in paths for folder in (path, *path.parents)}
+    return {folder for folder in folders if os.path.lexists(folder / ".git")}
+
+
+async def is_checkout_of(repository: Repository, folder: Path) -> bool:
+    """Whether they share history, whatever their URLs are. If git cannot tell, they do."""
+    try:
+        roots = await git(folder / ".git", "rev-list", "--max-parents=0", "--all")
+    except GitFailed:
+        return True
+    return any([await repository.has(root) for root in roots.split()])
+
+
+async def hidden_sources(
+    repository: Repository, tracked: Iterable[str], spec: WorkspaceSpec, company: Path
+) -> list[Path]:
+    """Only tracked paths are hidden, because the check may need a `.venv` beside them."""
+    tools = [Path(one) for one in (sys.prefix, *os.get_exec_path()) if one.startswith("/")]
+    trees = set()
+    if spec.is_local:
+        trees.add(Path(repository.url.removeprefix("file://").removesuffix("/.git")))
+    if spec.read is None:
+        imported = (Path(one) for one in sys.path if one.startswith("/"))
+        for other in checkouts_around([company, *tools, *imported]) - trees:
+            if await is_checkout_of(repository, other):
+                trees.add(other)
+    needed = [company, *tools, *_named_in(spec, company)]
+    return [path for tree in trees for path in _outermost(tree, tracked, needed)]
+
+
+def _named_in(spec: WorkspaceSpec, company: Path) -> list[Path]:
+    absolute = re.findall(r"(?<![\w.])/[^\s;&|\"']+", f"{spec.setup}\n{spec.check}")
+    names = [*(spec.read or ()), *absolute]
+    return [company / os.path.expanduser(name) for name in names]  # noqa: PTH111 - never raises
+
+
+def _outermost(tree: Path, tracked: Iterable[str], needed: Iterable[Path]) -> Iterator[Path]:
+    """Whole folders, as far as they hold nothing that is needed, because each mount takes time."""
+    real = (Path(os.path.realpath(path)) for path in needed)
+    inside = [path.relative_to(tree) for path in real if path.is_relative_to(tree)]
+    kept = {str(step) for path in inside for step in (path, *path.parents)}
+    whole = tuple(f"{path}/" for path in inside)
+    names = set()
+    for path in tracked if (tree / ".git").exists() else ():
+        if not f"{path}/".startswith(whole):
+            steps = accumulate(path.split("/"), "{}/{}".format)
+            names.add(next((step for step in steps if step not in kept), path))
+    # Hiding a link would hide its target, which may lie anywhere.
+    return (tree / name for name in names if not (tree / name).is_symlink())
