@@ -18,6 +18,7 @@ _INTERPRETER: Final = re.compile(
 )
 _BEFORE_A_PROGRAM: Final = re.compile(r"\w+=.*|-.*|\d+\w?|\.|!|if|then|else|do|env|exec|time(out)?")
 _BEFORE_A_SCRIPT: Final = ("run", "include", "--require", "--import", "--config")
+_CONTINUED: Final = re.compile(r"\\\r?\n")
 _VARIABLE: Final = re.compile(r"\$[({](\w+)[)}]|\$(\w+)")
 _ASSIGNMENT: Final = re.compile(r"(?m)^(?:export )?(\w+) *[:?]*= *(.{0,200})$")
 
@@ -50,7 +51,7 @@ def _recipes(path: str, text: str, commands: str) -> str:
     for name in _STARTS_THE_PRODUCT:
         if words.count(name) == 1:
             text = re.sub(rf"(?m)^{name}:.*(\n\t.*)*", "", text)
-    return re.sub(r"(?m)^[ \t]*[@+-]+", "", text.replace("\\\n", " "))
+    return re.sub(r"(?m)^[ \t]*[@+-]+", "", _CONTINUED.sub(" ", text))
 
 
 def _as_makefile(package: str) -> str:
@@ -63,7 +64,7 @@ def _as_makefile(package: str) -> str:
 
 def _paths(text: str, folder: str) -> Iterator[str]:
     folders = {folder}
-    for command in re.split(r"[;&|\n()`]", _expanded(text.replace("\\\n", " "))):
+    for command in re.split(r"[;&|\n()`]", _expanded(_CONTINUED.sub(" ", text))):
         words = re.sub(r"(--[\w-]+)=", r"\1 ", re.sub("[\"']", "", command)).split()
         if words[:1] == ["cd"]:
             folders.add(posixpath.join(folder, words[-1]))

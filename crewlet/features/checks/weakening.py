@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Final
 
 from msgspec import Struct
@@ -21,7 +22,7 @@ def _any_of(*patterns: str) -> re.Pattern[str]:
 _SKIP: Final = _any_of(
     # Python
     r"\b(mark|pytest|unittest)\.skip\b|^@skip\b|\.skipTest\(|\braise (\w+\.)?SkipTest\b",
-    r"\.xfail\b(?!\((?!\)|True|\"|reason|strict|raises|run|$))|^@(\w+\.)?expectedFailure\b",
+    r"\.xfail\b(?!\((?!\)|True|\"|reason|strict|raises|run))|^@(\w+\.)?expectedFailure\b",
     r"\bskip[iI]f\((condition=)?([Tt]rue|1)\s*[,)]|\b(skipUnless|runIf)\(([Ff]alse|0)\s*[,)]",
     r"\b__test__ *= *False",
     # JavaScript
@@ -56,7 +57,7 @@ def weakening_of(patch: str) -> Weakening:
     lost = 0
     skips = []
     hunk: list[str] | None = None
-    for line in patch.split("\n"):
+    for line, following in pairwise([*patch.split("\n"), ""]):
         if line.startswith("diff "):
             hunk = None
         elif line.startswith("@@"):
@@ -64,7 +65,9 @@ def weakening_of(patch: str) -> Weakening:
         elif hunk is not None and line.startswith("-"):
             lost += 1
         elif hunk is not None:
-            code = _COMMENT.sub("", _STRING.sub('""', line[1:_LINE_CHARS]))
+            code = _code(line)
+            if code.endswith("("):
+                code += _code(following).lstrip()
             if line.startswith("+"):
                 lost -= 1
                 if _SKIP.search(code.strip()) and not _is_conditional(code, hunk[-CONTEXT_LINES:]):
@@ -73,9 +76,15 @@ def weakening_of(patch: str) -> Weakening:
     return Weakening(max(lost, 0), skips)
 
 
+def _code(line: str) -> str:
+    """A line of the patch without its sign, its comment and the contents of its strings."""
+    return _COMMENT.sub("", _STRING.sub('""', line[1:_LINE_CHARS])).rstrip()
+
+
 def _is_conditional(code: str, above: Sequence[str]) -> bool:
     """Whether the line has a condition, or the block that it stands in."""
-    outer = [line for line in above if line.strip() and _indent(line) < _indent(code)]
+    starts = (line for line in above if line.strip()[:1] not in ("", ")", "{"))
+    outer = [line for line in starts if _indent(line) < _indent(code)]
     return any(_CONDITION.search(line.strip()) for line in [code, *outer[-1:]])
 
 
