@@ -1,17 +1,22 @@
-"""Keeps a laptop from falling asleep while turns run."""
+"""Keeps a laptop from falling asleep while the node has work."""
 
 from __future__ import annotations
 
 import asyncio
 import subprocess
 from collections.abc import Callable, Sequence
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final
 
 import structlog
 
 from actors import syscalls
+from actors.machines.retry_policy import Backoff
 from crewlet.agents.processes.environment import child_environment
+from crewlet.node.node import Node
+from crewlet.turns.outage import SETUP, Outage
+from crewlet.turns.running import SeatTally
 
 LOOK_S: Final = 5.0
 """It looks instead of being told, so that a turn costs nothing more."""
@@ -19,7 +24,29 @@ LOOK_S: Final = 5.0
 IDLE_LOOKS: Final = 6
 """A machine that is overdue for sleep would take the first gap between two turns."""
 
+LONGEST_WAIT: Final = timedelta(hours=12)
+"""A night. A model that stays away must not keep the machine awake for good."""
+
 log = structlog.get_logger(__name__)
+
+
+def has_work(node: Node) -> bool:
+    if node.turns.all_running():
+        return True
+    now = node.clock.now()
+    return any(
+        tries_again(node.outages.known(seat.handle), node.turns.tally(seat.handle), now)
+        for seat in node.company.agents()
+    )
+
+
+def tries_again(outage: Outage | None, tally: SeatTally, now: datetime) -> bool:
+    """Whether a seat only waits for time to pass. A wrong set-up waits for a person."""
+    if outage is not None:
+        return outage.hold != SETUP and max(now, outage.next_at) - outage.since < LONGEST_WAIT
+    if not tally.failure or tally.last_turn is None:
+        return False
+    return (now - tally.last_turn).total_seconds() <= Backoff().longest_s
 
 
 def inhibitors() -> list[list[str]]:
