@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import hashlib
 import os
+import platform
 import re
 import shlex
 import subprocess
 import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -17,7 +22,7 @@ import click
 from actors import syscalls
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
-from crewlet.cli.node_client import NoNode, ask
+from crewlet.cli.node_client import POLL_S, NoNode, ask
 from crewlet.cli.options import company_argument, data_option, examples, output_option
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import group
@@ -25,6 +30,11 @@ from crewlet.cli.terminal import visible
 
 STOP_S: Final = 45
 """More than the default `drain_timeout_s`."""
+
+WAIT_S: Final = 2 * STOP_S
+"""For a command of the service manager, and for a node to start or to end."""
+
+LOG_LINES: Final = 20
 
 LIFECYCLE: Final = f"""\
 # Signal only the node, which stops its broker and lets running turns finish. The runners of agent
@@ -40,10 +50,24 @@ RestartPreventExitStatus=2 3
 """
 """examples/crewlet.service has the same text, which a test checks."""
 
-_OF_SESSION: Final = frozenset({"HOME", "USER", "LOGNAME", "SHELL", "TERM", "TMPDIR"})
-"""The service manager sets these, or they end with the terminal."""
+_NO_SUCH_JOB: Final = (3, 113)
+"""Exit codes of `launchctl`."""
 
-_PASSWORD: Final = re.compile(r"(?i)(_proxy(?:=|</key>\s*<string>)(?:\w+://)?)\S*@")
+_PASSWORD: Final = re.compile(r"(?i)(_proxy(?:=|</key>\s*<string>)(?:\w+://)?|://)\S*@")
+
+_ON_WSL: Final = (
+    "WSL ends soon after its last terminal, and the node with it. In %UserProfile%\\.wslconfig, set"
+    " `instanceIdleTimeout=-1` under [general] and `vmIdleTimeout=-1` under [wsl2]; then run"
+    " `wsl --shutdown` and open WSL again"
+)
+_ON_SSH_AGENT: Final = (
+    "the service uses this login's SSH agent; if a repository needs it, stay logged in, and install"
+    " again when SSH_AUTH_SOCK changes"
+)
+_ON_CLOSED_FOLDERS: Final = (
+    "macOS may close Documents, Desktop, Downloads and other disks to a service; keep crewlet, the"
+    " company and its repository elsewhere"
+)
 
 _UNIT: Final = """\
 [Unit]
@@ -84,7 +108,9 @@ class Service:
         return Path.home() / "Library/Logs" / f"{self.name}.log"
 
     def text(self, argv: list[str], folder: Path) -> str:
-        variables = _variables()
+        from crewlet.cli.service_variables import carried
+
+        variables = carried()
         if not "".join([*argv, *variables.values()]).isprintable():
             raise Failed("a service's paths and variables cannot contain control characters", USAGE)
         if syscalls.MACOS:
@@ -112,6 +138,15 @@ class Service:
             lifecycle=LIFECYCLE,
         )
 
+    def write(self, text: str) -> None:
+        try:
+            self.file.parent.mkdir(parents=True, exist_ok=True)
+            self.file.touch(0o600)
+            self.file.chmod(0o600)  # a proxy's URL may have a password
+            self.file.write_text(text, encoding="utf-8")
+        except OSError as error:
+            raise Failed(f"{self.file} cannot be written: {error.strerror}") from None
+
     def start(self) -> None:
         if syscalls.MACOS:
             _run("launchctl", "bootstrap", f"gui/{os.getuid()}", str(self.file))
@@ -120,34 +155,56 @@ class Service:
             _run("systemctl", "--user", "enable", "--now", self.file.name)
 
     def stop(self) -> None:
-        if syscalls.MACOS:
-            _run("launchctl", "bootout", f"gui/{os.getuid()}/{self.name}", also_good=(3, 113))
-        else:
+        """Return when the node has ended. `launchctl bootout` does not wait for that."""
+        if not syscalls.MACOS:
             _run("systemctl", "--user", "disable", "--now", self.file.name)
+            return
+        self._launchctl("bootout")
+        if not _wait_until(lambda: self._launchctl("print").returncode in _NO_SUCH_JOB):
+            raise Failed(f"{self.name} did not stop within {WAIT_S} s; try again")
+
+    def has_exited(self) -> bool:
+        if syscalls.MACOS:
+            job = self._launchctl("print").stdout
+            return re.search(r"last exit code = \d|last terminating signal", job) is not None
+        asked = _run("systemctl", "--user", "is-active", self.file.name, also_good=(3,))
+        return asked.returncode != 0
+
+    def log_tail(self) -> list[str]:
+        journal = ("journalctl", "--user-unit", self.file.name, "-o", "cat", f"-n{LOG_LINES}")
+        argv = ("tail", f"-n{LOG_LINES}", str(self.log)) if syscalls.MACOS else journal
+        try:
+            return [visible(line) for line in _run(*argv).stdout.strip().splitlines()]
+        except Failed as failure:
+            return [str(failure)]
+
+    def _launchctl(self, verb: str) -> subprocess.CompletedProcess[str]:
+        in_progress = 36
+        job = f"gui/{os.getuid()}/{self.name}"
+        return _run("launchctl", verb, job, also_good=(*_NO_SUCH_JOB, in_progress))
 
 
-def _variables() -> dict[str, str]:
-    """Return what the node needs of this shell to find its programs and to reach the network."""
-    from crewlet import network
-    from crewlet.agents.processes.environment import absolute_path, child_environment
-
-    names = {*child_environment("basic"), *network.VARIABLES} - _OF_SESSION
-    found = {name: os.environ[name] for name in sorted(names) if os.environ.get(name)}
-    for name in found.keys() & network.TRUST_VARIABLES:
-        found[name] = os.pathsep.join(map(os.path.abspath, found[name].split(os.pathsep)))
-    return found | {"PATH": absolute_path()}
+def _wait_until(condition: Callable[[], bool]) -> bool:
+    deadline = time.monotonic() + WAIT_S
+    while not condition():
+        if time.monotonic() >= deadline:
+            return False
+        threading.Event().wait(POLL_S)
+    return True
 
 
 def _quoted(word: str) -> str:
     return '"' + re.sub(r'["\\]', r"\\\g<0>", word).replace("%", "%%") + '"'
 
 
-def _run(*argv: str, also_good: tuple[int, ...] = ()) -> None:
+def _run(*argv: str, also_good: tuple[int, ...] = ()) -> subprocess.CompletedProcess[str]:
     try:
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=2 * STOP_S, check=False)
+        done = subprocess.run(
+            argv, capture_output=True, errors="replace", timeout=WAIT_S, check=False
+        )
         said = done.stderr.strip() or f"exit {done.returncode}"
         if done.returncode in (0, *also_good):
-            return
+            return done
     except (OSError, subprocess.TimeoutExpired) as error:
         said = getattr(error, "strerror", "it did not end")
     hint = "docs/guide/deploying.md has other ways to run a node"
@@ -168,35 +225,22 @@ def _run(*argv: str, also_good: tuple[int, ...] = ()) -> None:
 def install(company: Path, node: Path | None, dry_run: bool, data: Path, out: Output) -> None:
     """Run this company now, at each login and after a crash.
 
-    The service belongs to your user. It gets this shell's PATH, locale, proxy and certificates.
-    Its keys come from .env.
+    The service belongs to your user. It gets this shell's PATH, toolchains and network settings.
+    Its keys come from .env. The command waits until the node answers.
     """
     service = Service(data.resolve())
     company = company.absolute()
-    argv = [sys.executable, "-m", "crewlet", "up", str(company), "--data", str(service.data)]
+    module = "crewlet.cli.launchd" if syscalls.MACOS else "crewlet"
+    argv = [sys.executable, "-m", module, "up", str(company), "--data", str(service.data)]
     argv += ["--quiet", *(("--node", str(node.absolute())) if node else ())]
     text = service.text(argv, company.parent)
     _check_without_the_shell(company)
+    _note_differences(company)
     if dry_run:
         text = _PASSWORD.sub(r"\1***@", text)
         _print(out, {"name": service.name, "file": str(service.file), "text": text}, text)
         return
-    if service.file.exists():
-        service.stop()
-    else:
-        _refuse_a_running_node(data)
-    try:
-        service.file.parent.mkdir(parents=True, exist_ok=True)
-        service.file.touch(0o600)
-        service.file.chmod(0o600)  # a proxy's URL may have a password
-        service.file.write_text(text, encoding="utf-8")
-    except OSError as error:
-        raise Failed(f"{service.file} cannot be written: {error.strerror}") from None
-    try:
-        service.start()
-    except Failed:
-        service.file.unlink()
-        raise
+    _install(service, text)
     lines = [f"installed {service.file}", "login     crewlet dashboard"]
     if syscalls.MACOS:
         lines += [f"log       {service.log}"]
@@ -219,12 +263,73 @@ def uninstall(data: Path, out: Output) -> None:
     _print(out, {"name": service.name, "file": str(service.file)}, f"removed {service.file}\n")
 
 
+def _install(service: Service, text: str) -> None:
+    """If the node exits, put back what was installed before. One that is only slow stays."""
+    earlier = service.file.read_text("utf-8", "replace") if service.file.exists() else ""
+    if earlier:
+        service.stop()
+    try:
+        _refuse_a_running_node(service.data)
+        service.write(text)
+        service.start()
+        in_time = _wait_until(lambda: _has_started(service))
+    except Failed:
+        _restore(service, earlier)
+        raise
+    if not in_time:
+        raise _with_log(service, f"the service stays, but its node gave no answer in {WAIT_S} s")
+
+
+def _has_started(service: Service) -> bool:
+    if service.has_exited():
+        raise _with_log(service, "the service was not installed, because its node exited")
+    with suppress(Failed):
+        return bool(list(ask(service.data, "status")))
+    return False
+
+
+def _with_log(service: Service, problem: str) -> Failed:
+    lines = [f"{problem}; its log ends with:", *(f"  {line}" for line in service.log_tail())]
+    if syscalls.MACOS:
+        lines.append(_ON_CLOSED_FOLDERS)
+    return Failed("\n".join(lines))
+
+
+def _restore(service: Service, earlier: str) -> None:
+    if not service.file.exists():
+        return
+    with suppress(Failed):  # the first failure is the one to report
+        service.stop()
+    if not earlier:
+        service.file.unlink()
+        return
+    with suppress(Failed):
+        service.write(earlier)
+        service.start()
+        note("the earlier service is back; `crewlet status` shows whether its node runs")
+
+
+def _note_differences(company: Path) -> None:
+    """Say how the service will differ from a node in this terminal."""
+    from crewlet.cli.service_variables import carried, left_out
+    from crewlet.company import env_file
+
+    stored = env_file.read(company.parent)
+    if names := [name for name in left_out() if stored.get(name) != os.environ[name]]:
+        note(visible(f"the service does not get this shell's {', '.join(names)}"))
+    if "SSH_AUTH_SOCK" in carried():
+        note(_ON_SSH_AGENT)
+    if "microsoft" in platform.release().lower() or "WSL_DISTRO_NAME" in os.environ:
+        note(_ON_WSL)
+
+
 def _check_without_the_shell(company: Path) -> None:
     from crewlet.agents.secrets import default_keys
+    from crewlet.cli.service_variables import carried
     from crewlet.company import FileRefused, env_file, load_company
 
     own = {name: os.environ[name] for name in ("HOME", "USER", "PATH") if name in os.environ}
-    stored = env_file.read(company.parent) | own | _variables()
+    stored = env_file.read(company.parent) | own | carried()
     hint = "a service does not get this shell's variables; `crewlet secret set NAME` stores one"
     try:
         loaded = load_company(company, env=stored)

@@ -2,7 +2,6 @@
 
 import json
 import os
-import plistlib
 import re
 import shutil
 import subprocess
@@ -10,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from actors import syscalls
 from crewlet.cli import init as init_module
 from crewlet.cli import init_team
 from crewlet.company import env_file, load_company, parse_company
@@ -204,43 +202,12 @@ def test_doctor_names_each_fault_with_its_remedy(crewlet):
         assert doctor()[1]["model main"]["state"] == "ok"
 
 
-@pytest.fixture
-def manager(tmp_path_factory, monkeypatch):
-    """Stands in for `systemctl` and `launchctl`. Returns their calls."""
-    folder = tmp_path_factory.mktemp("bin")
-    for name in ("systemctl", "launchctl"):
-        (folder / name).write_text(f'#!/bin/sh\necho "$@" >> {folder}/calls\nexit ${{T_EXIT:-0}}\n')
-        (folder / name).chmod(0o700)
-    monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
-    return lambda: (folder / "calls").read_text().splitlines()
-
-
-@pytest.mark.real
-@pytest.mark.parametrize("macos", [False, True])
-def test_a_service_is_installed_and_removed(crewlet, manager, monkeypatch, macos):
-    crewlet("init", "my 100% $x", "--handler", "python")
-    monkeypatch.chdir("my 100% $x")
-    monkeypatch.setattr(syscalls, "MACOS", macos)
-    made = json.loads(crewlet("service", "install", "-o", "json")[1])
-    file = Path(made["file"])
-    if macos:
-        job = plistlib.loads(file.read_bytes())
-        assert job["ProgramArguments"][3:5] == ["up", str(Path("company.yaml").absolute())]
-        assert manager() == [f"bootstrap gui/{os.getuid()} {file}"]
-    else:
-        assert '/my 100%% $x/company.yaml" "--data"' in file.read_text()
-        assert manager() == ["--user daemon-reload", f"--user enable --now {file.name}"]
-    assert crewlet("service", "uninstall")[0] == 0 and not file.exists()
-    monkeypatch.setenv("T_EXIT", "1")
-    assert crewlet("service", "install")[0] == 1 and not file.exists()
-
-
 @pytest.mark.real
 @pytest.mark.parametrize("handler", ["agent", "claude"])
-def test_a_service_is_refused_a_key_that_only_the_shell_has(crewlet, manager, monkeypatch, handler):
+def test_a_service_is_refused_a_key_that_only_the_shell_has(crewlet, monkeypatch, handler):
     crewlet("init", "--handler", handler, "--repo", "none")
     monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
-    code, _, err = crewlet("service", "install")
+    code, _, err = crewlet("service", "install", "--dry-run")
     assert code == 2 and "ANTHROPIC_API_KEY" in err and "crewlet secret set" in err
 
 

@@ -39,6 +39,9 @@ _ROOTS: Final = {
 
 _CHOICES: Final = ("RUSTUP_TOOLCHAIN", "PYENV_VERSION", "RBENV_VERSION", "NODENV_VERSION")
 
+VARIABLES: Final = (*_ROOTS, *_CHOICES)
+"""The node's variables that choose its tools. `crewlet service` passes them on."""
+
 _SIGNS: Final = ("conda-meta", "include/node", "lib/jvm.cfg", "pkg/tool", "bin/m2.conf")
 """A folder with one of these is an installation: of conda, Node, Java, Go or Maven."""
 

@@ -1,0 +1,59 @@
+"""Sorts a shell's variables into those that a service gets, and those that it will miss."""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Final
+
+from crewlet import network
+from crewlet.agents.processes.environment import absolute_path, child_environment
+from crewlet.agents.workspaces import toolchains
+from crewlet.company import env_file
+
+_SETTING: Final = re.compile(
+    r"SSH_AUTH_SOCK|GIT_(SSH|SSL|LFS|PROXY)\w*|GIT_CONFIG_(GLOBAL|SYSTEM|NOSYSTEM)|GIT_EXEC_PATH"
+    r"|XDG_(CONFIG|CACHE|DATA|STATE)_HOME|PYTHONPATH|LD_LIBRARY_PATH|DEVELOPER_DIR"
+    r"|CREWLET_(NODE_ID|NATS_SERVER|EVENT_LOOP)|(DOCKER|CONTAINERS?|HF|OMP|OTEL)_\w+"
+    r"|(ANTHROPIC|OPENAI|AZURE|GOOGLE|VERTEXAI|AWS)_\w*"
+    r"(URL\w*|BASE|ENDPOINT|RESOURCE|PROJECT|LOCATION|REGION|PROFILE|VERSION|FILE)"
+)
+"""What the node's git, Python, container engine, telemetry and model clients read."""
+
+_MAY_BE_SECRET: Final = re.compile(r"KEY|TOKEN|SECRET|PASS|HEADERS|AUTH_CONFIG")
+
+_OF_SESSION: Final = re.compile(
+    r"HOME|USER|LOGNAME|SHELL|TMPDIR|(OLD)?PWD|SHLVL|PS\d|_.*|I?TERM(_\w+)?|\w*(COLOR|DISPLAY)\w*"
+    r"|(DBUS|XPC|TMUX|WSL|LESS|HIST|VIRTUAL_ENV)\w*|XDG_\w+(?<!_HOME)|SSH_(CLIENT|CONNECTION|TTY)"
+    r"|EDITOR|VISUAL|PAGER|CREWLET_DATA"
+)
+"""The service manager sets these, or they matter only in a terminal."""
+
+
+def carried() -> dict[str, str]:
+    """Return the variables for the service's file. Keys belong in `.env` instead."""
+    listed = {*child_environment("basic"), *toolchains.VARIABLES}
+    found = {
+        name: value for name, value in _lasting().items() if name in listed or _is_setting(name)
+    }
+    for name in found.keys() & {*network.TRUST_VARIABLES, "PYTHONPATH"}:
+        found[name] = os.pathsep.join(map(os.path.abspath, found[name].split(os.pathsep)))
+    return found | {"PATH": absolute_path()}
+
+
+def left_out() -> list[str]:
+    """Return the names of all others, because a user's own handler or tool may read any."""
+    return sorted(_lasting().keys() - carried().keys())
+
+
+def _is_setting(name: str) -> bool:
+    return bool(_SETTING.fullmatch(name)) and not _MAY_BE_SECRET.search(name)
+
+
+def _lasting() -> dict[str, str]:
+    """launchd gives its jobs the sockets of each login, such as that of the SSH agent."""
+    return {
+        name: value
+        for name, value in sorted(env_file.inherited().items())
+        if value and not _OF_SESSION.fullmatch(name) and "/com.apple.launchd." not in value
+    }
