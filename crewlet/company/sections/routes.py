@@ -78,16 +78,19 @@ def _routes(company: SectionValues, directory: Directory) -> tuple[Route, ...]:
         any(one.line(key) for one, _ in levels(company)) for key in ("project", "space")
     )
     warn_of_domains(routes, directory.report, tracker=tracker, pages=pages)
-    return tuple(_route(each, directory, sources) for each in routes)
+    forges = {one.block("workspace").line("forge") for one, _ in levels(company)}
+    return tuple(_route(each, directory, sources, forges) for each in routes)
 
 
-def _route(record: SectionValues, directory: Directory, sources: SectionValues) -> Route:
+def _route(
+    record: SectionValues, directory: Directory, sources: SectionValues, forges: Collection[str]
+) -> Route:
     event = record.line("event")
     to = record.line("to")
     if event and (fault := _event_fault(event, sources.named("generic"))):
         directory.report.add(*record.at("event"), fault.format(record.written("event")))
     elif event:
-        warn_of_route(record, sources, directory)
+        warn_of_route(record, sources, directory, forges)
     return Route(
         event=event,
         to=directory.handle(to, record, "to") if to else "",
@@ -121,7 +124,9 @@ def _event_fault(event: str, known: Collection[str]) -> str:
     )
 
 
-def warn_of_route(route: SectionValues, sources: SectionValues, directory: Directory) -> None:
+def warn_of_route(
+    route: SectionValues, sources: SectionValues, directory: Directory, forges: Collection[str] = ()
+) -> None:
     """Warn if the route's source has no integration, or sends no event of that name.
 
     `sources` is the `integrations` block. The route's `event` must have a valid form.
@@ -129,7 +134,8 @@ def warn_of_route(route: SectionValues, sources: SectionValues, directory: Direc
     report = directory.report
     event = route.line("event")
     source, _, pattern = event.partition("/")
-    if source not in sources.values and not is_native(source):
+    files_items = source in forges and fnmatchcase("issues.labeled", pattern)
+    if source not in sources.values and not is_native(source) and not files_items:
         report.warn(
             *route.at("event"),
             f"no {source} event can arrive, because the file has no `integrations.{source}`",

@@ -1,0 +1,56 @@
+"""`workspace.forge`: the server on which a seat's work becomes a pull request."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.company.key import Key
+from crewlet.company.sections.answers import GITEA_API, PUBLIC_URLS
+
+FORGES: Final = ("github", "gitea")
+
+FORGE_KEY: Final = Key(
+    shape="line",
+    example="github",
+    about="`github` or `gitea`: checked work becomes a pull request there, and issues become "
+    "items. `none` removes an inherited one.",
+)
+
+_URL: Final = re.compile(
+    r"(?P<site>https?://(?P<host>[^/]+)(?:/.+)?)/(?P<name>\w[\w.-]*/(?!\.+$)[\w.-]+)", re.ASCII
+)
+
+
+class Address(Struct, frozen=True):
+    """A repository on a forge. `name` is like `acme/app`, and `api` is the URL of the API."""
+
+    vendor: str
+    api: str
+    name: str
+
+
+def address_of(vendor: str, repo: str, api_url: str = "") -> Address:
+    """`api_url` is the vendor's entry in `api_urls`, if any. Raises ValueError."""
+    if vendor == "gitlab":
+        raise ValueError(
+            "`workspace.forge` does not support GitLab; leave it out, write `merge: off`, and "
+            "give the seat a tool server that opens merge requests"
+        )
+    if vendor not in FORGES:
+        raise ValueError("`workspace.forge` is `github`, `gitea` (also for Forgejo) or `none`")
+    if (url := _URL.fullmatch(repo.rstrip("/").removesuffix(".git"))) is None:
+        raise ValueError("`workspace.forge` needs a `repo` like https://github.com/acme/app")
+    if vendor == "gitea":
+        api = (api_url or url["site"]).removesuffix(GITEA_API) + GITEA_API
+    else:
+        api = api_url or _api_of_github(url["site"], url["host"].lower())
+    return Address(vendor, api, url["name"])
+
+
+def _api_of_github(site: str, host: str) -> str:
+    if host in ("github.com", "www.github.com"):
+        return PUBLIC_URLS["github"]
+    return f"https://api.{host}" if host.endswith(".ghe.com") else f"{site}/api/v3"
