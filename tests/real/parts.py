@@ -97,6 +97,7 @@ PARTS = {
     # First, because the npm parts need it: with Node 20, npm chooses an old Inspector.
     "node": Part(conda, "nodejs=22"),
     "gitea": Part(conda, "gitea=1.25.5"),
+    "github-openapi": Part(npm, "@octokit/openapi@24.0.0"),
     "ntfy": Part(conda, "ntfy=2.21.0"),
     "gitea-mcp": Part(pip, "gitea-mcp==0.5.1"),
     "mcp-node": Part(

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from datetime import datetime, timedelta
 from email.utils import parsedate_to_datetime
 from typing import Any, Final
@@ -91,16 +91,31 @@ class VendorApi:
     async def _request(
         self, method: str, url: str, query: Mapping[str, str | int], body: object, *, writes: bool
     ) -> Any:
-        headers = {"Authorization": self._authorization, "User-Agent": "crewlet"}
+        request = self._http.build_request(method, url, params=query, json=body)
+        response, data = await self._exchange(request, writes)
+        content = None
+        with suppress(msgspec.DecodeError, RecursionError):
+            content = msgspec.json.decode(data)
+        if not response.is_success:
+            raise self._failure(response, _detail(content), writes)
+        if method == "GET" and data.strip() == b"null":  # an empty list of Gitea
+            return []
+        if not isinstance(content, dict | list):
+            failure = self.wrong_url("did not answer with JSON")
+            failure.unknown = writes
+            raise failure
+        return content
+
+    async def _exchange(self, request: httpx.Request, writes: bool) -> tuple[httpx.Response, bytes]:
+        """Send the request with the token, and read up to MAX_BYTES of any answer."""
         if not (self._authorization.isascii() and self._authorization.isprintable()):
             raise self.refused(f"the {self.vendor} token has a character that HTTP forbids")
+        request.headers.update({"Authorization": self._authorization, "User-Agent": "crewlet"})
         data = bytearray()
         try:
             async with (
                 asyncio.timeout(REQUEST_S),
-                self._http.stream(
-                    method, url, params=query, json=body, headers=headers
-                ) as response,
+                aclosing(await self._http.send(request, stream=True)) as response,
             ):
                 async for chunk in response.aiter_bytes():
                     data += chunk
@@ -115,18 +130,7 @@ class VendorApi:
         with suppress(ValueError, TypeError):
             date: datetime = parsedate_to_datetime(response.headers.get("date", ""))
             self.skew = date - self._clock.now()
-        content = None
-        with suppress(msgspec.DecodeError, RecursionError):
-            content = msgspec.json.decode(data)
-        if not response.is_success:
-            raise self._failure(response, _detail(content), writes)
-        if method == "GET" and data.strip() == b"null":  # an empty list of Gitea
-            return []
-        if not isinstance(content, dict | list):
-            failure = self.wrong_url("did not answer with JSON")
-            failure.unknown = writes
-            raise failure
-        return content
+        return response, bytes(data)
 
     def _failure(self, response: httpx.Response, detail: str, writes: bool) -> PostFailed:
         """Classify by status. A vendor's module corrects the verdict on 403 and 404."""

@@ -1,0 +1,1 @@
+"""Turns issues into items, and follows checked work through its pull request to the merge."""

@@ -1,0 +1,153 @@
+"""Requests to a forge: conditional reads, writes, logs, and errors that name a missing right."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import OrderedDict
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+import httpx
+
+from actors.ports import Clock
+from crewlet.company.sections.forge import Address
+from crewlet.features.outbound.api import MAX_BYTES, REQUEST_S, VendorApi, open_client
+from crewlet.features.outbound.failure import PostFailed
+
+CACHE_BYTES: Final = 16 * 1024 * 1024
+LOG_END_BYTES: Final = 64 * 1024
+MAX_PAUSE_S: Final = 3600.0
+
+GITHUB_VERSION: Final = "2022-11-28"
+"""Later versions of the API lack `merge_commit_sha`."""
+
+_RIGHTS: Final = (
+    (r"/merge(-async)?$|/branches/", "Contents", "repository"),
+    (r"/pulls", "Pull requests", "repository"),
+    (r"/issues|/labels", "Issues", "issue"),
+    (r"/status$", "Commit statuses", "repository"),
+    (r"/actions/", "Actions", "repository"),
+    (r"/user$", "Metadata", "user"),
+    (r"", "Metadata", "repository"),
+)
+"""For a path: the permission of GitHub, and the scope of Gitea. The first match counts."""
+
+
+class Memory:
+    """What outlasts one connection of a token. Losing it costs only requests."""
+
+    def __init__(self) -> None:
+        self.login: str | None = None
+        self.limited_until: datetime | None = None
+        self.denied_until: dict[str, datetime] = {}
+        self._reads: OrderedDict[str, tuple[str, bytes]] = OrderedDict()
+        self._bytes = 0
+
+    def recall(self, url: str) -> tuple[str, bytes]:
+        """Return the ETag and the body of the last read, or empty ones."""
+        return self._reads.get(url, ("", b""))
+
+    def keep(self, url: str, etag: str, body: bytes) -> None:
+        if url in self._reads:
+            self._forget(url)
+        self._reads[url] = (etag, body)
+        self._bytes += len(url) + len(body)
+        while self._bytes > CACHE_BYTES:
+            self._forget(next(iter(self._reads)))
+
+    def _forget(self, url: str) -> None:
+        _, body = self._reads.pop(url)
+        self._bytes -= len(url) + len(body)
+
+
+class ForgeApi(VendorApi):
+    """Its methods raise PostFailed. During a rate limit they do so without a request."""
+
+    def __init__(
+        self, address: Address, token: str, http: httpx.AsyncClient, clock: Clock, memory: Memory
+    ) -> None:
+        super().__init__(address.vendor, address.api, f"Bearer {token}", http, clock)
+        self.address = address
+        self.memory = memory
+
+    def now(self) -> datetime:
+        return self._clock.now()
+
+    async def write(self, method: str, path: str, body: object) -> Any:
+        return await self._request(method, self.url + path, {}, body, writes=True)
+
+    async def end_of_log(self, path: str) -> str:
+        """Return '' if the forge does not give the log. GitHub's is on another server."""
+        request = self._http.build_request("GET", self.url + path)
+        response, data = await self._exchange(request, writes=False)
+        if response.status_code == httpx.codes.FOUND:
+            data = await _end_of(response.headers.get("location", ""))
+        elif not response.is_success or len(data) > MAX_BYTES:
+            return ""
+        return data[-LOG_END_BYTES:].decode(errors="replace")
+
+    def refused(self, reason: str) -> PostFailed:
+        return PostFailed("setup", reason, fix="replace `workspace.token`: `crewlet secret set`")
+
+    def wrong_url(self, what: str) -> PostFailed:
+        fix = f"correct `workspace.repo`, `workspace.forge` or `api_urls.{self.vendor}`"
+        return PostFailed("setup", f"{self.url} {what}", fix=fix)
+
+    async def _exchange(self, request: httpx.Request, writes: bool) -> tuple[httpx.Response, bytes]:
+        """GitHub does not count a 304 against the rate limit."""
+        if (until := self.memory.limited_until) and self.now() < until:
+            raise self._limited(until)
+        url = str(request.url)
+        etag, known = ("", b"") if writes else self.memory.recall(url)
+        if etag:
+            request.headers["If-None-Match"] = etag
+        if self.vendor == "github":
+            request.headers["Accept"] = "application/vnd.github+json"
+            request.headers["X-GitHub-Api-Version"] = GITHUB_VERSION
+        response, data = await super()._exchange(request, writes)
+        if etag and response.status_code == httpx.codes.NOT_MODIFIED:
+            self.memory.keep(url, etag, known)
+            return httpx.Response(200, request=request), known
+        if response.is_success and not writes and "etag" in response.headers:
+            self.memory.keep(url, response.headers["etag"], data)
+        return response, data or (b"{}" if writes else b"")  # Gitea answers a merge without a body
+
+    def _failure(self, response: httpx.Response, detail: str, writes: bool) -> PostFailed:
+        failure = super()._failure(response, detail, writes)
+        if failure.retry_after_s and not failure.unknown:
+            pause = timedelta(seconds=min(failure.retry_after_s, MAX_PAUSE_S))
+            self.memory.limited_until = self.now() + pause
+            return self._limited(self.memory.limited_until)
+        if failure.status in (403, 404):  # a 404 also hides what the token may not see
+            right = self._right_for(response.request.url.path, writes)
+            failure.fix = f"give `workspace.token` {right} for {self.address.name}"
+        return failure
+
+    def _limited(self, until: datetime) -> PostFailed:
+        reason = f"{self.vendor} limits the rate of requests until {until:%H:%M} UTC"
+        return PostFailed("outage", reason, retry_after_s=(until - self.now()).total_seconds())
+
+    def _right_for(self, path: str, writes: bool) -> str:
+        path = path.rpartition(f"/repos/{self.address.name}")[2]
+        _, permission, scope = next(one for one in _RIGHTS if re.search(one[0], path))
+        level = "write" if writes else "read"
+        if self.vendor == "github":
+            return f"the permission `{permission}: {level}`"
+        return f"the scope `{level}:{scope}`"
+
+
+async def _end_of(url: str) -> bytes:
+    """Download without the token, and keep only the end."""
+    end = b""
+    try:
+        async with (
+            asyncio.timeout(REQUEST_S),
+            open_client(url) as http,
+            http.stream("GET", url) as response,
+        ):
+            async for chunk in response.raise_for_status().aiter_bytes():
+                end = (end + chunk)[-LOG_END_BYTES:]
+    except (httpx.HTTPError, httpx.InvalidURL, TimeoutError):
+        return b""
+    return end

@@ -1,0 +1,241 @@
+"""The calls to one repository that GitHub and Gitea have in common."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Final, TypeVar
+from urllib.parse import quote
+
+from crewlet.features.forge.api import ForgeApi
+from crewlet.features.forge.facts import (
+    Job,
+    JobState,
+    MergeResult,
+    Protection,
+    PullRequest,
+    Repository,
+    Review,
+)
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.outbound.thread import marked, marker_in
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+T = TypeVar("T")
+
+MAX_ENTRIES: Final = 10_000
+"""A longer list is an error, because its unread end may have a red job or a veto."""
+
+PAGE: Final = 100
+
+_STATUSES: Final[Mapping[str, JobState]] = {
+    "success": "green",
+    "skipped": "green",
+    "failure": "red",
+    "error": "red",
+    "warning": "red",
+}
+_VERDICTS: Final = ("APPROVED", "CHANGES_REQUESTED", "REQUEST_CHANGES", "DISMISSED")
+
+
+class Forge(ABC):
+    """One repository, as one token sees it. All methods raise PostFailed."""
+
+    def __init__(self, api: ForgeApi) -> None:
+        self.api = api
+        self.address = api.address
+        self._path = f"/repos/{api.address.name}"
+
+    # -- the repository and its people --------------------------------------------------
+
+    async def me(self) -> str:
+        """Return the token's login."""
+        if self.api.memory.login is None:
+            self.api.memory.login = await self._login()
+        return self.api.memory.login
+
+    async def _login(self) -> str:
+        return fields.name(await self.api.get("/user"), "login")
+
+    async def repository(self) -> Repository:
+        found = await self._get("")
+        return Repository(
+            default_branch=fields.text(found, "default_branch"),
+            can_push=fields.flag(found, "permissions", "push") is not False,
+            has_issues=bool(fields.flag(found, "has_issues")),
+        )
+
+    async def tip(self, branch: str) -> str:
+        commit = fields.obj(await self._branch(branch), "commit")
+        return fields.text(commit, "sha") or fields.text(commit, "id")
+
+    @abstractmethod
+    async def protection(self, branch: str) -> Protection: ...
+
+    async def may_push(self, login: str) -> bool | None:
+        """None if the forge does not tell this token."""
+        try:
+            found = await self._get(f"/collaborators/{quote(login, safe='')}/permission")
+        except PostFailed as failure:
+            if failure.status not in (403, 404):
+                raise
+            return None if failure.status == 403 else False
+        return fields.text(found, "permission") in ("write", "admin", "owner")
+
+    async def ensure_label(self, name: str) -> None:
+        names = [fields.text(one, "name").casefold() for one in await self._all("/labels")]
+        if name.casefold() not in names:
+            label = {"name": name, "color": "5319e7", "description": "An agent works on this"}
+            await self._write("POST", "/labels", label)
+
+    async def try_reads(self, base: str) -> None:
+        """Make one read of each kind that the node needs."""
+        await self.me()
+        await self._get("/pulls")
+        if (await self.repository()).has_issues:
+            await self._get("/issues")
+        await self.jobs(await self.tip(base))
+
+    # -- issues and comments ------------------------------------------------------------
+
+    async def issue(self, number: int) -> Payload:
+        return fields.obj(await self._get(f"/issues/{number}"))
+
+    async def is_own(self, post: Payload) -> bool:
+        """Whether the node wrote it. A person may share the account, or copy a marker."""
+        if not marker_in(fields.text(post, "body")):
+            return False
+        if login := await self.me():
+            return fields.text(post, "user", "login") == login
+        return fields.text(post, "user", "type") == "Bot"
+
+    async def comment_once(self, number: int, text: str, marker: str) -> None:
+        for one in await self._comments(number):
+            if marker_in(fields.text(one, "body")) == marker and await self.is_own(one):
+                return
+        await self._write("POST", f"/issues/{number}/comments", {"body": marked(text, marker)})
+
+    @abstractmethod
+    async def _comments(self, number: int) -> Sequence[Payload]: ...
+
+    # -- pull requests ------------------------------------------------------------------
+
+    @abstractmethod
+    async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
+        """Return a branch's open pull requests, and at least those closed since that time."""
+
+    async def open_pull(self, branch: str, base: str, title: str, body: str) -> PullRequest:
+        new = {"head": branch, "base": base, "title": title, "body": body}
+        return self._pull_of(await self._write("POST", "/pulls", new))
+
+    async def pull(self, number: int) -> PullRequest:
+        return self._pull_of(await self._get(f"/pulls/{number}"))
+
+    async def edit_pull(self, number: int, **changes: str) -> None:
+        """Change the `body` or the `state`."""
+        await self._write("PATCH", f"/pulls/{number}", changes)
+
+    async def reviews(self, number: int) -> list[Review]:
+        """A review that only comments leaves its author's earlier verdict standing."""
+        listed = await self._all(f"/pulls/{number}/reviews")
+        verdicts = (one for one in listed if one.get("state") in _VERDICTS)
+        latest = {fields.name(one, "user", "login"): one for one in verdicts}
+        return [
+            Review(by=by, commit=fields.text(one, "commit_id"), approves=one["state"] == "APPROVED")
+            for by, one in latest.items()
+            if by and one["state"] != "DISMISSED" and not one.get("dismissed")
+        ]
+
+    @abstractmethod
+    async def merge(
+        self, pull: PullRequest, title: str, message: str, *, waives_ci: bool = False
+    ) -> MergeResult:
+        """Merge `pull.head` and no other commit. It never bypasses the branch's protection."""
+
+    def _pull_of(self, found: Payload) -> PullRequest:
+        number = fields.number(found, "number")
+        if number is None or found.get("state") not in ("open", "closed"):
+            raise self.api.wrong_url("did not answer with a pull request")
+        is_merged = bool(found.get("merged") or found.get("merged_at"))
+        return PullRequest(
+            number=number,
+            url=fields.short(found, "html_url"),
+            state="merged" if is_merged else found["state"],
+            is_draft=bool(found.get("draft")),
+            head=fields.name(found, "head", "sha"),
+            base=fields.name(found, "base", "ref"),
+            body=fields.text(found, "body"),
+            merge=fields.name(found, "merge_commit_sha") if is_merged else "",
+            merged_by=fields.name(found, "merged_by", "login"),
+        )
+
+    # -- CI -----------------------------------------------------------------------------
+
+    async def jobs(self, commit: str) -> list[Job]:
+        """Return the latest result of each job. An unknown state counts as running."""
+        return [
+            Job(
+                name=fields.short(one, "context"),
+                state=_STATUSES.get(str(one.get("state") or one.get("status")), "running"),
+                description=fields.short(one, "description"),
+                url=fields.short(one, "target_url"),
+            )
+            for one in await self._all(f"/commits/{commit}/status", "statuses")
+        ]
+
+    async def log(self, job: Job, commit: str) -> str:
+        """Return the end of the job's log, or '' if the forge has none for this token."""
+        if not job.log:
+            return ""
+        return await self.api.end_of_log(f"{self._path}/actions/jobs/{job.log}/logs")
+
+    async def _runs(self, commit: str) -> list[Payload]:
+        return await self._all("/actions/runs", "workflow_runs", head_sha=commit)
+
+    async def _jobs_of(self, run: Payload) -> list[Payload]:
+        return await self._all(f"/actions/runs/{fields.number(run, 'id')}/jobs", "jobs")
+
+    # -- requests -----------------------------------------------------------------------
+
+    async def _branch(self, name: str) -> Any:
+        return await self._get(f"/branches/{quote(name)}")
+
+    async def _get(self, path: str, **query: str | int) -> Any:
+        return await self.api.get(self._path + path, **query)
+
+    async def _write(self, method: str, path: str, body: object) -> Any:
+        return await self.api.write(method, self._path + path, body)
+
+    async def _all(self, path: str, key: str = "", **query: str) -> list[Payload]:
+        return [one async for one in self._each(path, key, **query)]
+
+    async def _each(self, path: str, key: str = "", **query: str) -> AsyncIterator[Payload]:
+        """`key` names the list in an answer that is an object."""
+        is_gitea = self.address.vendor == "gitea"
+        size = {"limit" if is_gitea else "per_page": PAGE}
+        page = count = 0
+        while count <= MAX_ENTRIES:
+            page += 1
+            answer = await self._get(path, **query, **size, page=page)
+            entries = (fields.at(answer, key) or []) if key else answer
+            if not isinstance(entries, list):
+                raise self.api.wrong_url("did not answer with a list")
+            for entry in entries:
+                yield fields.obj(entry)
+            count += len(entries)
+            # A Gitea sets the size of its pages itself, so only an empty one is surely the last.
+            if len(entries) < (1 if is_gitea else PAGE):
+                return
+        raise PostFailed("refused", f"{self._path}{path} has over {MAX_ENTRIES:,} entries")
+
+
+async def if_allowed(read: Awaitable[T]) -> T | None:
+    """Return None if the token, the plan or the server's version does not have this read."""
+    try:
+        return await read
+    except PostFailed as failure:
+        if failure.status not in (403, 404):
+            raise
+        return None

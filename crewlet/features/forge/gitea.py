@@ -1,0 +1,78 @@
+"""The calls that are Gitea's and Forgejo's own."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from msgspec.structs import replace
+
+from crewlet.features.forge.client import Forge, if_allowed
+from crewlet.features.forge.facts import Job, MergeResult, Protection, PullRequest
+from crewlet.features.outbound.connection import MAX_SKEW
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.polling.deliveries import seconds
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+
+class Gitea(Forge):
+    async def protection(self, branch: str) -> Protection:
+        found = await self._branch(branch)
+        return Protection(
+            closed_to_pushes=fields.flag(found, "user_can_push") is False,
+            required_approvals=fields.number(found, "required_approvals") or 0,
+        )
+
+    async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
+        """The list has no filter by branch. Only `label` keeps the name of a deleted one."""
+        found = await self._all("/pulls", state="open", sort="oldest")
+        async for one in self._each("/pulls", state="closed", sort="recentupdate"):
+            if seconds(one, "updated_at") < (since + self.api.skew - MAX_SKEW).timestamp():
+                break
+            found.append(one)
+        return [
+            self._pull_of(one)
+            for one in found
+            if fields.text(one, "head", "label") == branch
+            and fields.at(one, "head", "repo_id") == fields.at(one, "base", "repo_id")
+        ]
+
+    async def jobs(self, commit: str) -> list[Job]:
+        """Gitea reports a cancelled job of its own as a failure."""
+        return [
+            replace(job, state="cancelled") if job.description == "Has been cancelled" else job
+            for job in await super().jobs(commit)
+        ]
+
+    async def log(self, job: Job, commit: str) -> str:
+        """A status of Gitea's own CI links to its job. Only owners may list those."""
+        if "/actions/runs/" not in job.url:
+            return ""
+        for run in await if_allowed(self._runs(commit)) or ():
+            for one in await if_allowed(self._jobs_of(run)) or ():
+                if fields.text(one, "html_url").endswith(job.url):
+                    found = replace(job, log=fields.number(one, "id") or 0)
+                    return await super().log(found, commit)
+        return ""
+
+    async def merge(
+        self, pull: PullRequest, title: str, message: str, *, waives_ci: bool = False
+    ) -> MergeResult:
+        method = fields.text(await self._get(""), "default_merge_style") or "merge"
+        how = {"Do": method, "head_commit_id": pull.head}
+        words = {"MergeTitleField": title, "MergeMessageField": message}
+        try:
+            await self._write("POST", f"/pulls/{pull.number}/merge", how | words)
+        except PostFailed as failure:
+            if failure.status not in (405, 409, 422):
+                raise
+            is_behind = "behind the base" in str(failure)  # no field says so
+            return MergeResult("behind" if is_behind else "refused", str(failure))
+        return MergeResult("merged")
+
+    async def line_comments(self, number: int, review: int) -> Sequence[Payload]:
+        return await if_allowed(self._get(f"/pulls/{number}/reviews/{review}/comments")) or ()
+
+    async def _comments(self, number: int) -> Sequence[Payload]:
+        return list(await self._get(f"/issues/{number}/comments"))  # this list has no pages

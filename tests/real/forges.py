@@ -1,0 +1,30 @@
+"""The fixture `forge`, with which a test runs on the real Gitea and on GitHub's double.
+
+from tests.real.forges import forge, gitea, gitea_server, github
+"""
+
+import pytest
+
+from tests.forge import description
+from tests.forge.rig import on_gitea, on_github
+from tests.real.gitea import gitea, gitea_server
+
+__all__ = ["forge", "gitea", "gitea_server", "github"]
+
+
+@pytest.fixture
+def github(tmp_path):
+    description.description()
+    with on_github(tmp_path) as rig:
+        yield rig
+    for exchange in rig.server.exchanges:
+        description.check(*exchange)
+
+
+@pytest.fixture(params=["github", "gitea"])
+def forge(request, tmp_path):
+    if request.param == "github":
+        yield request.getfixturevalue("github")
+        return
+    with on_gitea(tmp_path, request.getfixturevalue("gitea")) as rig:
+        yield rig
