@@ -15,12 +15,12 @@ _MARKS: Final = (
 )
 
 
-def decoded(data: bytes, fallback: str = "utf-8") -> str:
+def decoded(data: bytes, fallback: str = "utf-8", errors: str = "strict") -> str:
     """Follow a byte order mark, else take UTF-8, else `fallback`. Raises UnicodeDecodeError."""
     for mark, encoding in _MARKS:
         if data.startswith(mark):
-            return data.decode(encoding)
+            return data.decode(encoding, errors)
     with suppress(UnicodeDecodeError):
         if "\x00" not in (text := data.decode()):  # UTF-16 without a mark can be valid UTF-8
             return text
-    return data.decode(fallback)
+    return data.decode(fallback, errors)

@@ -5,9 +5,11 @@ A script stands in for models, programs and the user's code, so nothing is paid 
 
 from __future__ import annotations
 
+import asyncio
+import json
 import shlex
 import shutil
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,9 +22,11 @@ from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.agents.turn_workspace import open_workspace, spec_of
 from crewlet.agents.workspaces.toolchains import search_path
 from crewlet.broker.memory import MemoryBroker
+from crewlet.cli.local_repository import CommittedFiles
 from crewlet.cli.output import note
-from crewlet.company import Company, proposals
+from crewlet.company import Company
 from crewlet.company.environment import APP_REFERENCE
+from crewlet.company.proposals import Proposal, propose
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import scalar
 from crewlet.events import Event
@@ -44,6 +48,7 @@ from crewlet.turns.hooks import Call, TurnHooks
 TURN_S: Final = 7200.0
 """Beyond the limits of the fetch, `setup` and the check, which give the better message."""
 SHOWN_CHARS: Final = 300
+SHOWN_LINES: Final = 10
 
 _COMMIT: Final = "git commit-tree $(git write-tree) <<END\nTest\nEND"
 """Models write messages as here-documents, for which a shell needs a temporary file."""
@@ -136,20 +141,18 @@ class _Probe:
         spec = spec_of(turn)
         if workspace and spec and may_run(spec) and turn.seat.handle not in self._tried:
             self._tried.add(turn.seat.handle)
-            await self._try_tools(turn, workspace)
+            handle = turn.seat.handle
+            clone = workspaces_of(turn).checkout_of(workspace).clone.path
+            proposal = await asyncio.to_thread(_proposal_for, clone, workspace.base)
+            for one in _advice(handle, self._company.workspaces[handle], proposal):
+                self._add(one)
+            await self._try_tools(turn, workspace, proposal.tools)
             if spec.check:
                 self._add(await _check(turn, spec, workspace))
         yield
 
-    async def _try_tools(self, turn: Turn, workspace: Workspace) -> None:
+    async def _try_tools(self, turn: Turn, workspace: Workspace, tools: Iterable[str]) -> None:
         handle = turn.seat.handle
-        files = {path.name: "" for path in workspace.path.iterdir()}
-        for name in files.keys() & proposals.READ:
-            files[name] = await workspaces_of(turn).base_file(workspace, name)
-        if not self._company.workspaces[handle].setup and (setup := proposals.propose_setup(files)):
-            why = "nothing installs the repository's packages"
-            fix = f"add to `workspace`: setup: {scalar(setup)}"
-            self._add(Finding("warning", f"setup of {handle}", why, fix))
         with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
             shell = Shell(turn, workspace.path, Path(home), workspace.cache)
             ended = await shell.run('"${SHELL:-sh}" -c "$1"', _COMMIT, timeout_s=WAIT_S)
@@ -157,8 +160,32 @@ class _Probe:
                 why = f"a shell cannot commit in the sandbox: {output_of(ended)[-SHOWN_CHARS:]}"
                 fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
                 self._add(Finding("warning", f"git of {handle}", why, fix))
-            for tool in proposals.tools_of(files):
+            for tool in tools:
                 self._add(await _tool(shell, tool, f"{tool} of {handle}"))
+
+
+def _proposal_for(clone: Path, base: str) -> Proposal:
+    return propose(CommittedFiles(clone, base))
+
+
+def _advice(handle: str, spec: WorkspaceSpec, proposal: Proposal) -> Iterator[Finding]:
+    """Compare the keys with those that `init` would write."""
+    add = "add to `workspace`:"
+    if proposal.setup and not spec.setup:
+        why = "nothing installs the repository's packages"
+        yield Finding(
+            "warning", f"setup of {handle}", why, f"{add} setup: {scalar(proposal.setup)}"
+        )
+    if not spec.check and spec.per != "seat":
+        why = "there is none, so no work is tested or merged"
+        command = scalar(proposal.check or "THE COMMAND THAT RUNS YOUR TESTS")
+        yield Finding("warning", f"check of {handle}", why, f"{add} check: {command}")
+    if spec.merge == "auto" and spec.tests is None:
+        why = "each change of a test waits for a person"
+        fix = f"{add} tests: {json.dumps(proposal.tests)}"
+        yield Finding("warning", f"tests of {handle}", why, fix)
+    if spec.check == proposal.check:
+        yield from (Finding("warning", f"left out for {handle}", one) for one in proposal.left_out)
 
 
 async def _tool(shell: Shell, tool: str, check: str) -> Finding:
@@ -177,8 +204,12 @@ async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Findi
     trials = Trials(job_of(turn, is_trusted=True), spec)
     ran = await trials.run_on_base(await trials.fetch(workspace.branch))
     check = f"check of {turn.seat.handle}"
+    lines = [line.rstrip()[-SHOWN_CHARS:] for line in ran.output.split("\n") if line.strip()]
+    output = "\n".join(lines[-SHOWN_LINES:]) or "no output"
+    if ran.skipped:
+        detail = f"{named(spec.check)} tests nothing on {workspace.base}: {ran.skipped}"
+        return Finding("warning", check, detail, 'until it runs your tests, work is "not checked"')
     if not ran.failure:
-        return Finding("ok", check, f"{named(spec.check)} passes on {workspace.base}")
-    output = " ".join(ran.output.split())[-SHOWN_CHARS:] or "no output"
-    detail = f"{workspace.base} is red already: {ran.failure}: {output}"
+        return Finding("ok", check, f"{named(spec.check)} passes on {workspace.base}\n{output}")
+    detail = f"{workspace.base} is red already: {ran.failure}\n{output}"
     return Finding("failed", check, detail, f"mend {workspace.base}, or correct `workspace.check`")

@@ -19,7 +19,9 @@ from crewlet.cli.terminal import visible
 from crewlet.wording import argument
 
 if TYPE_CHECKING:
+    from crewlet.cli.init_workspace import Found
     from crewlet.company import Company
+    from crewlet.company.templates import Team
 
 EPILOG: Final = """\b
 Examples:
@@ -122,8 +124,9 @@ def init(yes: bool, out: Output, **given: Any) -> int:
 def _team(options: _Options, ask: _Questions, out: Output) -> None:
     from crewlet import logs
     from crewlet.cli import init_team as here
+    from crewlet.cli import init_workspace
     from crewlet.cli.notices import local_zone, url_for_notices
-    from crewlet.company import env_file, proposals
+    from crewlet.company import env_file
     from crewlet.company.templates import NOTIFY_URL, TEMPLATES, Team
 
     logs.configure()
@@ -146,10 +149,10 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     if token:
         keys[token] = variables.get(token) or ("" if ask.silent else here.ask_for_key(token))
     in_file = here.repo_in_file(repo, folder)
-    files = here.files_of((folder / in_file).resolve()) if in_file else {}
-    if setup := proposals.propose_setup(files):
+    found = init_workspace.NEW if repo == here.NEW else init_workspace.examine(in_file, folder)
+    if setup := found.proposal.setup:
         setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
-    if check := proposals.FIRST_CHECK if repo == here.NEW else proposals.propose_check(files):
+    if check := found.proposal.check:
         check = ask(None, "What must pass before you are asked to merge? Or `none`", check)
     person = options.person or here.person_here(folder)
     if url := url_for_notices(variables.get(NOTIFY_URL), silent=ask.silent):
@@ -169,23 +172,36 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         repo=in_file,
         setup="" if setup == here.NONE else setup,
         check="" if check == here.NONE else check,
+        base=found.base,
+        tests=found.proposal.tests,
         token=token,
         timezone=local_zone(),
         notifies=bool(url),
     )
+    _write_team(team, folder, keys, found, out)
+
+
+def _write_team(team: Team, folder: Path, keys: dict[str, str], found: Found, out: Output) -> None:
+    from crewlet.cli import init_team as here
+    from crewlet.cli import init_workspace
+    from crewlet.company import env_file
+
+    is_new = found is init_workspace.NEW
     company = _parsed(team.text(), keys)
     written = _write(folder, {str(COMPANY_FILE): team.text()})
-    notes = list(here.finish(folder, team, keys, new_repo=repo == here.NEW))
+    notes = list(here.finish(folder, team, keys, new_repo=is_new))
     written += [folder / env_file.NAME, folder / ".gitignore"]
-    if repo == here.NEW:
+    if is_new:
         written.append(folder / here.NEW_REPO)
     stored = env_file.read(folder)
     steps = [f"crewlet secret set {name}" for name in keys if not stored.get(name)]
-    task = f"work new {argument(template.first_task)} --assignee {company.seats[2].handle}"
+    task = f"work new {argument(team.template.first_task)} --assignee {company.seats[2].handle}"
     steps += ["crewlet doctor    # tries the model and a turn in the sandbox", "crewlet up"]
     steps += [f"crewlet {task}    # in a second terminal"]
-    _report(out, company, written, steps, [name for name in keys if stored.get(name)])
-    for line in notes:
+    about = [f"{name} is in .env" for name in keys if stored.get(name)]
+    summary = list(init_workspace.summary(team, found))
+    _report(out, company, written, steps, about + summary)
+    for line in notes if out.format == "table" else summary + notes:
         note(visible(line))
 
 
@@ -320,7 +336,7 @@ def _write(folder: Path, files: Mapping[str, str]) -> list[Path]:
 
 
 def _report(
-    out: Output, company: Company, written: list[Path], steps: list[str], keys: list[str]
+    out: Output, company: Company, written: list[Path], steps: list[str], about: list[str]
 ) -> None:
     files = [*map(str, written)]
     folder = written[0].parent
@@ -328,7 +344,7 @@ def _report(
         handles = [seat.handle for seat in company.seats]
         out.one(encode({"company": company.name, "seats": handles, "files": files}))
         return
-    lines = [f"wrote {', '.join(files)}", *(f"{name} is in .env" for name in keys)]
+    lines = [f"wrote {', '.join(files)}", *about]
     steps = ([f"cd {argument(str(folder))}"] if folder != Path() else []) + steps
     lines += ["", "To run the company:", *(f"  {step}" for step in steps)]
     sink.write_text("".join(f"{visible(line)}\n" for line in lines))

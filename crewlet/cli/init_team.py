@@ -5,7 +5,6 @@ from __future__ import annotations
 import getpass
 import os
 import shutil
-import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -15,6 +14,7 @@ import click
 
 from crewlet.agents.secrets import PROGRAM_KEYS, PROVIDER_KEYS
 from crewlet.cli.exits import USAGE, Failed
+from crewlet.cli.local_repository import CommittedFiles, base_of, git_output
 from crewlet.cli.terminal import visible
 from crewlet.company import env_file, proposals
 from crewlet.company.starter import handles_for
@@ -24,6 +24,7 @@ from crewlet.errors import ConfigError, SeatBlocked
 NEW: Final = "new"
 NONE: Final = "none"
 NEW_REPO: Final = "./app"
+NEW_BASE: Final = "main"
 GIT_TOKEN: Final = "GIT_TOKEN"  # noqa: S105 - the variable's name
 
 
@@ -47,7 +48,7 @@ def key_variable(handler: str, provider: str, base_url: str, variables: Mapping[
 
 
 def person_here(folder: Path) -> str:
-    if name := _git(folder if folder.is_dir() else Path(), "config", "user.name"):
+    if name := git_output(folder if folder.is_dir() else Path(), "config", "user.name"):
         return name.split()[0]
     return _login().capitalize()
 
@@ -67,18 +68,14 @@ def _login() -> str:
 
 
 def files_of(repo: Path) -> proposals.Files:
-    """Read the last commit, because a checkout has no other files. Empty unless it is local."""
-    names = filter(None, _git(repo, "ls-tree", "-z", "--name-only", "HEAD").split("\0"))
-    return {
-        name: _git(repo, "cat-file", "blob", f"HEAD:{name}") if name in proposals.READ else ""
-        for name in names
-    }
+    """The files of the base. Empty unless the repository is local."""
+    return CommittedFiles(repo, base_of(repo))
 
 
 def default_repo(folder: Path) -> str:
     """The checkout that holds the company's folder, or the current one."""
     for place in (folder, Path(), folder / NEW_REPO):
-        if place.is_dir() and (top := _git(place, "rev-parse", "--show-toplevel")):
+        if place.is_dir() and (top := git_output(place, "rev-parse", "--show-toplevel")):
             return os.path.relpath(top)
     return NEW if shutil.which("git") else NONE
 
@@ -114,7 +111,7 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
         env_file.ignore(folder, *(["/app/"] if new_repo else []))
         if not os.path.lexists(folder / env_file.NAME):
             (folder / env_file.NAME).touch(0o600)
-        if any(keys.values()) and _git(folder, "ls-files", env_file.NAME):
+        if any(keys.values()) and git_output(folder, "ls-files", env_file.NAME):
             raise ConfigError("git tracks .env; `git rm --cached .env` ends that")
         for name in filter(keys.get, keys):
             if env_file.read(folder).get(name) is None:
@@ -123,10 +120,10 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
         yield f"no key was stored: {error}"
     if new_repo:
         author = ("-c", f"user.name={team.person}", "-c", "user.email=", "-c", "commit.gpgsign=0")
-        _git(folder, "init", "-b", "main", NEW_REPO)
-        _git(folder / NEW_REPO, *author, "commit", "--allow-empty", "-m", "Start")
+        git_output(folder, "init", "-b", NEW_BASE, NEW_REPO)
+        git_output(folder / NEW_REPO, *author, "commit", "--allow-empty", "-m", "Start")
     is_local = team.repo and ":" not in team.repo.partition("/")[0]
-    if is_local and not _git(folder / team.repo, "rev-parse", "--verify", "HEAD"):
+    if is_local and not git_output(folder / team.repo, "rev-parse", "--verify", "HEAD"):
         yield f"the repository {team.repo} needs a first commit before an agent can work on it"
     if team.handler != "agent" and not shutil.which(team.handler):
         yield f"{team.handler} is not on the PATH; docs/reference/programs.md has its package"
@@ -139,12 +136,3 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
             is_confined("required")
         except SeatBlocked as error:
             yield f"{error}: {error.fix}"
-
-
-def _git(folder: Path, *words: str) -> str:
-    """Return the output, or '' if git fails or is missing."""
-    argv = ["git", "-C", str(folder), *words]
-    with suppress(OSError, subprocess.SubprocessError):
-        done = subprocess.run(argv, capture_output=True, timeout=30, check=True)
-        return os.fsdecode(done.stdout).strip()
-    return ""

@@ -1,141 +1,147 @@
-"""Proposes commands for a repository, from the files in its top folder. No I/O."""
+"""Proposes `setup`, `check` and `tests` for a repository, and says what they leave out. No I/O."""
 
 from __future__ import annotations
 
-import json
+import fnmatch
 import re
-import tomllib
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
-Files: TypeAlias = Mapping[str, str]
-"""The tracked names of the top folder. Those in `READ` have their text."""
+from msgspec import Struct
 
-READ: Final = ("pyproject.toml", "setup.cfg", "package.json", "Makefile")
+from crewlet.company.projects.discovery import Project, projects_in
+from crewlet.company.projects.folder import Files as Files
+from crewlet.company.projects.patterns import patterns_of
+from crewlet.company.projects.scripts import lines_run
 
 FIRST_CHECK: Final = "if [ -e Makefile ]; then make test; fi"
 """The check of a repository that `init` makes. It tests nothing until there is a Makefile."""
 
-_NODE: Final = {
-    "pnpm-lock.yaml": "pnpm install --frozen-lockfile",
-    ".yarnrc.yml": "yarn install --immutable",
-    "yarn.lock": "yarn install --frozen-lockfile",
-    "bun.lock": "bun install --frozen-lockfile",
-    "bun.lockb": "bun install --frozen-lockfile",
-    "package-lock.json": "npm ci",
-    "npm-shrinkwrap.json": "npm ci",
-    "package.json": "npm install --no-package-lock",
+READ: Final = ("pyproject.toml", "setup.cfg", "package.json", "Makefile")
+MAX_COMMANDS: Final = 12
+
+_ENGINE: Final = r"\b(docker|podman|nerdctl)(-compose| +(compose|run|exec|start|build))\b"
+_NEEDS: Final = {
+    "a container engine": _ENGINE,
+    "a browser": r"\b(playwright +(test|install)|cypress +(run|open)|ng +(test|e2e))\b"
+    r"|\b(karma|wdio|testcafe|nightwatch|web-test-runner)( |$)|vitest .*--browser",
+    "the Python versions of tox or nox": r"(^|[ /])[tn]ox( |$)",
+    "a person to end it": r" --watch(All)?( |$)",
 }
-_PYTHON: Final = {
-    "uv.lock": "uv sync --frozen",
-    "poetry.lock": "poetry install",
-    "pdm.lock": "pdm sync",
-    "Pipfile.lock": "pipenv sync --dev",
-}
-_OTHERS: Final = {
-    "Cargo.toml": "cargo fetch",
-    "go.mod": "go mod download",
-    "pom.xml": "mvn -B -q test-compile",
-}
-_CHECKS: Final = {
-    "Cargo.toml": "cargo test",
-    "go.mod": "go test ./...",
-    "pom.xml": "mvn -B -q test",
-    "gradlew": "./gradlew --no-daemon test",
-}
-_FOR_TESTS: Final = ("test", "tests", "testing", "dev")
-_REQUIREMENTS: Final = re.compile(r"((dev|test)[-_])?requirements([-_](dev|tests?))?\.txt")
-_PIP: Final = ".venv/bin/pip install -q"
+"""What a check cannot count on, and an expression for a line that needs it."""
+
+_CI_FILE: Final = re.compile(r"\.(github|gitea|forgejo)/workflows/.*\.ya?ml|\.gitlab-ci\.yml")
+_CI_SERVICES: Final = re.compile(r"(?m)^ +services:|docker[- ]compose .*\bup\b")
+_MAX_CI_FILES: Final = 50
+
+
+class Proposal(Struct, frozen=True, kw_only=True):
+    """`tools` are the programs that the commands need. `left_out` has lines for a person."""
+
+    setup: str = ""
+    check: str = ""
+    tests: tuple[str, ...] = ()
+    tools: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
+
+
+FOR_NEW: Final = Proposal(
+    check=FIRST_CHECK, tests=("test", "tests", "test_*", "*_test.*", "*.test.*", "*.spec.*")
+)
+
+
+def propose(files: Files) -> Proposal:
+    projects = projects_in(files)
+    check = _Check(projects)
+    needed = [project.owner or project for project in check.tested]
+    installed = [one for one in projects if not one.folder.path or one in needed]
+    setups = [one.from_top(step) for one in installed if (step := one.tool.setup_in(one.folder))]
+    usual = (pattern for project in check.tested for pattern in project.ecosystem.tests)
+    return Proposal(
+        setup=" && ".join(setups),
+        check=" && ".join(check.commands),
+        tests=tuple(patterns_of(files, usual)) or FOR_NEW.tests,
+        tools=_unique(name for one in installed for name in one.tool.programs.split()),
+        left_out=_unique([*_unreadable(projects), *check.left_out, *_services(files)]),
+    )
 
 
 def propose_setup(files: Files) -> str:
-    """Return the command that installs the repository's packages, or ''."""
-    return " && ".join(_steps(files))
+    return propose(files).setup
 
 
 def propose_check(files: Files) -> str:
-    """Return the command that runs the repository's tests, or ''."""
-    for target in ("test", "check"):
-        if re.search(rf"(?m)^([\w-]+ +)*{target}( +[\w-]+)* *:(?!:?=)", files.get("Makefile", "")):
-            return f"make {target}"
-    steps = [_python_check(files), _node_check(files)]
-    steps += [command for name, command in _CHECKS.items() if name in files]
-    return " && ".join(filter(None, steps))
-
-
-def _python_check(files: Files) -> str:
-    """With a lock file, pytest is installed only if the project names it."""
-    setup = _python(files)
-    if setup.endswith("pytest"):
-        return "python -m pytest"
-    is_locked = files.keys() & _PYTHON.keys() and "pytest" in files.get("pyproject.toml", "")
-    return f"{setup.split()[0]} run pytest" if is_locked else ""
-
-
-def _node_check(files: Files) -> str:
-    try:
-        script = json.loads(files["package.json"].removeprefix("\ufeff"))["scripts"]["test"]
-    except (KeyError, TypeError, ValueError):
-        return ""
-    if not script or "no test specified" in str(script):  # what `npm init` writes
-        return ""
-    manager = next(command for name, command in _NODE.items() if name in files).split()[0]
-    return "bun run test" if manager == "bun" else f"{manager} test"
+    return propose(files).check
 
 
 def tools_of(files: Files) -> list[str]:
-    """Return the programs that the repository needs."""
-    tools = [step.split()[0] for step in _steps(files)]
-    if "package.json" in files and "bun" not in tools:
-        tools.append("node")
-    if files.keys() & {"pom.xml", "build.gradle", "build.gradle.kts"}:
-        tools.append("java")
-    if "Makefile" in files:
-        tools.append("make")
-    return tools
+    return list(propose(files).tools)
 
 
-def _steps(files: Files) -> Iterator[str]:
-    if python := _python(files):
-        yield python
-    if "package.json" in files:
-        yield next(command for name, command in _NODE.items() if name in files)
-    yield from (command for name, command in _OTHERS.items() if name in files)
+class _Check:
+    """Takes one command for each project whose tests no earlier command runs."""
+
+    def __init__(self, projects: Sequence[Project]) -> None:
+        self.commands: list[str] = []
+        self.tested: list[Project] = []
+        self.left_out: list[str] = []
+        self._folders = list({one.folder.path: one.folder for one in projects}.values())
+        self._lines: list[tuple[str, str]] = []
+        for project in projects:
+            if self._runs_tests_of(project) or self._add(project):
+                self.tested.append(project)
+            elif _has_tests_without_command(project):
+                place = project.folder.path or "the top folder"
+                tests = f"the {project.ecosystem.name} tests in {place}"
+                self.left_out.append(f"{tests}, for which no command was found")
+
+    def _runs_tests_of(self, project: Project) -> bool:
+        if project.ecosystem.tests_members and project.owner in self.tested:
+            return True
+        lines = (line for place, line in self._lines if place == project.folder.path)
+        return any(re.search(project.ecosystem.runner, line) for line in lines)
+
+    def _add(self, project: Project) -> bool:
+        for command in project.tool.checks_in(project.folder):
+            whole = project.from_top(command)
+            if len(self.commands) == MAX_COMMANDS:
+                self.left_out.append(f"`{whole}`, as the check has {MAX_COMMANDS} commands already")
+                break
+            lines = lines_run(command, project.folder, self._folders)
+            if need := _need_of(line for _, line in lines):
+                self.left_out.append(f"`{whole}`, which needs {need}")
+                continue
+            self.commands.append(whole)
+            self._lines += ((folder.path, line) for folder, line in lines)
+            return True
+        return False
 
 
-def _python(files: Files) -> str:
-    project = _toml(files.get("pyproject.toml", ""))
-    declared = {
-        *_table(_table(project, "project"), "optional-dependencies"),
-        *re.findall(r"(?m)^(\w+) *=", files.get("setup.cfg", "").partition("extras_require]")[2]),
-    }
-    extras = [name for name in _FOR_TESTS if name in declared][:1]
-    groups = [name for name in _FOR_TESTS if name in _table(project, "dependency-groups")][:1]
-    wanted = [f"--group {name}" for name in groups]
-    if "uv.lock" in files:
-        return " ".join([_PYTHON["uv.lock"], *wanted, *(f"--extra {name}" for name in extras)])
-    if locked := [command for name, command in _PYTHON.items() if name in files]:
-        return locked[0]
-    wanted += [f"-r {name}" for name in sorted(files) if _REQUIREMENTS.fullmatch(name)]
-    if "setup.py" in files or project.keys() & {"project", "build-system"}:
-        wanted.append(f"-e '.[{extras[0]}]'" if extras else "-e .")
-    has_test_files = any(re.fullmatch(r"test_.*\.py|.*_test\.py|conftest\.py", n) for n in files)
-    is_python = bool(wanted) or any(name.endswith(".py") for name in files)
-    if has_test_files or (is_python and files.keys() & {"test", "tests", "pytest.ini"}):
-        wanted.append("pytest")
-    if not wanted:
-        return ""
-    upgrade = " --upgrade-deps" if groups else ""  # pip knows groups since 25.1
-    return f"python3 -m venv{upgrade} .venv && {_PIP} {' '.join(wanted)}"
+def _need_of(lines: Iterable[str]) -> str:
+    needs = (need for line in lines for need, sign in _NEEDS.items() if re.search(sign, line))
+    return next(needs, "")
 
 
-def _toml(text: str) -> dict[str, Any]:
-    with suppress(tomllib.TOMLDecodeError):
-        return tomllib.loads(text.removeprefix("\ufeff"))
-    return {}
+def _has_tests_without_command(project: Project) -> bool:
+    """Only files of the project's own language count, as its folder may hold other projects."""
+    names = [path.rpartition("/")[2] for path in project.folder.paths]
+    has_tests = any(fnmatch.filter(names, pattern) for pattern in project.ecosystem.tests)
+    return has_tests and not any(project.tool.checks_in(project.folder))
 
 
-def _table(table: Mapping[str, Any], name: str) -> Mapping[str, Any]:
-    found = table.get(name)
-    return found if isinstance(found, dict) else {}
+def _unreadable(projects: Iterable[Project]) -> Iterator[str]:
+    for folder in (project.folder for project in projects):
+        for name in folder.find("package.json", "pyproject.toml"):
+            if error := folder.error_in(name):
+                yield f"{folder.locate(name)}, which cannot be read: {error}"
+
+
+def _services(files: Files) -> Iterator[str]:
+    paths = list(filter(_CI_FILE.fullmatch, files))[:_MAX_CI_FILES]
+    names = [path.rpartition("/")[2] for path in paths if _CI_SERVICES.search(files[path])]
+    if names:
+        yield f"the containers that CI starts ({', '.join(names)}); a test that needs them fails"
+
+
+def _unique(texts: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(texts))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_address
 from typing import Final
@@ -79,6 +79,8 @@ class Team(Struct, frozen=True, kw_only=True):
     timezone: str = ""
     notifies: bool = False
     check: str = ""
+    base: str = ""
+    tests: tuple[str, ...] = ()
 
     def text(self) -> str:
         lines = [
@@ -99,6 +101,16 @@ class Team(Struct, frozen=True, kw_only=True):
             *self._roles(),
         ]
         return "".join(f"{line}\n" for line in lines)
+
+    def proposed(self) -> dict[str, str]:
+        """The keys of `workspace` that follow from the repository, as the file has them."""
+        texts = {"base": self.base, "setup": self.setup, "check": self.check}
+        keys = {name: scalar(text) for name, text in texts.items() if text}
+        if self.check and self.tests:
+            keys["tests"] = _list(self.tests)
+        if self.check:
+            keys["merge"] = "ask"
+        return keys
 
     def _notices(self) -> Iterator[str]:
         if self.timezone:
@@ -130,7 +142,7 @@ class Team(Struct, frozen=True, kw_only=True):
         *workers, lead, person = self._handles()
         human = {"kind": "human", "manages": f"[{_inline(lead)}]"}
         yield f"  - {_table(_named(self.person, person) | human)}"
-        manages = f"[{', '.join(map(_inline, workers))}]"
+        manages = _list(workers)
         leads = {"goal": "Split work into items and assign them", "manages": manages}
         leads |= {"workspace": "{repo: none}"} if self.repo else {}
         yield from _block(_named("Lead", lead) | leads)
@@ -146,8 +158,7 @@ class Team(Struct, frozen=True, kw_only=True):
         spec = WorkspaceSpec(repo=self.repo)
         if self.handler != "agent" and not (spec.is_http or spec.is_local):
             keys["push"] = f'["{ALL_REFS}"]'  # the gateway cannot limit a push over SSH
-        keys |= {"setup": scalar(self.setup)} if self.setup else {}
-        keys |= {"check": scalar(self.check), "merge": "ask"} if self.check else {}
+        keys |= self.proposed()
         yield "workspace:                    # a closed sandbox"
         yield from (f"  {key}: {value}" for key, value in keys.items())
 
@@ -177,6 +188,10 @@ def _inline(text: str) -> str:
 def _block(keys: dict[str, str]) -> Iterator[str]:
     for number, (key, value) in enumerate(keys.items()):
         yield f"  {' ' if number else '-'} {key}: {value}"
+
+
+def _list(texts: Iterable[str]) -> str:
+    return f"[{', '.join(map(_inline, texts))}]"
 
 
 def _table(keys: dict[str, str]) -> str:

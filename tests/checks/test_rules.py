@@ -11,7 +11,6 @@ from crewlet.agents.workspaces.branch import FileChange
 from crewlet.agents.workspaces.pull_requests import is_branch_of
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company import check_text, parse_company
-from crewlet.company.proposals import propose_check
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks import diff
 from crewlet.features.checks.evidence import Work, with_work
@@ -118,19 +117,3 @@ def test_an_item_has_a_short_branch_and_its_earlier_one():
     assert (
         len(branches_of("dev", "tracker:eng-1")) == len(branches_of("dev", "tracker:../X-1")) == 1
     )
-
-
-@pytest.mark.parametrize(
-    ("files", "check"),
-    [
-        ({"README.md": "", "Makefile": "test := 1\n.PHONY: test\n"}, ""),
-        ({"Makefile": "lint test: build\n", "go.mod": ""}, "make test"),
-        ({"package.json": '{"scripts": {"test": "jest"}}', "yarn.lock": ""}, "yarn test"),
-        ({"package.json": '{"scripts": {"test": "echo \\"Error: no test specified\\""}}'}, ""),
-        ({"package.json": "[1"}, ""),
-        ({"calc.py": "", "test_calc.py": ""}, "python -m pytest"),
-        ({"Cargo.toml": "", "tests": "", "go.mod": ""}, "cargo test && go test ./..."),
-    ],
-)
-def test_init_proposes_the_tests_of_the_repository(files, check):
-    assert propose_check(files) == check

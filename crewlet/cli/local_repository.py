@@ -1,0 +1,64 @@
+"""Reads a repository on this machine, for `init` and `doctor`."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from crewlet.text_files import decoded
+
+MAX_FILE_BYTES: Final = 256 * 1024
+
+_USUAL_BASES: Final = ("main", "master", "trunk", "develop")
+
+
+class CommittedFiles(Mapping[str, str]):
+    """The files of a commit, because a fresh checkout has no others. Texts are read on demand."""
+
+    def __init__(self, repo: Path, branch: str = "") -> None:
+        self._repo = repo
+        self._commit = f"refs/heads/{branch}" if branch else "HEAD"
+        listed = git_output(repo, "ls-tree", "-rz", "--name-only", self._commit)
+        self._texts: dict[str, str | None] = dict.fromkeys(filter(None, listed.split("\0")))
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._texts)
+
+    def __len__(self) -> int:
+        return len(self._texts)
+
+    def __getitem__(self, path: str) -> str:
+        if (text := self._texts[path]) is None:
+            text = self._texts[path] = self._read(path)
+        return text
+
+    def _read(self, path: str) -> str:
+        argv = ["git", "-C", str(self._repo), "cat-file", "blob", f"{self._commit}:{path}"]
+        with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as git:
+            assert git.stdout is not None
+            return decoded(git.stdout.read(MAX_FILE_BYTES), errors="replace")
+
+
+def base_of(repo: Path) -> str:
+    """Return the main branch, even while the user works on another one; '' without a branch."""
+    branches = git_output(repo, "for-each-ref", "--format=%(refname:strip=2)", "refs/heads").split()
+    current = git_output(repo, "branch", "--show-current")
+    if current in _USUAL_BASES or git_output(repo, "rev-parse", "--is-bare-repository") == "true":
+        candidates = [current, *_USUAL_BASES]
+    else:
+        servers = git_output(repo, "symbolic-ref", "refs/remotes/origin/HEAD")
+        candidates = [servers.removeprefix("refs/remotes/origin/"), *_USUAL_BASES, current]
+    return next((name for name in candidates if name in branches), "")
+
+
+def git_output(folder: Path, *words: str) -> str:
+    """Return '' if git fails or is missing."""
+    argv = ["git", "-C", str(folder), *words]
+    with suppress(OSError, subprocess.SubprocessError):
+        done = subprocess.run(argv, capture_output=True, timeout=30, check=True)
+        return os.fsdecode(done.stdout).strip()
+    return ""

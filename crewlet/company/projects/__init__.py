@@ -1,0 +1,1 @@
+"""Recognises the projects in a repository, for `crewlet.company.proposals`. No I/O."""

@@ -1,0 +1,64 @@
+"""Finds the test files of a repository, as patterns for `workspace.tests`.
+
+Names match as a whole, because a source file that counted as a test would hide its own fault.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from fnmatch import fnmatchcase
+from typing import Final
+
+FOLDER: Final = re.compile(
+    r"(?i)((unit|integration)[-_]?|[\w.]+\.(unit|integration)?)?tests?|spec|e2e|testdata|test-d"
+    r"|__(tests|snapshots|mocks|fixtures)__"
+)
+
+_CODE: Final = re.compile(
+    r".*\.(py|[cm]?[jt]sx?|go|rs|rb|c|cc|cpp|java|kt|cs|php|exs|swift|dart|lua|sh)"
+)
+_STEMS: Final = ("*_test", "*_tests", "*_unittest", "*.test", "*.spec", "*.test-d")
+_WITH_PREFIX: Final = ("py", "c", "cc", "cpp", "rb", "lua", "sh")
+"""In other languages, a file such as `test_email.tsx` is source code."""
+
+
+def patterns_of(paths: Collection[str], usual: Iterable[str] = ()) -> list[str]:
+    """Return the test folders, the `usual` patterns, and patterns for the other test files."""
+    folders = _folders(paths)
+    found = list(dict.fromkeys(usual))
+    suites = []
+    is_django = any(path.rpartition("/")[2] == "manage.py" for path in paths)
+    for path in paths:
+        *parents, name = path.split("/")
+        if folders.intersection(parents) or any(fnmatchcase(name, one) for one in found):
+            continue
+        # Further down, such a name is often a library's help for its users' tests.
+        if not parents and re.match(r"tests?\.", name) and _CODE.fullmatch(name):
+            suites.append(f"/{name}")
+        elif name == "tests.rs" or (is_django and name == "tests.py"):
+            found.append(name)
+        elif pattern := _pattern_for(name):
+            found.append(pattern)
+    return [*sorted(folders), *suites, *found]
+
+
+def _folders(paths: Iterable[str]) -> set[str]:
+    """Leave out a `spec` of documents, and a Python package without tests, like `django/test`."""
+    found = set()
+    for path in paths:
+        *parents, name = path.split("/")
+        folder = next(filter(FOLDER.fullmatch, parents), "")
+        if not folder or (folder == "spec" and not _CODE.fullmatch(name)):
+            continue
+        if folder == parents[0] or not name.endswith(".py") or _pattern_for(name):
+            found.add(folder)
+    return found
+
+
+def _pattern_for(name: str) -> str:
+    stem, _, suffix = name.rpartition(".")
+    if stem.startswith("test_") and suffix in _WITH_PREFIX:
+        return f"test_*.{suffix}"
+    stems = _STEMS if _CODE.fullmatch(name) else ()
+    return next((f"{one}.{suffix}" for one in stems if fnmatchcase(stem, one)), "")

@@ -1,0 +1,100 @@
+"""The commands of a Python project, which depend on where it lists its packages."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from crewlet.company.projects.folder import Folder
+
+_FOR_TESTS: Final = ("test", "tests", "testing", "dev")
+_REQUIREMENTS: Final = re.compile(
+    r"((dev|tests?)[-_/])?requirements([-_/.](base|dev|tests?|testing))?\.txt"
+)
+_TEST_FILE: Final = re.compile(r"(.*/)?(test_[^/]*|[^/]*_test)\.py|conftest\.py")
+
+
+def pip_setup(folder: Folder) -> str:
+    groups = _groups(folder)
+    wanted = [*groups, *(f"-r {name}" for name in _requirements(folder))]
+    if folder.find("setup.py") or {"project", "build-system"} & {*folder.table("pyproject.toml")}:
+        extra = _extra(folder)
+        wanted.append(f"-e '.[{extra}]'" if extra else "-e .")
+    if _runner(folder).startswith("pytest"):
+        wanted.append("pytest")
+    if not wanted:
+        return ""
+    upgrade = " --upgrade-deps" if groups else ""  # pip knows groups since 25.1
+    return f"python3 -m venv{upgrade} .venv && .venv/bin/pip install -q {' '.join(wanted)}"
+
+
+def uv_setup(folder: Folder) -> str:
+    words = ["uv sync --frozen", *_groups(folder)]
+    if extra := _extra(folder):
+        words.append(f"--extra {extra}")
+    if folder.table("pyproject.toml", "tool", "uv", "workspace"):
+        words.append("--all-packages")
+    return " ".join(words)
+
+
+def checks(manager: str, folder: Folder) -> Iterator[str]:
+    """`manager` is the program that has a lock file here, or '' for pip."""
+    if not (runner := _runner(folder)):
+        return
+    python = ".venv/bin/python" if folder.path else "python"  # only the top one is on the PATH
+    if manager:
+        python = f"{manager} run python"
+    if runner.startswith("manage.py"):
+        collect = f"{python} manage.py collectstatic --noinput && "
+        yield f"{collect if _needs_static_files(folder) else ''}{python} {runner}"
+    elif not manager:
+        yield f"{python} -m {runner}"
+    elif "pytest" in _packages(folder):
+        yield f"{manager} run {runner}"
+    elif manager == "uv":
+        yield f"uv run --with pytest {runner}"
+
+
+def _runner(folder: Folder) -> str:
+    if folder.find("manage.py") and "pytest" not in _packages(folder):
+        return "manage.py test --noinput"
+    is_configured = "python_files" in folder.text("pyproject.toml", "setup.cfg", "tox.ini")
+    has_sign = is_configured or folder.find("pytest.ini", "test", "tests")
+    if has_sign or any(map(_TEST_FILE.fullmatch, folder.paths)):
+        return "pytest"
+    for place in ("tests/*.py", "test/*.py", "tests.py", "test.py"):  # pytest would not find these
+        if "def test" in folder.text(*folder.find(place)[:10]):
+            return f"pytest {place}"
+    return ""
+
+
+def _needs_static_files(folder: Folder) -> bool:
+    """With this storage, Django renders no page until the static files are collected."""
+    settings = [path for path in folder.paths if re.search(r"settings(/base)?\.py$", path)]
+    return "ManifestStaticFilesStorage" in folder.text(*settings[:5])
+
+
+def _packages(folder: Folder) -> str:
+    return folder.text("pyproject.toml", "setup.cfg", "Pipfile", *_requirements(folder))
+
+
+def _requirements(folder: Folder) -> list[str]:
+    return sorted(filter(_REQUIREMENTS.fullmatch, folder.paths))
+
+
+def _groups(folder: Folder) -> list[str]:
+    name = _for_tests(folder.table("pyproject.toml", "dependency-groups"))
+    return [f"--group {name}"] if name else []
+
+
+def _extra(folder: Folder) -> str:
+    older = folder.text("setup.cfg", "setup.py").partition("extras_require")[2]
+    named = dict.fromkeys(re.findall(r"""(?m)(?:^|["'])(\w+)(?: *=|["']:)""", older))
+    return _for_tests(
+        {**named, **folder.table("pyproject.toml", "project", "optional-dependencies")}
+    )
+
+
+def _for_tests(lists: Mapping[str, object]) -> str:
+    return next((name for name in _FOR_TESTS if name in lists), "")

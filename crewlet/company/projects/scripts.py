@@ -1,0 +1,95 @@
+"""Reads Makefiles, the scripts of `package.json` and shell scripts, to see what a command runs.
+
+This is a guess from the words, good enough for a proposal that a person reads.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
+from typing import Final
+
+from crewlet.company.projects.folder import Folder
+
+MAKEFILES: Final = ("GNUmakefile", "makefile", "Makefile")
+MAX_LINES: Final = 500
+
+_LINE_CHARS: Final = 4000
+_ASSIGNMENT: Final = re.compile(r"(?m)^(?:export +)?(\w+)[ \t]*[:?+]*=(.*)")
+_VARIABLE: Final = re.compile(r"\$[({](\w+)[)}]")
+_RULE: Final = re.compile(r"([^\t:=][^:=]*)::?(?![:=])([^;]*);?(.*)")
+_RUNS_NOTHING: Final = re.compile(r"\b(echo|printf|rm|(pip3?|npm|go) +install) [^;&|]*")
+_SCRIPT_RUNNERS: Final = frozenset(
+    ["npm", "pnpm", "yarn", "bun", "run-s", "run-p", "npm-run-all", "turbo", "lerna", "nx"]
+)
+_IN_MEMBERS: Final = frozenset(
+    ["-r", "--recursive", "--filter", "--workspaces", "turbo", "lerna", "nx"]
+)
+
+
+def make_rules(folder: Folder) -> dict[str, list[str]]:
+    """Return the commands of each target. Its prerequisites count as a call of `make`."""
+    text = folder.text(*folder.find(*MAKEFILES)[:1])
+    included = folder.text(*re.findall(r"(?m)^-?include +(\S+)", text)[:10])
+    text = re.sub(r"#.*", "", f"{text}\n{included}".replace("\\\n", " "))
+    values = dict(_ASSIGNMENT.findall(text)) | {"MAKE": "make"}
+
+    def expand(line: str) -> str:
+        return _VARIABLE.sub(lambda name: values.get(name[1], "")[:_LINE_CHARS], line[:_LINE_CHARS])
+
+    rules: defaultdict[str, list[str]] = defaultdict(list)
+    targets: list[str] = []
+    for line in text.split("\n"):
+        commands = [line.lstrip("\t@-+")] if line.startswith("\t") else []
+        if rule := _RULE.match(line):
+            targets = expand(rule[1]).split()
+            commands = [f"make {rule[2]}", rule[3]]
+        for target in targets:
+            rules[target] += (expand(expand(command)) for command in commands)
+    return dict(rules)
+
+
+def package_scripts(folder: Folder) -> dict[str, str]:
+    scripts = folder.table("package.json", "scripts").items()
+    # `npm init` writes this placeholder.
+    return {name: str(one) for name, one in scripts if one and "no test specified" not in str(one)}
+
+
+def lines_run(command: str, start: Folder, folders: Sequence[Folder]) -> list[tuple[Folder, str]]:
+    """Return the command and the lines that it leads to, each with one of `folders`."""
+    pending = [(start, command)]
+    found: list[tuple[Folder, str]] = []
+    while pending and len(found) < MAX_LINES:
+        outer, line = pending.pop()
+        words = re.findall(r"[\w./:*@-]+", line[:_LINE_CHARS])
+        for folder in _places(words, outer, folders):
+            if (folder, line) not in found:
+                found.append((folder, line))
+                pending += ((folder, _RUNS_NOTHING.sub("", one)) for one in _called(words, folder))
+    return found
+
+
+def _places(words: Sequence[str], folder: Folder, folders: Sequence[Folder]) -> list[Folder]:
+    below = list(filter(folder.contains, folders))
+    paths = set(map(folder.locate, words))
+    if named := [one for one in below if one.path in paths]:
+        return named
+    is_for_all = _SCRIPT_RUNNERS.intersection(words) and _IN_MEMBERS.intersection(words)
+    return below if below and is_for_all else [folder]
+
+
+def _called(words: Sequence[str], folder: Folder) -> Iterator[str]:
+    if "make" in words:
+        rules = make_rules(folder)
+        for word in words:
+            yield from rules.get(word, ())
+    if _SCRIPT_RUNNERS.intersection(words):
+        for name, script in package_scripts(folder).items():
+            if any(fnmatchcase(re.sub(r"^(pre|post)(?=test)", "", name), word) for word in words):
+                yield script
+    for word in words:
+        text = folder.text(word)
+        if word.endswith(".sh") or re.match(r"#!.*sh\b", text):
+            yield from re.sub(r"#.*", "", text).split("\n")

@@ -1,0 +1,95 @@
+"""What `init` writes and says about a repository, and what `doctor` then runs."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.cli.test_start import KEY, company, crewlet, git, plain_machine  # noqa: F401 - fixtures
+from tests.doubles import Vendor
+from tests.workspaces.conftest import needs_bwrap
+
+# ruff: noqa: F811
+
+pytestmark = pytest.mark.real
+
+INIT = ("init", "-y", "--handler=agent", "--repo=app")
+MAKEFILE = "test:\n\t@echo 7 tests ran\n"
+
+
+@pytest.fixture(autouse=True)
+def key(plain_machine, monkeypatch):
+    monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
+
+
+def commit(files, branch="main", encoding="utf-8"):
+    git("init", "-q", "app")
+    git("-C", "app", "checkout", "-qB", branch)
+    for name, text in files.items():
+        Path("app", name).parent.mkdir(parents=True, exist_ok=True)
+        Path("app", name).write_text(text, encoding=encoding)
+    git("-C", "app", "add", ".")
+    git("-C", "app", "commit", "-qm", "Change")
+
+
+def examined(crewlet, init=INIT):
+    """The rows of `doctor` after `init`."""
+    with Vendor("OK").serving() as vendor:
+        crewlet(*init, "--base-url", vendor.url)
+        return {row["check"]: row for row in json.loads(crewlet("doctor", "-o", "json")[1])}
+
+
+def test_init_prints_the_keys_that_it_writes(crewlet):
+    commit({"go.mod": "", "web/package.json": '{"scripts": {"test": "playwright test"}}'})
+    _, out, _ = crewlet(*INIT)
+    keys = '  base: main\n  setup: go mod download\n  check: go test ./...\n  tests: ["*_test.go"]'
+    assert keys in out
+    assert keys in Path("company.yaml").read_text()
+    assert "Left out: `(cd web && npm test)`, which needs a browser" in out
+
+
+@pytest.mark.parametrize(("first", "base"), [("master", "master"), ("v1", "experiment")])
+def test_the_base_is_the_main_branch_and_the_commands_come_from_it(crewlet, first, base):
+    commit({"go.mod": ""}, first)
+    commit({"Cargo.toml": ""}, "experiment")
+    crewlet(*INIT)
+    spec = company().workspaces["dev"]
+    assert spec.base == base
+    assert ("cargo" in spec.check) == (base == "experiment")
+
+
+def test_a_manifest_in_utf_16_is_read(crewlet):
+    commit({"manage.py": "", "test_a.py": "", "requirements.txt": "pytest"}, encoding="utf-16")
+    crewlet(*INIT)
+    assert company().workspaces["dev"].check == "python -m pytest"
+
+
+@pytest.mark.parametrize("output", ["table", "json"])
+def test_init_says_that_it_found_no_check(crewlet, output):
+    commit({"package.json": '{\n// why\n"scripts": {"test": "jest"}}'})
+    _, out, err = crewlet(*INIT, "-o", output)
+    assert "package.json, which cannot be read" in out + err
+    assert "There is no check, so no work will be tested or merged." in out + err
+
+
+def test_init_says_that_a_new_repository_is_not_checked_yet(crewlet):
+    assert '"not checked"' in crewlet("init", "--repo=new")[1]
+
+
+@needs_bwrap
+def test_doctor_shows_the_end_of_a_check_that_a_folder_cannot_turn_off(crewlet):
+    commit({"Makefile": MAKEFILE, "test/data": ""})
+    assert examined(crewlet)["check of dev"]["detail"].endswith("passes on main\n7 tests ran")
+
+
+@needs_bwrap
+def test_doctor_warns_of_a_missing_check(crewlet):
+    commit({"README": ""})
+    assert examined(crewlet)["check of dev"]["state"] == "warning"
+
+
+@needs_bwrap
+def test_doctor_warns_of_a_check_that_tests_nothing(crewlet):
+    row = examined(crewlet, ("init", "--handler=agent", "--repo=new"))["check of dev"]
+    assert row["state"] == "warning"
+    assert row["detail"].endswith("tests nothing on main: there is no Makefile")
