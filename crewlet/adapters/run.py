@@ -17,7 +17,7 @@ from msgspec import Struct, structs
 
 from crewlet.adapters.meter import Meter
 from crewlet.agents import prompt
-from crewlet.agents.briefing import Briefing, keep_system
+from crewlet.agents.briefing import Briefing, keep_system, keep_tools
 from crewlet.agents.builtin_tools import definition_of
 from crewlet.agents.history import hint, request_messages
 from crewlet.agents.log_state import calls_of, shortened, tool_message
@@ -96,6 +96,7 @@ class FrameworkRun:
             else:
                 await self._log.append(tool_message(call, INTERRUPTED, failed=True))
         await keep_system(self.session, self.instructions)
+        await keep_tools(self.session, [definition_of(tool) for tool in self.tools])
         for message in news(self._log.messages, self._briefing.situation, self._briefing.now):
             await self._log.append(message, with_next=True)
         if self._log.messages[-1]["role"] == "assistant":

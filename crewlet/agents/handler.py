@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from crewlet.agents.briefing import briefing_for, keep_system
+from crewlet.agents.briefing import briefing_for, keep_system, keep_tools
 from crewlet.agents.limits import Limits
 from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop
 from crewlet.agents.models import ModelChain
@@ -45,6 +45,7 @@ class LoopHandler:
             tells_posting=True,
         )
         await keep_system(session, briefing.system)
+        await keep_tools(session, briefing.definitions)
         async with self._chain.connected(), turn.phase(PHASE):
             return await ModelLoop(turn, session, self._chain, settings, briefing).run()
 

@@ -10,6 +10,7 @@ from msgspec import Struct
 from crewlet.agents.log_state import calls_of, shortened
 from crewlet.agents.rows import (
     SYSTEM,
+    TOOLS,
     Begun,
     End,
     Events,
@@ -35,11 +36,13 @@ class LogLine(Struct, frozen=True):
 
 
 def lines_of(rows: Iterable[tuple[int, Row]]) -> Iterator[LogLine]:
-    """The system text is shown where it changes, and at the start of these rows."""
+    """The system text and the tools are shown where they change, and at the start of these rows."""
     for index, (position, row) in enumerate(rows):
         lines = list(_describe(row))
-        if index == 0 and isinstance(row, Start) and SYSTEM in row.notes:
-            lines.append((SYSTEM, row.notes[SYSTEM]))
+        if index == 0 and isinstance(row, Start):
+            for key in (SYSTEM, TOOLS):
+                if key in row.notes:
+                    lines += _describe(Note(key=key, text=row.notes[key]))
         for kind, text in lines:
             yield LogLine(position, kind, shortened(redacted(text), MAX_CHARS))
 
@@ -61,6 +64,8 @@ def _describe(row: Row) -> Iterator[tuple[str, str]]:
             yield "compacted", f"{row.count} messages replaced by {len(row.messages)}"
         case Note() if row.key == SYSTEM:
             yield SYSTEM, row.text
+        case Note() if row.key == TOOLS:
+            yield from (("definition", one) for one in row.text.split("\n") if one)
         case Note():
             yield "note", f"{row.key}: {row.text}"
         case Output():

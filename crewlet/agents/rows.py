@@ -16,6 +16,9 @@ MARK: Final = "crewlet"
 SYSTEM: Final = "system"
 """The note with the system text of the requests that follow it."""
 
+TOOLS: Final = "tools"
+"""The note with the tools that those requests offer: one definition a line, as JSON."""
+
 Status: TypeAlias = Literal["begun", "succeeded", "failed", "unknown"]
 
 

@@ -15,7 +15,7 @@ from crewlet.cli.terminal import visible_lines
 
 POLL_S: Final = 0.3
 
-_OWN_NOTE: Final = re.compile(r"[a-z_]+: \{|draft: ")
+_OWN_NOTE: Final = re.compile(r"[a-z_]+: \{|draft: |read_up_to: ")
 _RESULT: Final = re.compile(r"row (\d+): ")
 
 
@@ -34,7 +34,7 @@ def steps_of(data: Path, turn_id: str) -> Iterator[Mapping[str, Any]]:
 
 
 def without_bookkeeping(lines: Sequence[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
-    """Leave out the node's notes to itself, and the second record of a write that succeeded.
+    """Leave out the node's notes, tool definitions, and the second record of a successful write.
 
     A Python handler logs no `call` rows, so its writes stay.
     """
@@ -52,7 +52,7 @@ def without_bookkeeping(lines: Sequence[Mapping[str, Any]]) -> Iterator[Mapping[
             hidden |= {line["position"], int(result[1])}
         elif line["kind"] == "note" and _OWN_NOTE.match(line["text"]):
             hidden.add(line["position"])
-    return (line for line in lines if line["position"] not in hidden)
+    return (one for one in lines if one["position"] not in hidden and one["kind"] != "definition")
 
 
 def step_text(step: Mapping[str, Any]) -> str:

@@ -128,7 +128,7 @@ class Rig:
 
         async def dying(row):
             position = await write(row)
-            if getattr(row, "key", "") == "system":  # it is only ever stored with the next row
+            if getattr(row, "key", "") in ("system", "tools"):  # stored with the next row
                 return position
             self.writes += 1
             if self.writes == self.die_at:

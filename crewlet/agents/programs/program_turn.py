@@ -10,7 +10,7 @@ from typing import Final
 import structlog
 from msgspec import structs
 
-from crewlet.agents.briefing import Briefing, briefing_for, keep_system
+from crewlet.agents.briefing import Briefing, briefing_for, keep_system, keep_tools
 from crewlet.agents.handover import PROGRAM_HAS_READ
 from crewlet.agents.mcp_server.turn_socket import answered_approvals
 from crewlet.agents.mcp_server.turn_tools import DecidedCall, TurnTools
@@ -168,6 +168,7 @@ class ProgramTurn:
         briefing = await self._briefing(session)
         standing = await self._standing_texts(briefing)
         await keep_system(session, standing["role"])
+        await keep_tools(session, briefing.definitions)
         work = prompt.work_text(session.log, known.read if known else None, writes, decided)
         news = prompt.news(standing, known.told if known else {})
         text = "\n\n".join([*news, briefing.situation.get(TIME, ""), work])
