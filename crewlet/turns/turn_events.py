@@ -21,6 +21,7 @@ from crewlet.turns.attempt import (
     Settlement,
     resumed_turn_id,
 )
+from crewlet.turns.running import RunningTurn
 
 TRACEBACK_CHARS: Final = 8000
 
@@ -44,7 +45,7 @@ def started(attempt: Attempt, woken_by: str) -> Event:
     return Event.new(types.AGENT_TURN_STARTED, at=attempt.started, trace=attempt.trace, body=body)
 
 
-def stopped(attempt: Attempt, by: str, now: datetime) -> Event:
+def stopped(attempt: Attempt, by: str, now: datetime, running: RunningTurn | None = None) -> Event:
     turn = attempt.turn
     seat = attempt.work.seat
     body = AgentTurnStopped(
@@ -53,6 +54,9 @@ def stopped(attempt: Attempt, by: str, now: datetime) -> Event:
         agent_role=seat.handle,
         triggers=tuple(event.id for event in turn.events),
         stopped_by=by,
+        stopped_by_seat=running.stopped_by_seat if running else "",
+        reason=running.stop_reason if running else "",
+        conversation_key=turn.conversation.conversation_identity,
     )
     return Event.new(types.AGENT_TURN_STOPPED, at=now, trace=attempt.trace.child(), body=body)
 

@@ -266,6 +266,21 @@ def test_the_log_shows_the_system_text_once_for_any_page_of_turns(turns):
     assert shown == [requests[0].messages[0]["content"]]
 
 
+@pytest.mark.certifies(161)
+@pytest.mark.parametrize("turns", [1, 2])
+def test_the_log_has_the_tool_definitions_once_for_any_page_of_turns(turns):
+    lines = []
+
+    async def reads(running):
+        page = {"handle": "dev", "conversation": "chat:c", "limit": turns}
+        lines.extend(await running.ask("seat.log", **page))
+
+    requests = played(sends("One", conversation="c"), sends("Two", conversation="c"), reads)
+    tools = [json.loads(one["text"]) for one in lines if one["kind"] == "definition"]
+    assert [tool["name"] for tool in tools] == requests[0].tools
+    assert all(tool["description"] and tool["parameters"] for tool in tools)
+
+
 def test_why_names_the_timeout_while_the_request_is_sent_again():
     async def main():
         model = ScriptedModel(lambda _: asyncio.sleep(1000))
@@ -278,3 +293,15 @@ def test_why_names_the_timeout_while_the_request_is_sent_again():
     assert working["code"] == "working"
     assert "1 attempt before it failed" in working["text"]
     assert "did not answer within 120 s" in working["text"]
+
+
+def test_the_events_of_a_conversation_include_its_phases_and_the_size_of_its_prompt():
+    listed = set()
+
+    async def reads(running):
+        listed.update(
+            row.get("type") for row in await running.ask("history.search", conversation="chat:c")
+        )
+
+    played(sends("One", conversation="c"), reads)
+    assert listed >= {"agent_phase_started", "agent_phase_completed", "prompt.size"}

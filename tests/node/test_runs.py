@@ -170,6 +170,9 @@ def test_a_parked_run_holds_nothing_and_takes_the_first_answer() -> None:
         worked = await node.node.ledger.worked("dev", [answer.id])
         assert worked[answer.id].turn_id == "run r1"
         assert await values(node, types.RUN_ANSWERED, "reply_id") == [answer.id]
+        assert await values(node, types.RUN_ANSWERED, "outcome") == ["resumed"]
+        assert await values(node, types.RUN_ANSWERED, "route") == ["chat"]
+        assert await values(node, types.RUN_ANSWERED, "sender") == ["ann"]
         assert await values(node, types.RUN_CLARIFICATION_REQUESTED, "question") == [
             "Which branch?"
         ]
@@ -280,5 +283,23 @@ def test_a_turn_that_suspends_twice_keeps_its_first_trigger() -> None:
         (last,) = [event for event in worker.turns[2].events if event.body == "all green"]
         assert list(last.metadata["triggers"]) == [asked.id, between]
         assert len({turn.turn_id for turn in worker.turns}) == 1
+
+    on_nodes(test, turn=worker)
+
+
+def test_the_event_of_an_answer_says_how_it_came_and_what_became_of_it() -> None:
+    worker = Worker()
+
+    async def test(node: Operated) -> None:
+        first = await say(node, "suspend r1")
+        await until(lambda: worker.turns)
+        await node.node.runs.asks("dev", "r1", "Which branch?")
+        await asyncio.sleep(5)
+        (asking,) = node.node.runs.of("dev")
+        await node.one("run.answer", handle="dev", run_id="r1", text="main")
+        await asyncio.sleep(1)
+        assert not await node.node.runs.offer(asking, first)
+        assert await values(node, types.RUN_ANSWERED, "route") == ["operator", "chat"]
+        assert await values(node, types.RUN_ANSWERED, "outcome") == ["resumed", "not_awaiting"]
 
     on_nodes(test, turn=worker)

@@ -260,3 +260,18 @@ def test_an_outage_hold_survives_an_attach_but_not_a_move() -> None:
         assert (await inbox(other)).holds == ("provider",)
 
     on_nodes(test, "n1", "n2", turn=turn)
+
+
+def test_the_events_of_a_stop_have_its_reason_its_conversation_and_its_source() -> None:
+    async def test(node: Operated) -> None:
+        await node.node.send("dev", "one", conversation="c")
+        await asyncio.sleep(2.5)
+        await node.one("seat.pause", handle="dev", stop_running=True, reason="wrong branch")
+        await asyncio.sleep(5)
+        stopped = await last(node, types.AGENT_TURN_STOPPED)
+        assert stopped["reason"] == "wrong branch"
+        assert stopped["conversation_key"] == "chat:c"
+        (acted,) = await node.recorded(types.OPERATOR_ACTED)
+        assert acted.source == "operator"
+
+    on_nodes(test, turn=Worker())

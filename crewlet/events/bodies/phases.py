@@ -15,6 +15,7 @@ class _OfPhase(Body, frozen=True, kw_only=True):
     agent_role: str
     phase: str
     iteration: int
+    conversation_key: str = ""
 
 
 @event_type("agent_phase_started", "system")
@@ -83,6 +84,7 @@ class AuxiliarySpend(Body, frozen=True, kw_only=True):
 
     turn_id: str
     agent_role: str
+    conversation_key: str = ""
     purpose: str
     started_at: datetime
     duration_s: float

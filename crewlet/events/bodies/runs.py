@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 from functools import partial
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -13,6 +13,9 @@ from crewlet.events.event_type import Body, event_type
 
 RUN_COMPLETED: Final = "sandbox_run_completed"
 RUN_FAILED: Final = "sandbox_run_failed"
+
+AnswerOutcome: TypeAlias = Literal["resumed", "not_awaiting", "gone", "declined"]
+AnswerRoute: TypeAlias = Literal["chat", "operator"]
 
 _of_run = partial(event_type, category="task", holds=True)
 _of_report = partial(_of_run, stored_with="turn_id")
@@ -57,12 +60,17 @@ class RunAsked(_OfRun, frozen=True, kw_only=True):
     conversation_key: str = ""
 
 
-@_of_run("sandbox_run_answered", summary="{who} got the answer for a run: {run_id}")
+@_of_run("sandbox_run_answered", summary="{who} got an answer for a run: {run_id}")
 class RunAnswered(_OfRun, frozen=True, kw_only=True):
-    """The message `reply_id` answered a waiting long run. The seat is held again."""
+    """The message `reply_id` answered a long run. If it `resumed` the run, the seat is held again.
+
+    The run may also be `not_awaiting` an answer or `gone`. Too large an answer is `declined`."""
 
     reply_id: str
     conversation_key: str = ""
+    outcome: AnswerOutcome = "resumed"
+    route: AnswerRoute = "chat"
+    sender: str = ""
 
 
 @_of_report(RUN_COMPLETED, summary="{who} completed a long run: {text}")

@@ -141,6 +141,9 @@ class AgentTurnStopped(_OfTurn, frozen=True, kw_only=True):
 
     triggers: tuple[str, ...]
     stopped_by: str
+    stopped_by_seat: str = ""
+    reason: str = ""
+    conversation_key: str = ""
 
 
 @event_type(

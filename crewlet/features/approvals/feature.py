@@ -122,5 +122,5 @@ async def _answer_worker(host: Host, run: Run, text: str, caller: Caller) -> Non
     body = TaskAssigned(handle=run.handle, text=text, sender=caller.user)
     now = host.clock.now()
     event = Event.new(types.TASK_ASSIGNED, at=now, trace=Trace.current(), body=body)
-    if not await host.runs.offer(run, event):
+    if not await host.runs.offer(run, event, "operator"):
         raise Refused("not_so", "the run took no answer; `crewlet run show` says why")

@@ -202,7 +202,9 @@ class Backups:
             into = args.into if isinstance(args, Collect) else ""
             body = BackupRequested(dir=into or str(folder), finished=finished, streams=len(streams))
             host.queue.record_soon(
-                Event.new(body.TYPE, at=host.clock.now(), trace=Trace.root(), body=body)
+                Event.new(
+                    body.TYPE, at=host.clock.now(), trace=Trace.root(), source="operator", body=body
+                )
             )
             if not finished:
                 await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)

@@ -50,4 +50,5 @@ def record_act(
     )
     now = node.clock.now()
     trace = Trace.current()
-    node.queue.record_soon(Event.new(types.OPERATOR_ACTED, at=now, trace=trace, body=body))
+    event = Event.new(types.OPERATOR_ACTED, at=now, trace=trace, source="operator", body=body)
+    node.queue.record_soon(event)

@@ -77,6 +77,7 @@ class Phase:
         phases: list[Phase],
         context: HasLoop | None,
         recorder: PhaseRecorder | None,
+        conversation: str = "",
     ) -> None:
         if not isinstance(name, str) or not name.isprintable() or not 0 < len(name) <= MAX_NAME:
             raise ValueError(f"the name of a phase is one line of 1 to {MAX_NAME} characters")
@@ -89,6 +90,7 @@ class Phase:
         self.is_open = False
         self._turn_id = turn_id
         self._handle = handle
+        self._conversation = conversation
         self._phases = phases
         self._context = context
         self._recorder = recorder
@@ -250,6 +252,7 @@ class Phase:
             "agent_role": self._handle,
             "phase": self.name,
             "iteration": self.iteration,
+            "conversation_key": self._conversation,
         }
 
     def _announce(self) -> None:
@@ -309,6 +312,7 @@ class Phase:
         return AuxiliarySpend(
             turn_id=self._turn_id,
             agent_role=handle,
+            conversation_key=self._conversation,
             purpose=self.name,
             started_at=self._started_at,
             duration_s=duration_s,

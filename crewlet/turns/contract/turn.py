@@ -335,6 +335,7 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         return Phase(
             name,
             auxiliary=auxiliary,
+            conversation=self.conversation.conversation_identity,
             turn_id=self.turn_id,
             handle=self.seat.handle,
             traceparent=self.traceparent,

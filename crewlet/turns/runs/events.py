@@ -15,6 +15,7 @@ from msgspec import UNSET, Raw, Struct
 from crewlet.broker.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
 from crewlet.events import Event, Trace, decode, encode, types
 from crewlet.events.bodies import RunAnswered, RunAsked, RunEnded, RunSaid, RunStarted
+from crewlet.events.bodies.runs import AnswerOutcome, AnswerRoute
 from crewlet.events.ids import derived_id
 from crewlet.turns.runs.state_machine import Asked, Ended, Run, RunNotice, RunReply, RunState
 
@@ -63,8 +64,17 @@ def asked(run: Run, question: RunNotice) -> Event:
     return _event(types.RUN_CLARIFICATION_REQUESTED, run, body, question.at, question.id, "asked")
 
 
-def answered(run: Run, reply: RunReply, at: datetime) -> Event:
-    body = RunAnswered(**_of(run), reply_id=reply.event_id)
+def answered(
+    run: Run,
+    reply: RunReply,
+    at: datetime,
+    outcome: AnswerOutcome = "resumed",
+    route: AnswerRoute = "chat",
+) -> Event:
+    sender = decode(reply.event.encode()).value("sender", str, "")
+    body = RunAnswered(
+        **_of(run), reply_id=reply.event_id, outcome=outcome, route=route, sender=sender
+    )
     return _event(types.RUN_ANSWERED, run, body, at, reply.event_id, "answered")
 
 

@@ -21,6 +21,7 @@ from crewlet.broker.queue import Published, Publisher
 from crewlet.broker.queue.decode import conversation_identity, event_of
 from crewlet.errors import PublishUnknown, StoreUnavailable
 from crewlet.events import Event, decode, encode, types
+from crewlet.events.bodies.runs import AnswerOutcome, AnswerRoute
 from crewlet.events.ids import derived_id, new_id
 from crewlet.turns.contract.outcomes import answered
 from crewlet.turns.ledger import Ledger
@@ -391,23 +392,29 @@ class Runs:
         ]
         return min(found)[2] if found else None
 
-    async def offer(self, run: Run, event: Event) -> bool:
+    async def offer(self, run: Run, event: Event, route: AnswerRoute = "chat") -> bool:
         """Offer an event as the run's answer. If accepted, it is stored and the seat is held.
 
         After StoreUnavailable the result is unknown: offer it again.
         """
         body = encode(event)
-        if len(body) > LARGEST_REPLY:
-            return False
         reply = RunReply(event.id, body.decode())
-        self._ledger.expect(run.handle, [event.id])  # `take` records it, on any node
+        outcome: AnswerOutcome = "declined"
+        if len(body) <= LARGEST_REPLY:
+            outcome = await self._store_reply(run, reply)
+        await self._queue.record(notices.answered(run, reply, self._clock.now(), outcome, route))
+        return outcome == "resumed"
+
+    async def _store_reply(self, run: Run, reply: RunReply) -> AnswerOutcome:
+        self._ledger.expect(run.handle, [reply.event_id])  # `take` records it, on any node
         try:
-            stored = await self._active.change(run.handle, run.run_id, Replied(reply))
-        except (NoRun, IllegalInput):
-            return False
+            await self._active.change(run.handle, run.run_id, Replied(reply))
+        except NoRun:
+            return "gone"
+        except IllegalInput:
+            return "not_awaiting"
         await self._active.try_update_hold(run.handle)
-        await self._queue.record(notices.answered(stored.run, reply, self._clock.now()))
-        return True
+        return "resumed"
 
     # -- control mailbox ---------------------------------------------------------------
 
