@@ -49,6 +49,7 @@ class LocalSeat:
         """A revision that is known to be outdated; -1 if none is."""
         self.machine = handoff.Handoff()
         self.address: Address | None = None
+        self.companions: dict[str, Address] = {}
         self.lease: SeatLease | None = None
 
     @property

@@ -53,6 +53,9 @@ class FleetSpec(Struct, frozen=True, kw_only=True):
     `cache` is an empty lease cache for the rebalancer to fill, if the caller wants to read the
     rows. Only the rebalancer may write to it, because it reacts only to rows that are new to the
     cache.
+
+    `companions` returns the tasks that run beside a seat's mailboxes while the node has the seat.
+    It is asked again at each renewal of the session, and new names are then started.
     """
 
     store: LeaseStore
@@ -72,6 +75,7 @@ class FleetSpec(Struct, frozen=True, kw_only=True):
     protocol: int = PROTOCOL
     upgraded: Callable[[], bool] = bool
     cache: LeaseCache | None = None
+    companions: Callable[[str], Sequence[SingletonSpec]] = lambda handle: ()
 
     def about(
         self, *, leaving: bool, labels: Mapping[str, str], facts: Mapping[str, str]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 import structlog
@@ -17,7 +18,7 @@ from actors.machines.placement import WORKERS, Demand, Strategy
 from crewlet.company import Company, NodeSettings
 from crewlet.company.node_file import NODE_ROLES
 from crewlet.features.domains.register import StateLog
-from crewlet.features.feature import Singleton
+from crewlet.features.feature import Companion, Singleton
 from crewlet.node.core import NodeCore
 from crewlet.node.pauses import PauseWatch
 from crewlet.node.router_takeover import RouterTakeover
@@ -88,7 +89,9 @@ class FleetSpecBuilder:
         seat_factory: SeatFactory,
         singletons: Sequence[Singleton],
         logs_of: Callable[[Company], Sequence[StateLog]],
+        companions: Sequence[Companion] = (),
     ) -> None:
+        self._companions = companions
         self._core = core
         self._seat_factory = seat_factory
         self._singletons = {WORKER + one.name: one for one in singletons}
@@ -113,6 +116,7 @@ class FleetSpecBuilder:
             owner=f"{settings.node.id}:{secrets.token_hex(6)}",
             seats=self._placeables,
             prepare=self._prepare,
+            companions=self._companions_of,
             roles=_roles_of(settings),
             labels=settings.node.labels,
             facts=self._core.current.facts(),
@@ -137,6 +141,10 @@ class FleetSpecBuilder:
             ]
             self._cached = company, [*seats, *singletons]
         return self._cached[1]
+
+    def _companions_of(self, handle: str) -> list[SingletonSpec]:
+        wanted = (one for one in self._companions if one.when(handle))
+        return [SingletonSpec(f"{one.name} {handle}", partial(one.run, handle)) for one in wanted]
 
     async def _prepare(self, name: str) -> SeatSpec | SingletonSpec:
         if name in self._singletons:

@@ -72,6 +72,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     last_outage: Outage | None = None
     later_turns: tuple[RunningTurn, ...] = ()
     questions: tuple[Todo, ...] = ()
+    of_features: tuple[tuple[str, str], ...] = ()
 
     @property
     def turns(self) -> tuple[RunningTurn, ...]:
@@ -92,7 +93,7 @@ Rule: TypeAlias = Callable[[Facts], Iterator[Reason]]
 def reasons(facts: Facts) -> list[Reason]:
     """Return all reasons, the most important first: fixing a later one alone does not help."""
     found = [reason for rule in RULES for reason in rule(facts)]
-    return found or [_idle(facts)]
+    return [*(found or [_idle(facts)]), *(Reason(*one) for one in facts.of_features)]
 
 
 def _node(facts: Facts) -> Iterator[Reason]:
