@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from crewlet.errors import ConfigError
+from crewlet.extras import install_command
 from crewlet.turns.contract.turn import Outcome, Turn
 
 __all__ = ["langgraph", "openai_agents", "pydantic_ai"]
@@ -59,6 +60,7 @@ def _needing(package: str) -> Iterator[None]:
     try:
         yield
     except ImportError as error:
+        command = install_command("--upgrade", package)
         raise ConfigError(
-            f"this adapter needs a current {package}: `pip install --upgrade {package}` ({error})"
+            f"this adapter needs a current {package}: `{command}` ({error})"
         ) from error

@@ -185,7 +185,7 @@ def test_without_the_model_or_the_extra_a_node_searches_by_words(lacks, tmp_path
                 company=company, search=SearchSettings(model_dir=str(tmp_path))
             )
             await write(node, "Runbook", "rollback release")
-            wanted = "has no onnx/model_quantized" if lacks == "model" else "crewlet[search]"
+            wanted = "has no onnx/model_quantized" if lacks == "model" else "onnxruntime"
             async with asyncio.timeout(60):
                 while wanted not in (await node.ask("search.status"))[0]["problem"]:
                     await asyncio.sleep(0.05)

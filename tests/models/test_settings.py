@@ -50,9 +50,9 @@ def test_without_the_extra_the_check_and_a_turn_say_how_to_install_it(monkeypatc
     file = read_company(f"name: O\nroles: [name: A]\n{CLAUDE}", Report("c.yaml"), {"KEY": KEY})
     check_references(file, None, imports=False)
     [warning] = file.report.warnings
-    assert "pip install 'crewlet[agents]'" in str(warning) and "c.yaml:3" in str(warning)
+    assert "any-llm-sdk[anthropic" in str(warning) and "c.yaml:3" in str(warning)
     error = asyncio.run(client_for(file.accepted().models["main"], None).complete(HELLO))
-    assert error.kind == "setup" and "pip install 'crewlet[agents]'" in error.fix
+    assert error.kind == "setup" and "any-llm-sdk[anthropic" in error.fix
 
 
 def test_listed_prices_count_the_cache_and_an_unknown_model_has_none():

@@ -265,7 +265,7 @@ def test_a_missing_extra_is_a_warning_with_the_way_out(collector, monkeypatch):
     with capture_logs() as lines:
         run_virtual(one_task)
     reasons = [line["reason"] for line in lines if line["event"] == "otlp_export_off"]
-    assert reasons and all("pip install 'crewlet[otel]'" in reason for reason in reasons)
+    assert reasons and all("opentelemetry-sdk" in reason for reason in reasons)
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,7 @@ from importlib.util import find_spec
 from typing import Final
 
 from crewlet.agents.models.reply import ModelError
-
-INSTALL: Final = "install it with `pip install 'crewlet[agents]'`"
+from crewlet.extras import extra_command, install_command
 
 _MODULES: Final = {"anthropic": "anthropic", "gemini": "google.genai"}
 
@@ -16,16 +15,17 @@ def missing_package(provider: str) -> str:
     """Say what the provider lacks and how to install it; empty if nothing is known to lack."""
     if _is_installed(_MODULES.get(provider, "any_llm")):
         return ""
-    return f"the provider {provider} needs the extra `agents`, which is not installed; {INSTALL}"
+    fix = f"install it with `{extra_command('agents')}`"
+    return f"the provider {provider} needs the extra `agents`, which is not installed; {fix}"
 
 
 def not_installed(provider: str, module: str) -> ModelError:
     """Return the error for a provider whose client could not import `module`."""
-    fix = f"install it with `pip install 'any-llm-sdk[{provider}]'`"
+    command = install_command(f"any-llm-sdk[{provider}]")
     if provider in _MODULES or module in ("any_llm", "anthropic"):
-        fix = INSTALL
+        command = extra_command("agents")
     reason = f"a package of the provider {provider} is not installed"
-    return ModelError("setup", reason, f"{fix} and restart the node")
+    return ModelError("setup", reason, f"install it with `{command}` and restart the node")
 
 
 def _is_installed(module: str) -> bool:

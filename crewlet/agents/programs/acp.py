@@ -19,6 +19,7 @@ from crewlet.agents.programs.gemini import GEMINI
 from crewlet.agents.programs.preset import Invocation, Job, Preset, Report, json_lines, text_at
 from crewlet.agents.rows import Output
 from crewlet.company.sections.program import ProgramSpec
+from crewlet.extras import extra_command
 from crewlet.turns.contract.turn import Misconfigured
 
 _VENDORS: Final = {
@@ -32,7 +33,7 @@ _VENDORS: Final = {
 def missing() -> Misconfigured | None:
     if find_spec("acp") is not None:
         return None
-    fix = "install it on this node: pip install 'crewlet[agents]'"
+    fix = f"install it on this node: {extra_command('agents')}"
     return Misconfigured("`acp` needs the package agent-client-protocol", fix)
 
 

@@ -11,6 +11,7 @@ from typing import Final
 from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.settings import StreamSettings, check_pem, check_private, read_private, servers
 from crewlet.errors import ConfigError
+from crewlet.extras import extra_command
 
 _SEED: Final = re.compile(r"\bSU[A-Z2-7]{56}\b")
 _JWT: Final = re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]+")
@@ -42,7 +43,7 @@ def _nkey(settings: StreamSettings) -> tuple[str, str]:
         return "", ""
     key = "stream.creds_file" if settings.creds_file else "stream.nkey_file"
     if importlib.util.find_spec("nkeys") is None:
-        raise ConfigError(f"{key} needs the package nkeys: pip install 'crewlet[nkeys]'")
+        raise ConfigError(f"{key} needs the package nkeys: {extra_command('nkeys')}")
     text = read_private(Path(file), key)
     seed = _SEED.search(text)
     jwt = _JWT.search(text)

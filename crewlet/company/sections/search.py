@@ -13,6 +13,7 @@ from crewlet.company.section import CompanySection, Field
 from crewlet.company.sections.directory import Directory
 from crewlet.company.sections.endpoint import BASE_URL, OPENAI, ModelEndpoint, check_access
 from crewlet.company.sections.models import ModelSpec, Price
+from crewlet.extras import extra_command
 
 LOCAL_MIN_SIMILARITY: Final = 0.35
 """With the local model, this passed 1 to 7 % of off-topic queries on three English sets."""
@@ -72,7 +73,7 @@ def missing_extra(embeddings: Embeddings) -> str:
     """Say how to install what these embeddings lack on this machine; empty if nothing."""
     if all(map(find_spec, _LOCAL_MODULES[: 1 if embeddings.model else None])):
         return ""
-    return "the extra `search` is missing; install it with `pip install 'crewlet[search]'`"
+    return f"the extra `search` is missing; install it with `{extra_command('search')}`"
 
 
 def read_embeddings(record: SectionValues, directory: Directory) -> Embeddings | None:

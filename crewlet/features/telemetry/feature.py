@@ -16,6 +16,7 @@ import structlog
 from opentelemetry import trace as otel
 
 from crewlet.events.trace import root_samplers
+from crewlet.extras import extra_command
 from crewlet.features.alarms.feature import NodeAlarms
 from crewlet.features.feature import Host, Parts
 from crewlet.features.telemetry.gauges import NodeMetrics
@@ -79,7 +80,7 @@ class Telemetry:
                 build = otlp.tracer_provider if signal == "traces" else otlp.meter_provider
                 provider = build(otlp.resource_of(self._host.node_id, self._host.company().name))
             except ImportError:
-                problem = "OTLP export needs the extra: pip install 'crewlet[otel]'"
+                problem = f"OTLP export needs the extra: {extra_command('otel')}"
             except Exception as error:  # the company works without its telemetry
                 problem = f"check the OTEL_* variables: {error}"
             else:

@@ -31,6 +31,7 @@ from actors.ports import Clock
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
 from crewlet.company.node_file import DashboardSettings
 from crewlet.errors import NodeRefused, StoreUnavailable
+from crewlet.extras import extra_command
 from crewlet.web.api.bindings import Bindings
 from crewlet.web.api.guard import Login
 from crewlet.web.api.proxy import visitor_of
@@ -77,7 +78,7 @@ class SignIn:
         clock: Clock,
     ) -> None:
         if find_spec("authlib") is None:
-            raise NodeRefused("`dashboard.oidc` needs Authlib: pip install 'crewlet[oidc]'")
+            raise NodeRefused(f"`dashboard.oidc` needs Authlib: {extra_command('oidc')}")
         self._settings = settings
         self._login = login
         self._bindings = bindings
