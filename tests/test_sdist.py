@@ -28,3 +28,4 @@ def test_the_source_archive_has_docs_examples_and_constraints(tmp_path):
         packed = {name.partition("/")[2] for name in archive.getnames()}
     wanted = ("docs/", "examples/", "crewlet/", "actors/", "constraints.txt", "CHANGELOG.md")
     assert {name for name in tracked if name.startswith(wanted)} - packed == set()
+    assert "Makefile" in packed
