@@ -138,9 +138,9 @@ PARTS = (
     Part(
         "contract",
         minutes=1,
-        commands=('python -m tests.certified.report "$RESULTS"/*.certified',),
+        commands=('python -m tests.certified.report "$RESULTS"/*.certified*',),
         needs=tuple(
-            f'test -e "$RESULTS/{name}.certified"'
+            f'ls "$RESULTS"/{name}.certified*'
             for name in ("test", "real", "long", "browser", "outside")
         ),
     ),

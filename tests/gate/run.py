@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -21,6 +22,9 @@ PASSED = "passed"
 FAILED = "FAILED"
 NOT_RUN = "not run"
 
+ALWAYS = ("test", "contract")
+"""These parts run on each commit."""
+
 HUNG = 5
 """A command is stopped after this many times the usual time of its part."""
 
@@ -29,6 +33,13 @@ class Result(msgspec.Struct):
     outcome: str = NOT_RUN
     seconds: int = 0
     note: str = ""
+    commit: str = ""
+    """Set if the part passed on an earlier commit."""
+
+
+def results_in(folder: Path) -> dict[str, Result]:
+    file = folder / "results.json"
+    return msgspec.json.decode(file.read_bytes(), type=dict[str, Result]) if file.exists() else {}
 
 
 class Gate:
@@ -42,15 +53,30 @@ class Gate:
         path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
         self._env = {**os.environ, "PATH": path, "SEED": str(seed), "RESULTS": str(folder)}
         self.results = {part.name: Result() for part in parts}
-        if self._file.exists():
-            self.results |= msgspec.json.decode(self._file.read_bytes(), type=dict[str, Result])
+        self.results |= results_in(folder)
+
+    def keep_passes(self, earlier: Path, repeated: Sequence[str]) -> None:
+        """After a fix, take over what passed on an earlier commit and need not be repeated."""
+        results = results_in(earlier)
+        for part in self._parts:
+            result = results.get(part.name, Result())
+            is_open = self.results[part.name].outcome == NOT_RUN
+            if is_open and result.outcome == PASSED and part.name not in (*ALWAYS, *repeated):
+                # The contract counts these tests. The mutants must not trust them on new code.
+                for report in earlier.glob(f"{part.name}.certified*"):
+                    shutil.copy(report, self._folder / f"{part.name}.certified-earlier")
+                result.commit = result.commit or earlier.name
+                self._save(part, result)
 
     def run(self, names: Sequence[str] = ()) -> bool:
         """Run the named parts, or all, and return whether they have passed.
 
-        A part that has a result keeps it, so that a race cannot be retried into a pass.
+        A result of this commit stays, so that a race cannot be retried into a pass.
         """
         chosen = [part for part in self._parts if not names or part.name in names]
+        for name in names:
+            if self.results[name].commit:
+                self.results[name] = Result()
         with ThreadPoolExecutor(1) as pool:
             second = pool.submit(self._run_parts, [part for part in chosen if part.lane == 2])
             try:
@@ -74,7 +100,9 @@ class Gate:
 
     def _row(self, name: str) -> str:
         result = self.results[name]
-        return f"{name:<12} {result.outcome:<8} {result.seconds:>5} s  {result.note}".rstrip()
+        commit = "" if result.outcome == NOT_RUN else result.commit or self._folder.name
+        row = f"{name:<12} {result.outcome:<8} {commit:<12} {result.seconds:>5} s  {result.note}"
+        return row.rstrip()
 
     def _log(self, part: Part) -> Path:
         return self._folder / f"{part.name}.log"

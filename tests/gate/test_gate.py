@@ -55,3 +55,22 @@ def test_two_lanes_run_at_once_and_before_the_parts_without_one(tmp_path):
 
 def test_a_part_that_hangs_fails(tmp_path):
     assert play([Part("a", 0.001, ("exec sleep 600",))], tmp_path) == (False, [FAILED])
+
+
+def test_after_a_fix_the_tests_the_failed_part_and_the_named_parts_run_again(tmp_path):
+    parts = [counting("test"), counting("kept"), counting("named"), Part("bad", 1, (IS_MENDED,))]
+    play(parts, tmp_path / "old")
+    gate = Gate(parts, tmp_path / "new", seed=8)
+    (tmp_path / "new/mended").touch()
+    gate.keep_passes(tmp_path / "old", ["named"])
+    assert gate.run()
+    assert (tmp_path / "new/ran").read_text() == "test 8\nnamed 8\n"
+    assert [row.split()[2] for row in gate.table().splitlines()] == ["new", "old", "new", "new"]
+
+
+def test_an_earlier_pass_does_not_replace_a_failure_of_this_commit(tmp_path):
+    play([counting("a")], tmp_path / "old")
+    gate = Gate([Part("a", 1, ("false",))], tmp_path / "new", seed=8)
+    gate.run()
+    gate.keep_passes(tmp_path / "old", [])
+    assert not gate.run()
