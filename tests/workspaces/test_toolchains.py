@@ -5,6 +5,7 @@ import os
 import shutil
 import sys
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -64,6 +65,41 @@ def test_tools_in_the_home_work_and_its_other_files_stay_hidden(tmp_path, origin
     ).work()
     assert (tools, notes) == (f"1\n2\n3\n4{OK}", OK.strip())
     assert path.split(":")[0].endswith("/.venv/bin") and f"{sys.prefix}/bin:" not in path
+
+
+@pytest.mark.parametrize(
+    ("on_path", "needed"),
+    [
+        ("brew/bin", "brew/opt/zlib/data"),
+        ("brew/opt/tool/bin", "brew/opt/zlib/data"),
+        ("bin", "brew/opt/zlib/data"),
+        ("unpacked/bin", "unpacked/share/tool-3.1/data"),
+        (".local/bin", "unpacked/lib/data"),
+    ],
+)
+def test_a_tool_finds_the_rest_of_its_installation(tmp_path, origin, monkeypatch, on_path, needed):
+    home = tmp_path / "home"
+    for prefix in ("brew/Cellar/tool/1", "unpacked"):
+        program(home / prefix / "bin/tool", f"cat {home / needed}; find {home} -name notes")
+    sh(
+        home,
+        "mkdir -p bin .local/bin brew/bin brew/opt brew/var brew/Cellar/zlib/1;"
+        "mkdir -p unpacked/lib unpacked/share/tool-3.1; touch brew/var/notes unpacked/share/notes;"
+        "ln -s ../Cellar/zlib/1 brew/opt/zlib; ln -s ../Cellar/tool/1 brew/opt/tool;"
+        "ln -s ../Cellar/tool/1/bin/tool brew/bin; ln -s ../brew/bin/tool bin;"
+        f"ln -s ../../unpacked/bin/tool .local/bin; echo found > {needed}",
+    )
+    monkeypatch.setenv("PATH", f"{home / on_path}:/usr/bin:/bin")
+    monkeypatch.setenv("HOME", str(home))
+    assert Seat(tmp_path, run("tool"), **CLOSED).work() == [f"found{OK}"]
+
+
+def test_a_large_folder_on_the_path_costs_no_call_for_each_file(tmp_path, monkeypatch):
+    sh(tmp_path, "seq 500 | xargs touch")
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with patch("os.stat", wraps=os.stat) as stat, patch("os.lstat", wraps=os.lstat) as lstat:
+        toolchains.installed()
+    assert stat.call_count + lstat.call_count < 50
 
 
 @pytest.mark.skipif(not shutil.which("mvn"), reason="Maven is missing")

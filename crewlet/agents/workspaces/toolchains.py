@@ -45,6 +45,13 @@ VARIABLES: Final = (*_ROOTS, *_CHOICES)
 _SIGNS: Final = ("conda-meta", "include/node", "lib/jvm.cfg", "pkg/tool", "bin/m2.conf")
 """A folder with one of these is an installation: of conda, Node, Java, Go or Maven."""
 
+_CELLAR: Final = "Cellar"
+_OF_HOMEBREW: Final = (
+    *(_CELLAR, "opt", "bin", "lib", "include", "share"),
+    *("etc/ca-certificates", "etc/openssl@3"),
+)
+"""Its programs find their loader and libraries through `lib` and `opt`."""
+
 _USERS_OWN: Final = (".", "conda-meta", "envs", "var")
 """Such parts of an installation may have the user's settings and data."""
 
@@ -118,7 +125,11 @@ def _needed_by(folder: Path, changed_ns: int) -> list[Path]:
     if str(real) in ("/usr/bin", "/usr/sbin", "/bin", "/sbin"):
         return []
     found = list(_installation_of(real))
-    for link in filter(Path.is_symlink, folder.iterdir()):
+    with os.scandir(folder) as entries:  # the listing tells the links, without a call for each file
+        links = [Path(entry) for entry in entries if entry.is_symlink()]
+    for link in links:
+        if link.readlink().parts[:2] == ("..", _CELLAR):  # there may be thousands
+            continue
         program = Path(os.path.realpath(link))
         if program.parent != real and shutil.which(program):
             modules = [one for one in program.parents if one.name == "node_modules"]
@@ -127,7 +138,10 @@ def _needed_by(folder: Path, changed_ns: int) -> list[Path]:
 
 
 def _installation_of(folder: Path) -> Iterator[Path]:
-    prefix = folder.parent
+    prefix = next((one.parent for one in folder.parents if one.name == _CELLAR), folder.parent)
+    if (prefix / _CELLAR).is_dir():
+        yield from (prefix / name for name in _OF_HOMEBREW)
+        return
     is_shared = prefix in (_home(), _home() / ".local") or (prefix / ".git").exists()
     if folder.name != "bin" or is_shared:
         return
@@ -136,6 +150,11 @@ def _installation_of(folder: Path) -> Iterator[Path]:
         yield (folder / "python").resolve().parent.parent / "lib"
     elif any((prefix / sign).exists() for sign in _SIGNS):
         yield from (one for one in prefix.iterdir() if not one.name.startswith(_USERS_OWN))
+    else:
+        yield from (prefix / name for name in ("lib", "lib64", "libexec", "include"))
+        for data in prefix.glob("share/*"):  # only a program's own, such as `cmake-3.31`
+            if (folder / data.name.partition("-")[0]).is_file():
+                yield data
 
 
 def _home() -> Path:
