@@ -39,6 +39,7 @@ def examined(crewlet, init=INIT):
         return {row["check"]: row for row in json.loads(crewlet("doctor", "-o", "json")[1])}
 
 
+@pytest.mark.certifies(1020)
 def test_init_prints_the_keys_that_it_writes(crewlet):
     commit({"go.mod": "", "web/package.json": '{"scripts": {"test": "playwright test"}}'})
     _, out, _ = crewlet(*INIT)
@@ -64,6 +65,7 @@ def test_a_manifest_in_utf_16_is_read(crewlet):
     assert company().workspaces["dev"].check == "python -m pytest"
 
 
+@pytest.mark.certifies(1020)
 @pytest.mark.parametrize("output", ["table", "json"])
 def test_init_says_that_it_found_no_check(crewlet, output):
     commit({"package.json": '{\n// why\n"scripts": {"test": "jest"}}'})
@@ -77,18 +79,21 @@ def test_init_says_that_a_new_repository_is_not_checked_yet(crewlet):
 
 
 @needs_bwrap
+@pytest.mark.certifies(1021)
 def test_doctor_shows_the_end_of_a_check_that_a_folder_cannot_turn_off(crewlet):
     commit({"Makefile": MAKEFILE, "test/data": ""})
     assert examined(crewlet)["check of dev"]["detail"].endswith("passes on main\n7 tests ran")
 
 
 @needs_bwrap
+@pytest.mark.certifies(1021)
 def test_doctor_warns_of_a_missing_check(crewlet):
     commit({"README": ""})
     assert examined(crewlet)["check of dev"]["state"] == "warning"
 
 
 @needs_bwrap
+@pytest.mark.certifies(1021)
 def test_doctor_warns_of_a_check_that_tests_nothing(crewlet):
     row = examined(crewlet, ("init", "--handler=agent", "--repo=new"))["check of dev"]
     assert row["state"] == "warning"

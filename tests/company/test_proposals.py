@@ -108,6 +108,7 @@ CHECKS = {
 }
 
 
+@pytest.mark.certifies(1020)
 @pytest.mark.parametrize(("repository", "check"), CHECKS.values(), ids=CHECKS)
 def test_the_check_runs_the_tests_of_each_project(repository, check):
     assert propose(repository).check == check
@@ -137,6 +138,7 @@ LEFT_OUT = [
 ]
 
 
+@pytest.mark.certifies(1020)
 @pytest.mark.parametrize(("repository", "check", "reason"), LEFT_OUT)
 def test_what_cannot_run_is_left_out_with_its_reason(repository, check, reason):
     proposal = propose(repository)

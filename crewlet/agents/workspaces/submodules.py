@@ -21,6 +21,10 @@ from crewlet.errors import SeatBlocked
 
 MAX_DEPTH: Final = 8
 
+_ERRORS: Final = (GitFailed, Damaged, SeatBlocked, OSError)
+_MOVED: Final = "it was moved to another commit in an earlier turn"
+_UPDATE: Final = "git submodule update --init --recursive"
+
 
 class Submodule(Struct, frozen=True):
     """`tree` is None for a repository that `.gitmodules` does not declare, or that a turn made."""
@@ -49,6 +53,7 @@ async def registered(parent: Tree) -> list[Submodule]:
 async def fill(parent: Tree, private: Path, depth: int = 1) -> AsyncIterator[tuple[Path, str]]:
     """Check out each submodule's commit, and yield those for which that failed, with the reason.
 
+    One that its URL does not give comes from the user's checkout.
     `private` is a folder from which nothing may be fetched.
     """
     if depth > MAX_DEPTH or not (parent.path / ".gitmodules").exists():
@@ -56,17 +61,40 @@ async def fill(parent: Tree, private: Path, depth: int = 1) -> AsyncIterator[tup
     for one in await registered(parent):
         if one.tree is None:
             continue
-        if parent.one_host and _host(one.tree.url) != _host(parent.url):
-            yield one.path, "it is on another host, which `workspace.network` leaves to the turn"
+        tree = one.tree
+        reason = await _fill_one(tree, one.commit, parent, private)
+        if reason and (folder := _users_folder(parent, one)):
+            if (folder / ".git").exists() and reason != _MOVED:
+                tree = structs.replace(tree, url=str(folder))
+                reason = await _fill_one(tree, one.commit, parent, private)
+            if reason and reason != _MOVED:
+                reason += f"; a person can run `{_UPDATE}` in {parent.url}"
+        if reason:
+            yield one.path, reason
             continue
         try:
-            if await _update(_with_protocols(one.tree, parent, private), one.commit):
-                async for failed in fill(one.tree, private, depth + 1):
-                    yield failed
-            else:
-                yield one.path, "it was moved to another commit in an earlier turn"
-        except (GitFailed, Damaged, SeatBlocked, OSError) as error:
+            async for failed in fill(tree, private, depth + 1):
+                yield failed
+        except _ERRORS as error:
             yield one.path, str(error)
+
+
+async def _fill_one(tree: Tree, commit: str, parent: Tree, private: Path) -> str:
+    """Return why the submodule is not at its commit, or ''."""
+    if parent.one_host and _host(tree.url) != _host(parent.url):
+        return "it is on another host, which `workspace.network` leaves to the turn"
+    try:
+        return "" if await _update(_with_protocols(tree, parent, private), commit) else _MOVED
+    except _ERRORS as error:
+        return str(error)
+
+
+def _users_folder(parent: Tree, submodule: Submodule) -> Path | None:
+    """The submodule's place in the user's checkout, if the repository is one."""
+    if (top := _local_path(parent.url)) is None or not (top / ".git").exists():
+        return None
+    folder = top.resolve() / submodule.path.relative_to(parent.path)
+    return folder if _is_plain_below(folder, top.resolve()) else None
 
 
 async def with_work(parent: Tree, depth: int = 1) -> int:
@@ -141,11 +169,11 @@ async def _update(tree: Tree, commit: str) -> bool:
 
 
 async def _check_out(tree: Tree, commit: str, *, force: bool) -> None:
+    fetch = ("fetch", "--quiet", "--no-auto-gc", "--update-shallow", "origin")
     if not await tree.commit_of(commit):
-        await tree.git("fetch", "--quiet", "--no-auto-gc", "origin")
+        await tree.git(*fetch)
     if not await tree.commit_of(commit):  # it is on no branch
-        await tree.git("fetch", "--quiet", "--no-auto-gc", "origin", commit)
-        await tree.git("update-ref", "refs/remotes/crewlet/fetched", commit)
+        await tree.git(*fetch, f"+{commit}:refs/remotes/crewlet/fetched")
     await tree.fetch_lfs(commit)
     await tree.git("checkout", "--quiet", "--detach", *(("--force",) if force else ()), commit)
 
