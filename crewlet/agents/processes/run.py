@@ -15,21 +15,27 @@ from crewlet.agents.processes.stderr import Lines
 
 class Ended(Struct, frozen=True, kw_only=True):
     """`code` is None if the process was stopped. `dropped` bytes of its output are missing, between
-    `stdout` and `tail`. `stderr` has the last lines."""
+    `stdout` and `tail`. `stderr` has the last lines, and `messages` the first ones too."""
 
     code: int | None
     stdout: bytes
     dropped: int
     tail: bytes
     stderr: str
+    messages: tuple[str, ...] = ()
 
 
 class _Child(ChildProcess):
     def __init__(self, head: int, tail: int) -> None:
-        super().__init__(head, Lines(lambda line: None))
+        self._first_messages: list[str] = []
+        super().__init__(head, Lines(self._first_messages.append))
         self.tail = bytearray()
         self.dropped = 0
         self._tail_bytes = tail
+
+    def messages(self) -> tuple[str, ...]:
+        later = list(self.stderr.tail)[-self.stderr.dropped :] if self.stderr.dropped else []
+        return (*self._first_messages, *later)
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
         before = len(self.stdout)
@@ -77,4 +83,5 @@ async def run_process(
         dropped=child.dropped,
         tail=bytes(child.tail),
         stderr="\n".join(child.stderr.tail),
+        messages=child.messages(),
     )

@@ -1,31 +1,43 @@
-"""Runs git for the node, without hooks, prompts, or credentials in its arguments."""
+"""Runs git for the node, without hooks, prompts, or credentials in its arguments.
+
+In the node's folders, only the commands that reach a server read the user's settings. None of
+those commands checks out, ignores, commits or merges a file.
+"""
 
 from __future__ import annotations
 
 import os
 import re
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from crewlet import network
 from crewlet.agents.processes.environment import absolute_path, child_environment
-from crewlet.agents.processes.run import run_process
+from crewlet.agents.processes.run import Ended, run_process
 from crewlet.errors import SeatBlocked
-from crewlet.redaction import redacted
+from crewlet.redaction import redacted, redacted_for_storage
 
 TIMEOUT_S: Final = 900.0
 """Time limit of one git command. The first fetch of a large repository takes minutes."""
 
 MAX_OUTPUT_BYTES: Final = 256 * 1024 * 1024
 
+SAID_CHARS: Final = 6000
+"""Of a longer message from git or a server, the start and the end are kept."""
+
+_REACH_A_SERVER: Final = ("clone", "fetch", "push", "ls-remote", "lfs")
 _SETTINGS: Final = (
     "core.hooksPath=/dev/null",
     "core.fsmonitor=false",
     "submodule.recurse=false",
     "fetch.recurseSubmodules=false",
     "push.recurseSubmodules=no",
+    "push.followTags=false",
+    "clone.rejectShallow=false",
+    "color.remote=never",
     "advice.pushUpdateRejected=false",
     "gc.autoDetach=false",
     "maintenance.autoDetach=false",
@@ -43,15 +55,28 @@ _VARIABLES: Final = {
 _DROPPED: Final = re.compile(
     r"GIT_(\w*DIR\w*|WORK_TREE|INDEX_FILE|NAMESPACE|TRACE\w*|CURL\w*|DEFAULT_HASH)"
 )
+_PERSONAL: Final = re.compile(r"XDG_CONFIG_HOME|GIT_(?!EXEC_PATH|LFS_|SSH|SSL_|ASKPASS)\w+")
+_IMPERSONAL: Final = {"HOME": os.devnull, "GIT_CONFIG_NOSYSTEM": "1", "GIT_ATTR_NOSYSTEM": "1"}
+_UNREAD_FILE: Final = "error: unable to read sha1 file of "
+"""After this error, `git checkout` leaves the file out and may still end with 0."""
+
+_PROGRESS: Final = re.compile(r"[. ]*Process(ing|ed) \d+ references|(Resolving|Counting) \w+: ")
 _REFUSED: Final = re.compile(
     r"Authentication failed|could not read (Username|Password)|Permission denied|not found"
     r"|does not appear to be a git repo|returned error: 40[134]|Host key verification|certificate"
     r"|does not exist|Authorization error|mismatched algorithms"
+    r"|denied|read.only|not (allowed|authorized|granted)"
 )
 
 
 class GitFailed(Exception):
-    """A git command failed. The text is its error, on one line and without secrets."""
+    """A git command failed. The text is the start of its error, on one line and without secrets.
+
+    `said` has the error's lines."""
+
+    def __init__(self, message: str = "", said: str = "") -> None:
+        super().__init__(message)
+        self.said = said or message
 
 
 async def git(
@@ -61,39 +86,89 @@ async def git(
     env: Mapping[str, str] | None = None,
     stdin: bytes = b"",
     settings: Sequence[str] = (),
+    personal: bool = False,
 ) -> str:
-    """Run one command and return its output. Raises GitFailed, or SeatBlocked without git."""
+    """Run one command and return its output. Raises GitFailed, or SeatBlocked without git.
+
+    With `personal`, or without a `git_dir`, the user's settings apply."""
+    ended = await run_git(
+        git_dir, *args, tree=tree, env=env, stdin=stdin, settings=settings, personal=personal
+    )
+    return os.fsdecode(ended.stdout).strip()
+
+
+async def run_git(
+    git_dir: Path | None,
+    *args: str,
+    tree: Path | None = None,
+    env: Mapping[str, str] | None = None,
+    stdin: bytes = b"",
+    settings: Sequence[str] = (),
+    personal: bool = False,
+) -> Ended:
+    """Like `git`, but return the exact output, and the messages."""
     if shutil.which("git") is None:
         raise SeatBlocked("a workspace needs git", fix="install git on this node")
-    inherited = {k: v for k, v in child_environment("all").items() if not _DROPPED.fullmatch(k)}
-    places = {"GIT_DIR": git_dir, "GIT_WORK_TREE": tree}
-    located = {name: str(path) for name, path in places.items() if path is not None}
-    ended = await run_process(
-        ["git", *(word for one in (*_SETTINGS, *settings) for word in ("-c", one)), *args],
-        {**inherited, **_VARIABLES, **located, "PATH": absolute_path(), **(env or {})},
-        tree or Path("/"),
+    personal = personal or git_dir is None or args[0] in _REACH_A_SERVER
+    variables = {**git_variables(git_dir, tree, personal=personal), **(env or {})}
+    run = partial(
+        run_process,
+        [*git_command(settings), *args],
+        folder=tree or Path("/"),
         timeout_s=TIMEOUT_S,
         head=MAX_OUTPUT_BYTES,
         stdin=stdin,
     )
+    ended = await run(variables)
+    if ended.code and "certificate" in ended.stderr:
+        # Only now, because the variable would override `http.sslCAInfo` in git's configuration.
+        trust = network.trust_for_programs(variables)
+        if "GIT_SSL_CAINFO" in trust:
+            ended = await run(variables | trust)
     if ended.code is None:
         raise GitFailed(f"git {args[0]} did not end within {TIMEOUT_S:.0f} s")
-    if ended.code != 0 and "certificate" in ended.stderr:
-        # Only now, because the variable would override `http.sslCAInfo` in git's configuration.
-        trust = network.trust_for_programs({**inherited, **(env or {})})
-        if "GIT_SSL_CAINFO" in trust:
-            env = {**(env or {}), **trust}
-            return await git(git_dir, *args, tree=tree, env=env, stdin=stdin, settings=settings)
-    if ended.code != 0:
-        said = " ".join(redacted(ended.stderr).split())
-        raise GitFailed(f"git {args[0]}: {said[:300] or f'exit {ended.code}'}")
+    if ended.code != 0 or _UNREAD_FILE in ended.stderr:
+        raise failure(args[0], ended.messages or [f"exit {ended.code}"])
     if ended.dropped:
         raise GitFailed(f"git {args[0]} printed more than {MAX_OUTPUT_BYTES} bytes")
-    return os.fsdecode(ended.stdout).strip()
+    return ended
+
+
+def git_command(settings: Sequence[str]) -> list[str]:
+    return ["git", *(word for one in (*_SETTINGS, *settings) for word in ("-c", one))]
+
+
+def git_variables(git_dir: Path | None, tree: Path | None, *, personal: bool) -> dict[str, str]:
+    inherited = {k: v for k, v in child_environment("all").items() if not _DROPPED.fullmatch(k)}
+    if not personal:
+        inherited = {k: v for k, v in inherited.items() if not _PERSONAL.fullmatch(k)} | _IMPERSONAL
+    places = {"GIT_DIR": git_dir, "GIT_WORK_TREE": tree}
+    located = {name: str(path) for name, path in places.items() if path is not None}
+    return {**inherited, **_VARIABLES, **located, "PATH": absolute_path()}
+
+
+def failure(command: str, lines: Sequence[str]) -> GitFailed:
+    start = " ".join(redacted("\n".join(lines)).split())[:300]
+    return GitFailed(f"git {command}: {start}", message_of(lines))
+
+
+def message_of(lines: Iterable[str]) -> str:
+    """Return what git or a server has said, without secrets, rules and reports of progress."""
+    bare = (re.sub(r"^((remote|error|fatal):\s*)+", "", line.strip()) for line in lines)
+    worded = (line for line in bare if re.search(r"\w", line) and not _PROGRESS.match(line))
+    text = redacted_for_storage("\n".join(worded))
+    if len(text) <= SAID_CHARS:
+        return text
+    gap = "\n[...]\n"
+    half = (SAID_CHARS - len(gap)) // 2
+    return text[:half] + gap + text[-half:]
 
 
 def fetch_failed(url: str, error: GitFailed) -> SeatBlocked:
     """A refusal is a wrong set-up, and anything else an outage."""
     fix = "check `workspace.repo` and `workspace.token`, or the node's SSH key"
-    refused = _REFUSED.search(str(error)) is not None
-    return SeatBlocked(f"cannot fetch {url} ({error})", fix=fix if refused else "")
+    return SeatBlocked(f"cannot fetch {url} ({error})", fix=fix if is_refusal(error) else "")
+
+
+def is_refusal(error: GitFailed) -> bool:
+    return _REFUSED.search(error.said) is not None

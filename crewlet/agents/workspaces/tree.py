@@ -40,6 +40,17 @@ _LFS: Final = {
     "process": "git-lfs filter-process",
     "required": "true",
 }
+_SAME_FOR_EACH_GIT: Final = {
+    "autocrlf": "false",
+    "eol": "lf",
+    "safecrlf": "false",
+    "ignoreStat": "false",
+    "excludesFile": os.devnull,
+    "attributesFile": os.devnull,
+}
+"""A turn's git may read the system's or the user's settings, and must agree with the node's."""
+
+_WRITE_FILES: Final = ("checkout", "checkout-index", "cherry-pick", "merge", "reset")
 _LFS_MISSING: Final = re.compile(r"\[4(04|10)\]|remote missing object")
 
 
@@ -62,10 +73,25 @@ class Tree(Struct, frozen=True, kw_only=True):
     env: Mapping[str, str] = {}
     one_host: bool = False
 
-    async def git(self, *args: str) -> str:
+    async def git(self, *args: str, stdin: bytes = b"") -> str:
         # These override `.lfsconfig`, which a turn can write.
         pins = [f"lfs.{key}={_lfs_url(self.url)}" for key in ("url", "pushurl") if self.one_host]
-        return await git(self.git_dir, *args, tree=self.path, env=self.env, settings=pins)
+        env = dict(self.env)
+        if args[0] in _WRITE_FILES and (self.git_dir / "lfs").is_dir():
+            env |= await self._lfs_settings()
+        return await git(self.git_dir, *args, tree=self.path, env=env, stdin=stdin, settings=pins)
+
+    async def _lfs_settings(self) -> dict[str, str]:
+        """Return the user's settings for the filter of LFS, as variables."""
+        listing = await git(self.git_dir, "config", "--null", "--list", personal=True)
+        sections = ("lfs.", "http.", "url.", "credential.")
+        entries = [one for one in listing.split("\0") if one.startswith(sections)]
+        variables = {"GIT_CONFIG_COUNT": str(len(entries))}
+        for number, entry in enumerate(entries):
+            key, has_value, value = entry.partition("\n")
+            variables[f"GIT_CONFIG_KEY_{number}"] = key
+            variables[f"GIT_CONFIG_VALUE_{number}"] = value if has_value else "true"
+        return variables
 
     async def succeeds(self, *args: str) -> bool:
         try:
@@ -99,7 +125,7 @@ class Tree(Struct, frozen=True, kw_only=True):
             try:
                 await self.git("lfs", "fetch", "origin", commit)
             except GitFailed as error:
-                if _LFS_MISSING.search(str(error)) is None:
+                if _LFS_MISSING.search(error.said) is None:
                     raise fetch_failed(self.url, error) from None
                 return False
         return True
@@ -108,6 +134,16 @@ class Tree(Struct, frozen=True, kw_only=True):
         # `dirty` keeps git from running in a submodule, under that submodule's configuration.
         status = ("status", "--porcelain", "--untracked-files=normal", "--ignore-submodules=dirty")
         return len((await self.git(*status)).splitlines())
+
+    async def status(self, untracked: str = "-uall") -> list[str]:
+        """Each entry is two letters, a space and a name. A nested repository's ends in a slash."""
+        flags = ("-z", "--branch", untracked, "--no-renames", "--ignore-submodules=all")
+        return (await self.git("status", "--porcelain", *flags)).split("\0")[1:-1]
+
+    async def stage(self, names: Iterable[str]) -> None:
+        """`git add` would run git in nested repositories, whose settings a turn has written."""
+        staging = ("update-index", "--add", "--remove", "--replace", "-z", "--stdin")
+        await self.git(*staging, stdin=os.fsencode("\0".join(names)))
 
     def reclaim(self, more: Config) -> None:
         """Remove links and pipes from the git folder, and write its configuration anew."""
@@ -137,7 +173,9 @@ class Tree(Struct, frozen=True, kw_only=True):
         sha1 = self.hash == "sha1"
         version = "0" if sha1 else "1"
         return {
-            "core": {"repositoryformatversion": version, "bare": "false"},
+            "core": {"repositoryformatversion": version, "bare": "false", **_SAME_FOR_EACH_GIT},
+            "merge": {"verifySignatures": "false"},
+            "lfs": {"storage": "lfs"},
             "extensions": {} if sha1 else {"objectformat": self.hash},
             "user": {"name": self.name, "email": self.email},
             'remote "origin"': {"url": self.url, "fetch": "+refs/heads/*:refs/remotes/origin/*"},
