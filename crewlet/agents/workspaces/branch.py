@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -32,7 +33,8 @@ class Branch(Struct, frozen=True, kw_only=True):
     """`head` and `base` are commits of the repository, or empty. `files` is what `head` changes.
 
     `unpushed` describes the work that only the checkout has. `others` are further branches that
-    were pushed from the checkout. `from_elsewhere`: another has pushed `head`.
+    were pushed from the checkout. `from_elsewhere`: another has pushed `head`. `refusal` says
+    why the last push has failed.
     """
 
     name: str
@@ -42,10 +44,17 @@ class Branch(Struct, frozen=True, kw_only=True):
     unpushed: str = ""
     others: tuple[str, ...] = ()
     from_elsewhere: bool = False
+    refusal: str = ""
+
+    @property
+    def unpushed_and_why(self) -> str:
+        if not self.refusal:
+            return self.unpushed
+        return f"{self.unpushed}; the push failed: {' '.join(self.refusal.split())}"
 
     def line(self, before: str = "") -> str:
         """`before` is the head at the turn's start, so that no turn gets credit for older work."""
-        parts = [f"not pushed: {self.unpushed}"] if self.unpushed else []
+        parts = [f"not pushed: {self.unpushed_and_why}"] if self.unpushed else []
         if self.others:
             parts.append(f"pushed to {listed([shown(name) for name in self.others])}")
         files = listed(self.files) or "no difference from the base"
@@ -72,6 +81,12 @@ async def changes_between(git_dir: Path, base: str, head: str) -> tuple[FileChan
 def changes_in(listing: str) -> tuple[FileChange, ...]:
     """Read the output of `git diff-tree -z --numstat`."""
     return tuple(_change(entry) for entry in listing.split("\0") if entry)
+
+
+def files_in(listing: str) -> list[tuple[str, ...]]:
+    """Read `git diff-tree -z --name-status`: each file's name, after its old one if it has one."""
+    words = iter(listing.split("\0")[:-1])
+    return [tuple(islice(words, 2 if status.startswith("R") else 1)) for status in words]
 
 
 def _change(entry: str) -> FileChange:

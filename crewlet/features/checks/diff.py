@@ -14,7 +14,7 @@ from typing import BinaryIO, Final
 
 from msgspec import Struct
 
-from crewlet.agents.workspaces.branch import shown
+from crewlet.agents.workspaces.branch import files_in, shown
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.redaction import redacted_for_storage
 from crewlet.turns.runs.publication import MAX_FILES
@@ -43,8 +43,9 @@ class Diff(Struct, frozen=True):
 
 async def diff_of(repository: Repository, start: str, end: str, *, binary: bool) -> Diff:
     """With `binary`, `git apply` can restore binary files too. Raises GitFailed and OSError."""
-    compare = ("diff-tree", "-r", "--no-renames", "--ignore-submodules=none", start, end)
-    paths = (await repository.git(*compare, "-z", "--name-status")).split("\0")[1::2]
+    compare = ("diff-tree", "-r", "--find-renames", "--ignore-submodules=none", start, end)
+    listing = await repository.git(*compare, "-z", "--name-status")
+    paths = [names[-1] for names in files_in(listing)]
     with TemporaryDirectory(prefix="crewlet-diff-") as folder:
         file = Path(folder, "patch")
         await repository.git(*compare, "--binary" if binary else "--patch", f"--output={file}")

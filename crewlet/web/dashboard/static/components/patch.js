@@ -69,9 +69,11 @@ function read({ path, patch, cut }) {
   const count = (wanted) => rows.filter(({ sign }) => sign === wanted).length;
   const isGenerated = GENERATED.test(path) || BUILT.test(path);
   const isLarge = rows.length > FOLDED_LINES || text.length > FOLDED_CHARS;
+  const oldName = /\nrename from (.*)/.exec(head)?.[1];
   const marks = [
     head.includes("\ndeleted file") && "deleted",
     head.includes("\nnew file") && "new",
+    oldName && `renamed from ${oldName}`,
     head.includes(" 120000\n") && "link",
     head.includes("\nBinary files") && "binary",
     /\nnew (mode \d+)/.exec(head)?.[1],
