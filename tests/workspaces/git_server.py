@@ -23,6 +23,8 @@ class Handler(BaseHTTPRequestHandler):
         # Like nginx, it refuses a request with two of these headers.
         if self.headers.get_all("Authorization") != [TRANSFER if is_transfer else BASIC]:
             self.answer(401, b"", {"WWW-Authenticate": 'Basic realm="git"'})
+        elif "receive-pack" in self.path and (self.server.root / "read-only").exists():
+            self.answer(403, b"Write access is not granted.", {"Content-Type": "text/plain"})
         elif is_transfer:
             oid, objects = path.rpartition("/")[2], self.server.objects
             stored = objects.setdefault(oid, body)

@@ -6,10 +6,12 @@ A cache holds code that later runs, so no two seats share one, and a check share
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import os
+import re
 import secrets
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
@@ -23,6 +25,10 @@ from crewlet.agents.workspaces.tree import remove_tree
 MAX_BYTES: Final = 5 * 1024**3
 KEPT_FOR: Final = timedelta(days=30)
 
+_NAMES_PACKAGES: Final = re.compile(
+    r"requirements|constraints|[.-]lock|shrinkwrap|\.gradle"
+    r"|(\.toml|proj|setup\.(py|cfg)|package\.json|go\.(mod|sum)|pom\.xml|Makefile)$"
+)
 _FOLDERS: Final = {
     "PIP_CACHE_DIR": "pip",
     "UV_CACHE_DIR": "uv",
@@ -129,3 +135,9 @@ def _size(path: Path) -> int:
             if path.is_dir() and not path.is_symlink():
                 left += path.iterdir()
     return size
+
+
+def digest_of_packages(setup: str, files: Iterable[str]) -> str:
+    """It changes when `setup` may need other packages. `files` are lines of a listing by git."""
+    named = filter(_NAMES_PACKAGES.search, files)
+    return hashlib.sha256(os.fsencode("\0".join([setup, *named]))).hexdigest()

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -23,6 +22,8 @@ from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
 from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.locks import remove_stale_locks
+from crewlet.agents.workspaces.markers import added_markers
+from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
     PUSHED,
     Damaged,
@@ -72,11 +73,15 @@ class Fetched(Struct, frozen=True, kw_only=True):
 
 
 class Conflicts(GitFailed):
-    """A merge has failed. `paths` is empty if the cause is no single file."""
+    """Two commits cannot be merged. `paths` is empty if they share no history."""
 
     def __init__(self, message: str, paths: list[str]) -> None:
         super().__init__(message)
         self.paths = paths
+
+
+class Behind(GitFailed):
+    """A push was refused because the branch has commits that the checkout lacks."""
 
 
 class Checkout:
@@ -108,6 +113,7 @@ class Checkout:
         path = self.path.with_suffix(".new")
         new = Checkout(path, self.clone, self.origin, self._env, self._one_host, fetched.base)
         await asyncio.to_thread(remove_tree, new.path)
+        remove_tree(self.path.with_suffix(SNAPSHOT))  # of a checkout that was here before
         new.path.mkdir()
         await new._tree.init(self.origin.branch)
         new._tree.exclude(["__pycache__/"])  # or each run of Python would look like work
@@ -126,6 +132,7 @@ class Checkout:
         if not await tree.succeeds("rev-parse", "--git-dir"):
             raise Damaged("git does not recognise its .git folder")
         await remove_stale_locks(tree.git_dir, self.path)
+        await Snapshot(tree, branch).restore()
         await self._undo_half_move()
         seen = await tree.commit_of(refs.ORIGIN + branch)
         if seen and await self._contains("HEAD", seen):
@@ -158,6 +165,12 @@ class Checkout:
             notes.append(f"The submodule {name} was not updated: {reason}.")
         return notes
 
+    async def is_damaged(self) -> bool:
+        """It reads every object, so ask only after git has failed."""
+        if not self.path.exists():
+            return False
+        return not await (await self._reclaimed()).succeeds("fsck", "--no-dangling")
+
     def rest(self) -> None:
         """Make the checkout small until its next turn."""
         refs.take_back(self.path / ".git", (self.origin.branch, self._base))
@@ -171,15 +184,35 @@ class Checkout:
         branch = self.origin.branch
         await remove_stale_locks(tree.git_dir, self.path)
         await submodules.registered(tree)
-        if await tree.uses_lfs("HEAD"):  # its hook does not run
-            await tree.git("lfs", "push", "origin", "HEAD")
         lease = ("--force-with-lease", "--force-if-includes") if force else ()
         try:
+            if await tree.uses_lfs("HEAD"):  # its hook does not run
+                await tree.git("lfs", "push", "origin", "HEAD")
             await tree.git("push", "--quiet", *lease, "origin", f"HEAD:{HEADS}{branch}")
-        except GitFailed:
+        except GitFailed as error:
+            self.note_refusal(error.said)
+            if "! [rejected]" not in error.said:  # a server's own refusal is "[remote rejected]"
+                raise
             await tree.succeeds("fetch", "--quiet", "--no-auto-gc", "origin", branch)
-            raise
+            raise Behind(str(error), error.said) from None
+        self.note_refusal("")
         return await tree.commit_of("HEAD")
+
+    def note_refusal(self, said: str) -> None:
+        """Keep why the last push has failed, for `branch`. It is '' after a push that worked."""
+        if said:
+            self._refusal_file.write_bytes(said.encode(errors="replace"))
+        else:
+            self._refusal_file.unlink(missing_ok=True)
+
+    def _refusal(self) -> str:
+        with suppress(FileNotFoundError):
+            return self._refusal_file.read_bytes().decode(errors="replace")
+        return ""
+
+    @property
+    def _refusal_file(self) -> Path:
+        return self.path.with_suffix(".refusal")
 
     async def unpushed(self) -> str:
         """Describe the work that exists only here; empty if there is none."""
@@ -201,11 +234,13 @@ class Checkout:
         unpushed = await self.unpushed()
         name = self.origin.branch
         pushes = await asyncio.to_thread(refs.pushes, self._tree.git_dir)
-        known = await self.clone.heads()
+        needed = (name, self._base, *pushes)
+        known = await self.clone.heads(*needed)
         old_base = known.get(HEADS + self._base, "")
         if "commit" in unpushed or any(known.get(HEADS + to) != pushes[to] for to in pushes):
+            only = () if "commit" in unpushed or set(pushes) - {name} else (name, self._base)
             async with self.clone.lock:
-                known = await self.clone.fetch(self.origin.url, env or self._env)
+                known = await self.clone.fetch(self.origin.url, env or self._env, only=only)
             unpushed = unpushed and await self.unpushed()  # a push to a URL moves no ref here
         head = known.get(HEADS + name, "")
         base = known.get(HEADS + self._base, "")
@@ -220,6 +255,7 @@ class Checkout:
             base=base,
             files=files,
             unpushed=unpushed,
+            refusal=self._refusal() if unpushed else "",
             others=others,
             from_elsewhere=not is_own,
         )
@@ -255,30 +291,27 @@ class Checkout:
     def _written_file(self) -> Path:
         return self.path.with_suffix(".written")
 
-    async def exclude_untracked(self, but: Collection[str] = ()) -> None:
-        """Have git ignore the files that are untracked now."""
-        names = [name for name in await self.untracked() if name not in but and "\n" not in name]
-        self._tree.exclude("/" + re.sub(r"[][*?\\ ]", r"\\\g<0>", name) for name in names)
+    async def snapshot(self) -> Snapshot:
+        """Ask for it anew after a process has run here."""
+        return Snapshot(await self._reclaimed(), self.origin.branch)
 
-    async def untracked(self) -> list[str]:
-        """A folder stands for its files, if it has no tracked one."""
-        options = ("-z", "--others", "--exclude-standard", "--directory", "--no-empty-directory")
-        return (await (await self._reclaimed()).git("ls-files", *options)).split("\0")[:-1]
+    async def files(self) -> list[str]:
+        """Return a line with the name and the object of each file that git tracks."""
+        return (await (await self._reclaimed()).git("ls-files", "--stage", "-z")).split("\0")
 
     async def commit_edits(self, message: str) -> None:
         """Commit all changed and new files. An unfinished merge or rebase stays as it is."""
         tree = await self._reclaimed()
         await remove_stale_locks(tree.git_dir, self.path)
+        await Snapshot(tree, self.origin.branch).restore()
         is_merging = await tree.commit_of("MERGE_HEAD") or await tree.git("ls-files", "--unmerged")
         if is_merging or not await tree.succeeds("symbolic-ref", "HEAD"):
             return
-        # `git add` and `git commit` would run git in nested repositories, whose configuration the
-        # turn has written, outside the sandbox.
-        names = [entry[3:] for entry in await _status(tree) if not entry.endswith("/")]
+        names = [entry[3:] for entry in await tree.status() if not entry.endswith("/")]
         if not names:
             return
-        staging = ("update-index", "--add", "--remove", "--replace", "-z", "--stdin")
-        await git(tree.git_dir, *staging, tree=self.path, stdin=os.fsencode("\0".join(names)))
+        await tree.stage(names)
+        # `git commit` would run git in nested repositories, outside the sandbox.
         parent = ("-p", "HEAD") if await tree.commit_of("HEAD") else ()
         commit = await tree.git("commit-tree", *parent, "-m", message, await tree.git("write-tree"))
         await tree.git("update-ref", "HEAD", commit)
@@ -293,6 +326,8 @@ class Checkout:
             await tree.git("merge", "--quiet", "--no-ff", "--no-gpg-sign", "-m", message, head)
         except GitFailed as error:
             paths = await tree.git("diff", "-z", "--name-only", "--diff-filter=U")
+            if not paths and "unrelated histories" not in error.said:
+                raise
             raise Conflicts(str(error), paths.split("\0")[:-1]) from None
         await tree.git("clean", "--quiet", "-ffd")  # a merge leaves a removed submodule behind
         tree = await self._reclaimed()  # and the old URL of one that has moved
@@ -303,6 +338,10 @@ class Checkout:
         async with self.clone.lock:
             await git(self.clone.path, "fetch", *quietly, "--", str(tree.git_dir), "HEAD")
         return await tree.commit_of("HEAD")
+
+    async def markers(self, base: str) -> list[str]:
+        """After `merge`, return the files to which the work adds the markers of a conflict."""
+        return await added_markers(self._tree, base, "HEAD") if base else []
 
     async def resolve(self, name: str) -> str:
         """Return the id of an object as a push would send it, or ''."""
@@ -336,7 +375,7 @@ class Checkout:
         """
         await self.commit_edits("Keep unfinished work\n\nIts checkout was put away.")
         tree = await self._reclaimed()
-        kept = [".git", *(entry[3:] for entry in await _status(tree)), *await self._ignored(tree)]
+        kept = [".git", *(entry[3:] for entry in await tree.status()), *await self._ignored(tree)]
         kept += (str(one.path.relative_to(self.path)) for one in await submodules.registered(tree))
         for mark in tree.git_dir.glob(f"{SET_UP}*"):
             remove_tree(mark)
@@ -349,7 +388,7 @@ class Checkout:
         path = self.path.with_suffix(SAVED)
         tree = await Checkout(path, self.clone, self.origin, self._env, self._one_host)._reclaimed()
         await remove_stale_locks(tree.git_dir, path)
-        missing = [entry[3:] for entry in await _status(tree) if entry.startswith(" D")]
+        missing = [entry[3:] for entry in await tree.status() if entry.startswith(" D")]
         for start in range(0, len(missing), MAX_FILES):
             await tree.git("checkout-index", "--index", "--", *missing[start : start + MAX_FILES])
         path.rename(self.path)
@@ -362,6 +401,8 @@ class Checkout:
             self.path.rename(doomed)
         self._written_file.unlink(missing_ok=True)
         self._moving_file.unlink(missing_ok=True)
+        self._refusal_file.unlink(missing_ok=True)
+        remove_tree(self.path.with_suffix(SNAPSHOT))
         remove_tree(doomed)
 
     @property
@@ -441,7 +482,7 @@ class Checkout:
         """Git refuses both moves if they would overwrite a changed or untracked file."""
         tree = self._tree
         target = upstream.target
-        if self.path.suffix != ".new" and not await _status(tree):
+        if self.path.suffix != ".new" and not await tree.status():
             self._moving_file.touch()
         try:
             if move == "reset":
@@ -486,12 +527,6 @@ class Checkout:
     async def _contains(self, later: str, commit: str) -> bool:
         ancestor = ("merge-base", "--is-ancestor", commit, later)
         return commit == later or await self._tree.succeeds(*ancestor)
-
-
-async def _status(tree: Tree) -> list[str]:
-    """Each entry is two letters, a space and a name. A nested repository's ends in a slash."""
-    flags = ("-z", "--branch", "-uall", "--no-renames", "--ignore-submodules=all")
-    return (await tree.git("status", "--porcelain", *flags)).split("\0")[1:-1]
 
 
 def _lent(fetched: Fetched, upstream: Upstream) -> dict[str, str]:

@@ -5,17 +5,22 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import structlog
+
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
 from crewlet.agents.workspaces.locks import remove_stale_locks
+from crewlet.agents.workspaces.salvage import has_empty_object, salvage
 from crewlet.agents.workspaces.tree import remove_tree
 
 HEADS: Final = "refs/heads/"
 TAGS: Final = "refs/tags/"
+
+log = structlog.get_logger(__name__)
 
 
 class BareClone:
@@ -24,6 +29,7 @@ class BareClone:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.lock = asyncio.Lock()
+        self._was_used = False
 
     @property
     def hash(self) -> str:
@@ -32,27 +38,57 @@ class BareClone:
                 return "sha256"
         return "sha1"
 
-    async def fetch(self, url: str, env: Mapping[str, str], also: str = "") -> dict[str, str]:
-        """Update the branches, the tags and the ref `also`, and return the commit of each."""
+    async def fetch(
+        self, url: str, env: Mapping[str, str], also: str = "", only: Sequence[str] = ()
+    ) -> dict[str, str]:
+        """Update the branches, the tags and the ref `also`, and return the commit of each.
+
+        With `only`, other branches than those may be as old as the last whole fetch."""
         if not (self.path / "HEAD").exists():
             await self._create(url, env)
+        elif not self._was_used and await asyncio.to_thread(has_empty_object, self.path):
+            await self._rebuild(url, env, "a file of objects is empty")
+        self._was_used = True
         await remove_stale_locks(self.path, self.path)
-        # As a pattern, a ref that does not exist is no error.
-        wanted = [HEADS, TAGS, *([also] if also else [])]
-        fetch = ("fetch", "--quiet", "--prune", "--update-shallow", "--", url)
-        refspecs = [f"+{prefix}*:{prefix}*" for prefix in wanted]
         try:
-            await git(self.path, *fetch, *refspecs, env=env)
+            return await self._fetch(url, env, also, only)
         except GitFailed as error:
             # An empty repository does not show its hash format to every version of git.
-            if "mismatched algorithms" not in str(error) or await self._refs(wanted):
+            if "mismatched algorithms" in error.said and not await self.heads():
+                await self._create(url, env)
+            elif not await self.repair(url, env):
                 raise fetch_failed(url, error) from None
-            await self._create(url, env)
-        return await self._refs(wanted)
+        return await self._fetch(url, env, also, only)
 
-    async def heads(self) -> dict[str, str]:
-        """Return the commit of each branch, as of the last fetch."""
-        return await self._refs([HEADS])
+    async def _fetch(
+        self, url: str, env: Mapping[str, str], also: str, only: Sequence[str]
+    ) -> dict[str, str]:
+        branches = [HEADS + name for name in only] or [HEADS]
+        others = [TAGS, *([also] if also else [])]
+        # As a pattern, a ref that does not exist is no error.
+        refspecs = [f"+{prefix}*:{prefix}*" for prefix in (*branches, *others)]
+        fetch = ("fetch", "--quiet", "--prune", "--update-shallow", "--no-write-fetch-head")
+        await git(self.path, *fetch, "--", url, *refspecs, env=env)
+        return await self._refs([HEADS, *others])
+
+    async def repair(self, url: str, env: Mapping[str, str]) -> bool:
+        """After a failure of git, make the clone anew if it is damaged. Return whether it was."""
+        # First, because reading every object takes too long for each try during an outage.
+        await self._ask(url, env, "ls-remote", "--", url, "HEAD")
+        try:
+            await git(self.path, "fsck", "--no-dangling")
+        except GitFailed as error:
+            await self._rebuild(url, env, str(error))
+            return True
+        return False
+
+    async def _rebuild(self, url: str, env: Mapping[str, str], damage: str) -> None:
+        await self._create(url, env)
+        log.warning("workspace_clone_rebuilt", path=str(self.path), damage=damage)
+
+    async def heads(self, *names: str) -> dict[str, str]:
+        """Return the commit of these branches, or of all, as of the last fetch."""
+        return await self._refs([HEADS + name for name in names] or [HEADS])
 
     async def default_branch(self, url: str, env: Mapping[str, str], *, ask: bool) -> str:
         """Return '' if there is none. The last answer is used unless `ask` is set."""
@@ -86,8 +122,13 @@ class BareClone:
         await asyncio.to_thread(remove_tree, new)
         options = ("--quiet", "--bare", "--no-local", "--template=")
         await self._ask(url, env, "clone", *options, "--", url, str(new))
-        await asyncio.to_thread(remove_tree, self.path)
+        await salvage(self.path, new)
+        old = new.with_suffix(".old")
+        await asyncio.to_thread(remove_tree, old)
+        with suppress(FileNotFoundError):
+            self.path.rename(old)
         new.rename(self.path)
+        await asyncio.to_thread(remove_tree, old)
 
     async def _refs(self, prefixes: list[str]) -> dict[str, str]:
         listed = await git(

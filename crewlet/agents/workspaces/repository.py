@@ -2,18 +2,34 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
 from msgspec import Struct
 
+from crewlet.agents.workspaces.bases import keep_base
 from crewlet.agents.workspaces.clone import HEADS, BareClone
-from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
+from crewlet.agents.workspaces.git import (
+    GitFailed,
+    fetch_failed,
+    git,
+    is_refusal,
+    message_of,
+    run_git,
+)
 from crewlet.agents.workspaces.tree import quoted
+from crewlet.errors import SeatBlocked
 
 MAX_COMMITS: Final = 100
 SUBJECT_CHARS: Final = 200
+
+_NOTHING: Final = ":refs/heads/crewlet/no-such-branch"
+_ADMITTED: Final = re.compile(r"hash algorithm|does not support deleting")
+"""These errors of a trial push come after the server has accepted the credentials."""
 
 
 class Commit(Struct, frozen=True):
@@ -36,12 +52,24 @@ class Repository(Struct, frozen=True):
     async def git(self, *args: str) -> str:
         return await git(self.clone.path, *args, env=self.env)
 
-    async def fetch(self) -> dict[str, str]:
-        """Return the commit of each ref."""
+    async def fetch(self, *only: str) -> dict[str, str]:
+        """Update these branches, or all. Return the commit of each ref that the clone has."""
         async with self.clone.lock:
             self.clone.path.parent.parent.mkdir(mode=0o700, exist_ok=True)
             self.clone.path.parent.mkdir(exist_ok=True)
-            return await self.clone.fetch(self.url, self.env)
+            return await self.clone.fetch(self.url, self.env, only=only)
+
+    async def repair(self) -> bool:
+        """See `BareClone.repair`."""
+        async with self.clone.lock:
+            return await self.clone.repair(self.url, self.env)
+
+    async def push(self, branch: str, old: str, new: str) -> str:
+        """Move a branch if it is still at `old`, or delete it. Return what the server has said."""
+        ref = HEADS + branch
+        only = (f"--force-with-lease={ref}:{old}", "--", self.url, f"{new}:{ref}")
+        ended = await run_git(self.clone.path, "push", "--quiet", *only, env=self.env)
+        return message_of(line for line in ended.messages if line.startswith("remote:"))
 
     async def existing(self, branches: Sequence[str]) -> list[str]:
         """Ask the repository which of these it has."""
@@ -52,8 +80,13 @@ class Repository(Struct, frozen=True):
             raise fetch_failed(self.url, error) from None
         return [name for name in branches if HEADS + name in said.split()]
 
-    async def default_branch(self) -> str:
-        return await self.clone.default_branch(self.url, self.env, ask=False)
+    async def default_branch(self, *, ask: bool = False, keep: bool = True) -> str:
+        """Return the base of a `workspace` that names none, or ''. `ask` asks a server again.
+
+        Without `keep`, a person's checkout is treated like a server."""
+        if keep and is_checkout(self.url):
+            return await keep_base(self.url, self.clone)
+        return await self.clone.default_branch(self.url, self.env, ask=ask)
 
     async def has(self, commit: str) -> bool:
         try:
@@ -103,3 +136,34 @@ class Repository(Struct, frozen=True):
         env = {f"GIT_{who}_{key}": facts[key] for who in ("AUTHOR", "COMMITTER") for key in facts}
         options = ("-p", start, "-p", head, "-m", f"Merge {head[:12]}")
         return await git(self.clone.path, "commit-tree", *options, tree, env=env)
+
+
+def folder_of(url: str) -> Path | None:
+    """Return the folder of a repository on this machine."""
+    path = url.removeprefix("file://")
+    return Path(path) if path.startswith("/") else None
+
+
+def is_checkout(url: str) -> bool:
+    """Whether the repository has a work tree. The HEAD of a bare one is set on purpose."""
+    folder = folder_of(url)
+    return folder is not None and (folder.name == ".git" or (folder / ".git").exists())
+
+
+async def try_push(url: str, env: Mapping[str, str]) -> None:
+    """Raise SeatBlocked if the repository takes no push with these credentials. No hook runs."""
+    if (folder := folder_of(url)) is not None:
+        for objects in (folder / "objects", folder / ".git/objects"):
+            if objects.with_name("HEAD").exists() and not os.access(objects, os.W_OK):
+                raise SeatBlocked(f"cannot push to {url}", fix="let the node's user write there")
+        return
+    with TemporaryDirectory(prefix="crewlet-push-") as empty:
+        await git(Path(empty), "init", "--quiet", "--bare", "--template=")
+        try:
+            await git(Path(empty), "push", "--dry-run", "--", url, _NOTHING, env=env)
+        except GitFailed as error:
+            if _ADMITTED.search(error.said):
+                return
+            fix = "give `workspace.token`, or the node's SSH key, the right to write there"
+            reason = f"cannot push to {url} ({' '.join(error.said.split())})"
+            raise SeatBlocked(reason, fix=fix if is_refusal(error) else "") from None

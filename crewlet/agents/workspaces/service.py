@@ -13,8 +13,9 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -26,7 +27,7 @@ from crewlet.agents.origins import log_of_event
 from crewlet.agents.workspaces.blockers import start_after
 from crewlet.agents.workspaces.branch import Branch
 from crewlet.agents.workspaces.caches import Caches
-from crewlet.agents.workspaces.checkout import SAVED, Checkout, Fetched, Origin
+from crewlet.agents.workspaces.checkout import SAVED, Checkout, Conflicts, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import GitFailed
@@ -36,7 +37,7 @@ from crewlet.agents.workspaces.pull_requests import (
     own_pull_request,
     pull_ref,
 )
-from crewlet.agents.workspaces.repository import Repository
+from crewlet.agents.workspaces.repository import Repository, folder_of, try_push
 from crewlet.agents.workspaces.tree import Damaged, remove_tree
 from crewlet.company.secret import Secret, as_written
 from crewlet.company.sections.workspace import WorkspaceSpec
@@ -58,6 +59,8 @@ RESTORED: Final = (
     "It was put away and has been made again. Edits from earlier are in its last commit, which is "
     "not pushed, and ignored files are gone."
 )
+
+_T = TypeVar("_T")
 
 log = structlog.get_logger(__name__)
 
@@ -113,6 +116,7 @@ class Workspaces:
         self._clones: dict[Path, BareClone] = {}
         self._locks: WeakValueDictionary[Path, asyncio.Lock] = WeakValueDictionary()
         self._open: dict[Path, Checkout] = {}
+        self._may_push: set[tuple[str, Secret | None]] = set()
         self._sweeper: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -145,20 +149,17 @@ class Workspaces:
             record = self.records(record.seat).get(path, record)
         one_host = spec.network is not None
         checkout = Checkout(path, self._clone(url), record.origin, env, one_host, record.base)
-        notes = []
+        notes: list[str] = []
         async with self._lock(path):
             try:
                 if not is_adopted:
                     self._root.mkdir(mode=0o700, exist_ok=True)
                     self._write(path, record)  # first, so that a sweep keeps the clone
                     self.start()
-                    fetched = await self._fetch(checkout, record, spec, env)
-                    blockers = state_of(turn).blockers
-                    start, waited = await start_after(
-                        repository, fetched.refs, fetched.base, blockers
+                    prepare = partial(
+                        self._bring_up_to_date, turn, checkout, record, spec, repository
                     )
-                    notes = await self._prepare(checkout, structs.replace(fetched, start=start))
-                    notes += waited
+                    fetched, notes = await self._with_repairs(prepare, checkout, repository)
                     self._write(path, record := structs.replace(record, base=fetched.base))
             except (GitFailed, Damaged, OSError) as error:
                 fix = f"check the disk and the folder {path}, or move that folder away"
@@ -196,12 +197,21 @@ class Workspaces:
             self.start()
             try:
                 yield path
+            except GitFailed as error:
+                if not isinstance(error, Conflicts):
+                    await repository.repair()  # for the next try
+                raise
             finally:
                 with suppress(OSError):
                     await asyncio.to_thread(remove_tree, path)
 
     def path_of(self, handle: str, branch: str, url: str) -> Path:
         return self._root / "seats" / handle / f"{branch.rpartition('/')[2]}-{_digest(url)}"
+
+    def note_refusal(self, workspace: Workspace, said: str) -> None:
+        """See `Checkout.note_refusal`. A program may push after its workspace was closed."""
+        with suppress(KeyError, OSError):
+            self._open[workspace.path].note_refusal(said)
 
     def checkout_of(self, workspace: Workspace) -> Checkout:
         return self._open[workspace.path]
@@ -219,7 +229,10 @@ class Workspaces:
     async def branch(self, workspace: Workspace, spec: WorkspaceSpec) -> Branch:
         """Read an open workspace in which no process runs. See `Checkout.branch`."""
         checkout = self._open[workspace.path]
-        return await checkout.branch(credentials(checkout.origin.url, await self.token_of(spec)))
+        branch = await checkout.branch(credentials(checkout.origin.url, await self.token_of(spec)))
+        if branch.unpushed:  # the credentials may have lost their right
+            self._may_push.discard((spec.repo, spec.token))
+        return branch
 
     async def commit_edits(self, turn: Turn, message: str) -> None:
         """Commit what a turn has left in its conversation's checkout, which it must have closed."""
@@ -267,7 +280,8 @@ class Workspaces:
                 # By name, so that a checkout with an unreadable record keeps its objects too.
                 if not any(self._root.glob(f"seats/*/*-{bare.stem}*")):
                     await asyncio.to_thread(remove_tree, bare)
-                await asyncio.to_thread(remove_tree, bare.with_suffix(".new"))
+                for suffix in (".new", ".old"):
+                    await asyncio.to_thread(remove_tree, bare.with_suffix(suffix))
 
     async def free(self, path: Path, record: Record) -> None:
         """Delete a checkout that nothing uses. Of one with unpushed work, that work stays."""
@@ -318,21 +332,62 @@ class Workspaces:
                 log.warning("workspace_sweep_failed", error=str(error))
             await asyncio.sleep(SWEEP_S)
 
+    async def _with_repairs(
+        self, prepare: Callable[[], Awaitable[_T]], checkout: Checkout, repository: Repository
+    ) -> _T:
+        """If git fails, make anew what is damaged: the clone, or else the checkout."""
+        for _ in ("clone", "checkout"):
+            try:
+                return await prepare()
+            except Damaged as error:
+                self._set_aside(checkout.path, error)
+            except GitFailed as error:
+                if await repository.repair():
+                    continue
+                if not await checkout.is_damaged():
+                    raise
+                self._set_aside(checkout.path, error)
+        return await prepare()
+
+    def _set_aside(self, path: Path, error: Exception) -> None:
+        aside = path.with_suffix(f".damaged-{self._clock.now():%Y%m%dT%H%M%S%f}")
+        (path if path.exists() else path.with_suffix(SAVED)).rename(aside)
+        log.warning("workspace_damaged", error=str(error), moved_to=str(aside))
+
+    async def _bring_up_to_date(
+        self,
+        turn: Turn,
+        checkout: Checkout,
+        record: Record,
+        spec: WorkspaceSpec,
+        repository: Repository,
+    ) -> tuple[Fetched, list[str]]:
+        fetched = await self._fetch(checkout, record, spec, repository)
+        if must_push(spec) and (spec.repo, spec.token) not in self._may_push:
+            await try_push(repository.url, repository.env)  # before a model is paid
+            self._may_push.add((spec.repo, spec.token))
+        blockers = state_of(turn).blockers
+        start, waited = await start_after(repository, fetched.refs, fetched.base, blockers)
+        notes = await self._prepare(checkout, structs.replace(fetched, start=start))
+        return fetched, notes + waited
+
     async def _fetch(
-        self, checkout: Checkout, record: Record, spec: WorkspaceSpec, env: dict[str, str]
+        self, checkout: Checkout, record: Record, spec: WorkspaceSpec, repository: Repository
     ) -> Fetched:
-        url = record.origin.url
-        clone = checkout.clone
+        url = repository.url
+        clone = repository.clone
         is_new = not checkout.path.exists()
         async with clone.lock:
             clone.path.parent.mkdir(exist_ok=True)
-            refs = await clone.fetch(url, env, record.pull_ref)
-            default = await clone.default_branch(url, env, ask=is_new)
+            refs = await clone.fetch(url, repository.env, record.pull_ref)
+            default = await repository.default_branch(ask=is_new, keep=not spec.base)
             if not is_new and HEADS + default not in refs:
-                default = await clone.default_branch(url, env, ask=True)
+                default = await repository.default_branch(ask=True, keep=not spec.base)
         base = spec.base or default
-        starts = {HEADS + base, HEADS + record.origin.branch}
-        if is_new and any(name.startswith(HEADS) for name in refs) and starts.isdisjoint(refs):
+        has_start = not is_new or HEADS + record.origin.branch in refs
+        needs_base = not has_start or (bool(base) and (spec.merges or not spec.base))
+        is_empty = not any(name.startswith(HEADS) for name in refs)
+        if needs_base and not is_empty and HEADS + base not in refs:
             missing = f"branch {base}" if base else "default branch"
             raise SeatBlocked(f"{url} has no {missing}", fix="name a branch in `workspace.base`")
         return Fetched(
@@ -349,13 +404,8 @@ class Workspaces:
         if is_saved := not path.exists() and path.with_suffix(SAVED).exists():
             await checkout.bring_back()
         if path.exists():
-            try:
-                notes = await checkout.update(fetched)
-                return [RESTORED, *notes] if is_saved else notes
-            except Damaged as error:
-                aside = path.with_suffix(f".damaged-{self._clock.now():%Y%m%dT%H%M%S%f}")
-                path.rename(aside)
-                log.warning("workspace_damaged", error=str(error), moved_to=str(aside))
+            notes = await checkout.update(fetched)
+            return [RESTORED, *notes] if is_saved else notes
         notes = await checkout.create(fetched)
         branch = checkout.origin.branch
         log.info("workspace_created", seat=path.parent.name, branch=branch, path=str(path))
@@ -409,17 +459,14 @@ class Workspaces:
         )
 
     def url_of(self, repo: str) -> str:
-        """Make a path absolute. As in git, a colon before the first slash marks a URL."""
-        if ":" in repo.partition("/")[0]:
-            return repo
-        return str((self.folder / Path(repo).expanduser()).resolve())
+        return url_of(self.folder, repo)
 
     def clone_of(self, record: Record) -> Path:
         """The folder from which a checkout borrows its objects."""
         return self._clone(record.origin.url).path
 
     def _clone(self, url: str) -> BareClone:
-        path = self._root / "clones" / f"{_digest(url)}.git"
+        path = clone_path(self._root.parent, url)
         return self._clones.setdefault(path, BareClone(path))
 
     def _checkout(self, path: Path, record: Record) -> Checkout:
@@ -430,9 +477,9 @@ class Workspaces:
 
     def _write(self, path: Path, record: Record) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
-        partial = path.with_suffix(".part")
-        partial.write_bytes(msgspec.json.encode(record))
-        partial.replace(path.with_suffix(".json"))
+        part = path.with_suffix(".part")
+        part.write_bytes(msgspec.json.encode(record))
+        part.replace(path.with_suffix(".json"))
 
 
 def conversation_of(turn: Turn) -> str:
@@ -443,6 +490,22 @@ def conversation_of(turn: Turn) -> str:
     resumes = first.type in (types.RUN_COMPLETED, types.RUN_FAILED)
     triggers = first.metadata.get("triggers") if resumes else None
     return log_of_event(triggers[0] if triggers else first.id)
+
+
+def url_of(folder: Path, repo: str) -> str:
+    """Make a path absolute. As in git, a colon before the first slash marks a URL."""
+    if ":" in repo.partition("/")[0]:
+        return repo
+    return str((folder / Path(repo).expanduser()).resolve())
+
+
+def clone_path(data: Path, url: str) -> Path:
+    return data / "workspaces" / "clones" / f"{_digest(url)}.git"
+
+
+def must_push(spec: WorkspaceSpec) -> bool:
+    """Whether the seat's work is lost unless its pushes succeed."""
+    return spec.merges and spec.tools not in ("read", "none") and spec.pushes != ()
 
 
 def origin_for(turn: Turn, url: str, branch: str) -> Origin:
@@ -478,8 +541,8 @@ def _digest(text: str) -> str:
 
 
 def _local(url: str) -> tuple[Path, ...]:
-    path = url.removeprefix("file://")
-    return (Path(path),) if path.startswith("/") else ()
+    folder = folder_of(url)
+    return () if folder is None else (folder,)
 
 
 def _written_by_a_push(url: str) -> list[Path]:

@@ -6,30 +6,22 @@ Otherwise one branch could plant a package that lets a later branch pass.
 from __future__ import annotations
 
 import asyncio
-import hashlib
-import os
-import re
 from pathlib import Path
 from typing import Final
 
 from crewlet.agents.processes.environment import absolute_path
 from crewlet.agents.processes.run import run_process
+from crewlet.agents.workspaces.caches import digest_of_packages
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.agents.workspaces.tree import remove_tree
 
 COPY_S: Final = 600.0
 
-_NAMES_PACKAGES: Final = re.compile(
-    r"requirements|constraints|[.-]lock|shrinkwrap|\.gradle"
-    r"|(\.toml|proj|setup\.(py|cfg)|package\.json|go\.(mod|sum)|pom\.xml|Makefile)$"
-)
-
 
 async def packages_digest(repository: Repository, base: str, setup: str) -> str:
     """It changes when `setup` may need other packages, so that most merges refill nothing."""
     entries = (await repository.git("ls-tree", "-r", "-z", base)).split("\0")
-    named = filter(_NAMES_PACKAGES.search, entries)
-    return hashlib.sha256(os.fsencode("\0".join([setup, *named]))).hexdigest()
+    return digest_of_packages(setup, entries)
 
 
 async def copy_cache(cache: Path, to: Path) -> None:

@@ -8,7 +8,10 @@ from typing import Final
 
 import structlog
 
+from crewlet.agents.workspaces.branch import listed, shown
+from crewlet.agents.workspaces.caches import digest_of_packages
 from crewlet.agents.workspaces.checkout import SET_UP, Checkout
+from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.errors import SeatBlocked
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.turn import Turn
@@ -39,28 +42,33 @@ async def try_sandbox(turn: Turn, shell: Shell) -> None:
 async def set_up(
     turn: Turn, shell: Shell, workspace: Workspace, script: str, checkout: Checkout | None = None
 ) -> str:
-    """Run the script until it has succeeded once in this checkout. Return a note for the turn.
+    """Run the script until it has succeeded for the current packages. Return a note for the turn.
 
-    A failure on the base branch raises SeatBlocked. On other code, the turn may be able to mend it.
-    With `checkout`, git ignores the files that the script makes, so that no push takes them.
+    A first failure on the base raises SeatBlocked. Otherwise the turn may be able to mend it.
+    With `checkout`, no push takes what the script has made or changed.
     """
-    git_dir = workspace.path / ".git"
-    done = git_dir / f"{SET_UP}{hashlib.sha256(script.encode()).hexdigest()[:16]}"
-    if done.is_dir():
+    digest = hashlib.sha256(script.encode()).hexdigest()[:16]
+    done = workspace.path / ".git" / f"{SET_UP}{digest}"
+    packages = done / digest_of_packages(script, await checkout.files() if checkout else [])
+    if packages.is_dir():
         return ""
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))
-    earlier = await checkout.untracked() if checkout else []
-    ended = await shell.run(f"set -e; {script}", timeout_s=min(SETUP_S, _half_of(turn)), by="setup")
     if checkout is not None:
-        await checkout.exclude_untracked(but=earlier)
+        await (await checkout.snapshot()).take()
+    ended = await shell.run(f"set -e; {script}", timeout_s=min(SETUP_S, _half_of(turn)), by="setup")
+    undone = await (await checkout.snapshot()).restore() if checkout else []
     turn.checkpoint()
     if ended.code == 0:
         with suppress(OSError):
-            if not git_dir.is_symlink():
-                done.mkdir()
-        return ""
+            if not done.parent.is_symlink():
+                remove_tree(done)
+                packages.mkdir(parents=True)
+        names = listed([shown(name) for name in undone])
+        return names and f"What `workspace.setup` changed in {names} was undone."
     how = "took too long" if ended.code is None else f"failed with exit {ended.code}"
     problem = f"`workspace.setup` {how}: {_last(output_of(ended))}"
+    if done.is_dir():  # a script may work only in a new checkout
+        return f"The packages may be out of date, because {problem}"
     same = await shell.git("diff", "--quiet", f"origin/{workspace.base}...HEAD", timeout_s=TRIAL_S)
     if same.code == 1:
         return f"On this branch, {problem}"

@@ -1,0 +1,57 @@
+"""Keeps the base of a person's own checkout, for a `workspace` that names none.
+
+The default branch of such a repository is whichever its owner has checked out.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from crewlet.agents.workspaces.clone import HEADS, BareClone
+from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
+
+FOLDER: Final = "bases"
+
+
+def kept_base(clone: BareClone) -> str:
+    """Return '' if none was found yet."""
+    with suppress(FileNotFoundError):
+        return os.fsdecode(_file_of(clone).read_bytes())
+    return ""
+
+
+async def keep_base(url: str, clone: BareClone) -> str:
+    """Return the branch that the node first found, or ''. Raises SeatBlocked and OSError."""
+    if not kept_base(clone) and (found := await find_base(url, clone)) and not kept_base(clone):
+        _file_of(clone).parent.mkdir(exist_ok=True)
+        _file_of(clone).write_bytes(os.fsencode(found))
+    return kept_base(clone)
+
+
+async def find_base(url: str, clone: BareClone) -> str:
+    """An earlier release kept no base, but its clone names the branch that it first found."""
+    try:
+        said = await git(None, "ls-remote", "--symref", "--", url)
+    except GitFailed as error:
+        raise fetch_failed(url, error) from None
+    cloned = ""
+    with suppress(FileNotFoundError):
+        cloned = os.fsdecode((clone.path / "HEAD").read_bytes())
+    heads = (re.match(r"ref: refs/heads/(?!crewlet/)(\S+)", text) for text in (cloned, said))
+    return next((head[1] for head in heads if head and HEADS + head[1] in said.split()), "")
+
+
+def copy_bases(data: Path, to: Path) -> None:
+    """Let a node on the data folder `to` work on the same bases."""
+    with suppress(FileNotFoundError):
+        shutil.copytree(data / FOLDER, to / FOLDER)
+
+
+def _file_of(clone: BareClone) -> Path:
+    """It is outside `workspaces/`, which is only a cache."""
+    return clone.path.parents[2] / FOLDER / clone.path.stem

@@ -1,0 +1,50 @@
+"""Saves the sound objects of a damaged clone. Checkouts may borrow some that no server has."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import zlib
+from pathlib import Path
+from typing import Final
+
+from crewlet.agents.workspaces.git import GitFailed, git
+
+_CHUNK_BYTES: Final = 16 * 1024
+
+
+def has_empty_object(git_dir: Path) -> bool:
+    """A power loss leaves such files, and git takes them for objects that it need not fetch."""
+    patterns = ("objects/??/[0-9a-f]*", "objects/pack/pack-*.pack", "objects/pack/pack-*.idx")
+    return any(not file.stat().st_size for one in patterns for file in git_dir.glob(one))
+
+
+async def salvage(old: Path, new: Path) -> None:
+    """Both are git folders. Raises OSError."""
+    for pack in await asyncio.to_thread(_copy_objects, old, new):
+        try:
+            await git(new, "index-pack", str(pack))
+        except GitFailed:
+            pack.unlink()
+
+
+def _copy_objects(old: Path, new: Path) -> list[Path]:
+    """Return the new packs, which have no index yet."""
+    loose = filter(_is_whole, old.glob("objects/??/[0-9a-f]*"))
+    copies = []
+    for file in (*loose, *old.glob("objects/pack/pack-*.pack")):
+        if not (copy := new / file.relative_to(old)).exists():
+            copy.parent.mkdir(exist_ok=True)
+            copies.append(shutil.copyfile(file, copy))
+    return [copy for copy in copies if copy.suffix == ".pack"]
+
+
+def _is_whole(loose: Path) -> bool:
+    stream = zlib.decompressobj()
+    try:
+        with loose.open("rb") as file:
+            while chunk := file.read(_CHUNK_BYTES):
+                stream.decompress(chunk)
+    except (zlib.error, OSError):
+        return False
+    return stream.eof and not stream.unused_data

@@ -1,0 +1,81 @@
+"""Keeps what `workspace.setup` does to a checkout out of its commits.
+
+The snapshot lies beside the checkout, so a script that a crash has cut short is undone too.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from crewlet.agents.workspaces.tree import Tree, remove_tree
+
+SNAPSHOT: Final = ".snapshot"
+
+
+class Snapshot:
+    """The branch, the index and the files of a reclaimed tree. Raises GitFailed and OSError."""
+
+    def __init__(self, tree: Tree, branch: str) -> None:
+        self._tree = tree
+        self._folder = tree.path.with_suffix(SNAPSHOT)
+        originals = {"HEAD": "HEAD", "index": "index", "branch": f"refs/heads/{branch}"}
+        self._copies = {self._folder / to: tree.git_dir / name for to, name in originals.items()}
+        self._files = self._folder / "files"
+        """A second index, which also has the edits and the new files."""
+        self._with_files = structs.replace(
+            tree, env={**tree.env, "GIT_INDEX_FILE": str(self._files)}
+        )
+        self._nested = self._folder / "nested"
+        """Lists the repositories inside the tree. It is written last, and deleted first."""
+
+    async def take(self) -> None:
+        remove_tree(self._folder)
+        self._folder.mkdir()
+        for copy, original in self._copies.items():
+            _mirror(original, copy)
+        _mirror(self._tree.git_dir / "index", self._files)
+        names = [entry[3:] for entry in await self._tree.status()]
+        if edited := [name for name in names if not name.endswith("/")]:
+            await self._with_files.stage(edited)
+        self._nested.write_bytes(os.fsencode("\0".join(one for one in names if one.endswith("/"))))
+
+    async def restore(self) -> list[str]:
+        """Have git ignore the new files, and put the others back. Return those that had changed."""
+        if not self._nested.exists():
+            return []
+        for copy, original in self._copies.items():
+            _mirror(copy, original)
+        changed = await self._listed("MDT", "-uno")
+        if changed:
+            names = os.fsencode("\0".join(changed))
+            await self._with_files.git("checkout-index", "--force", "-z", "--stdin", stdin=names)
+        nested = os.fsdecode(self._nested.read_bytes()).split("\0")
+        untracked = await self._listed("?", "-unormal")  # only now, with the old .gitignore
+        new = [name for name in untracked if not any(one.startswith(name) for one in nested)]
+        self._tree.exclude(map(_pattern_of, new))
+        self._nested.unlink()
+        remove_tree(self._folder)
+        return changed
+
+    async def _listed(self, letters: str, untracked: str) -> list[str]:
+        entries = await self._with_files.status(untracked)
+        return [entry[3:] for entry in entries if entry[1] in letters]
+
+
+def _mirror(source: Path, to: Path) -> None:
+    """The time is copied too, because git compares an index's time with those of the files."""
+    remove_tree(to)
+    if source.exists():
+        to.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(source, to)
+
+
+def _pattern_of(name: str) -> str:
+    escaped = re.sub(r"[][*?\\ ]", r"\\\g<0>", name)
+    return "/" + re.sub(r"[\r\n]", "?", escaped)
