@@ -1,0 +1,276 @@
+"""Moves the branch that a person has checked out, so that their files end all old or all new.
+
+Git runs apart from the node, and finishes if the node dies. If git itself fails or is killed, a
+journal in the git folder lets the node put back the files that git wrote, and no others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import (
+    TIMEOUT_S,
+    GitFailed,
+    failure,
+    git,
+    git_command,
+    git_variables,
+    run_git,
+)
+from crewlet.agents.workspaces.repository import folder_of
+from crewlet.agents.workspaces.tree import remove_tree
+
+JOURNAL: Final = "crewlet-landing"
+"""It has the `plan`, a hard link to each old file under its number, and the new `index`."""
+
+POLL_S: Final = 0.2
+
+# The script holds the index's lock itself, and signs it. So the person cannot commit or switch
+# meanwhile, and the node can tell this lock from theirs. A fast-forward without the comparison
+# would bring back commits that the person has just taken off.
+_ADVANCE: Final = """
+journal=$1 old=$2 ref=$3 lock=$GIT_DIR/index.lock
+shift 3
+advance() {
+  [ "$(git rev-parse HEAD --symbolic-full-name HEAD)" = "$(printf '%s\\n' "$old" "$ref")" ] ||
+    { echo "${ref#refs/heads/} has moved"; return 1; }
+  [ ! -e "$GIT_DIR/index" ] || cp -p "$GIT_DIR/index" "$journal/index" || return
+  GIT_INDEX_FILE=$journal/index "$@" && mv -f "$journal/index" "$GIT_DIR/index"
+}
+take() { (set -C; : > "$lock") 2>/dev/null; }
+trap : TERM HUP INT
+take || { sleep 1; take; } || { echo "cannot create $lock; another git may be running"; exit 1; }
+said=$(exec 2>&1; echo crewlet > "$lock" && advance "$@")
+code=$?
+rm -f "$lock"
+printf '%s\\n' "$said"
+exit $code
+"""
+_SIGNATURE: Final = b"crewlet\n"
+_MERGE: Final = (
+    *("merge", "--quiet", "--ff-only", "--strategy=recursive", "--no-squash"),
+    *("--no-autostash", "--no-overwrite-ignore", "--no-verify-signatures"),
+)
+
+log = structlog.get_logger(__name__)
+
+
+class OwnCheckout:
+    """A person's work tree, where their settings apply. `branch` is '' if it is on none."""
+
+    def __init__(self, folder: Path, branch: str) -> None:
+        self.branch = branch
+        self._folder = folder
+        self._git_dir = folder / ".git"
+        if self._git_dir.is_file():  # as in a linked work tree
+            link = os.fsdecode(self._git_dir.read_bytes())
+            self._git_dir = folder / link.removeprefix("gitdir: ").rstrip("\r\n")
+        self._journal = self._git_dir / JOURNAL
+
+    async def advance(self, source: Path, old: str, new: str) -> None:
+        """Move from `old` to the commit `new` of `source`, keeping all edits. Raises GitFailed."""
+        quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
+        await self._git("fetch", *quietly, "--", str(source), new)
+        try:
+            await asyncio.shield(self._advance(old, new))
+        except OSError as error:
+            raise GitFailed(f"cannot update {self._folder} ({error})") from None
+
+    async def recover(self) -> None:
+        """End a merge that was cut short, if there is one. Raises GitFailed and OSError."""
+        if self._journal.exists():
+            async with self._alone():
+                await self._recover()
+
+    async def _advance(self, old: str, new: str) -> None:
+        async with self._alone() as lock:
+            await self._recover()
+            try:
+                await asyncio.to_thread(self._write_journal, old, new, await self._paths(old, new))
+                await asyncio.to_thread(self._merge, old, new, lock)
+            except (GitFailed, OSError):
+                await self._recover()
+                raise
+            await asyncio.to_thread(self._delete_journal)
+
+    @asynccontextmanager
+    async def _alone(self) -> AsyncIterator[int]:
+        """Wait for a merge that still runs, also for one that a dead node has started."""
+        lock = os.open(self._git_dir, os.O_RDONLY)
+        try:
+            for _ in range(int(TIMEOUT_S / POLL_S)):
+                if _take(lock):
+                    break
+                await asyncio.sleep(POLL_S)
+            else:
+                raise GitFailed(f"an earlier merge still runs in {self._folder}")
+            yield lock
+        finally:
+            os.close(lock)
+
+    def _write_journal(self, old: str, new: str, paths: list[str]) -> None:
+        """Git replaces a file and never writes into it. A link so keeps it, even on a full disk."""
+        self._journal.mkdir()
+        for number, name in enumerate(paths):
+            if self._state_of(path := self._folder / name):
+                _link(path, self._journal / str(number))
+        (self._journal / "plan").write_bytes(os.fsencode(f"{old} {new} {self.branch}"))
+
+    def _delete_journal(self) -> None:
+        (self._journal / "plan").unlink(missing_ok=True)
+        remove_tree(self._journal)
+
+    def _merge(self, old: str, new: str, lock: int) -> None:
+        settings = (f"branch.{self.branch}.mergeOptions=", "maintenance.auto=false")
+        words = (str(self._journal), old, HEADS + self.branch, *git_command(settings), *_MERGE, new)
+        with subprocess.Popen(
+            ["/bin/sh", "-c", _ADVANCE, "sh", *words],
+            cwd=self._folder,
+            env=git_variables(self._git_dir, self._folder, personal=True),
+            stdin=lock,  # unlike other descriptors, it reaches no daemon that a filter starts
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        ) as process:
+            try:
+                said = process.communicate(timeout=TIMEOUT_S)[0].decode(errors="replace")
+            except subprocess.TimeoutExpired:
+                os.killpg(process.pid, signal.SIGKILL)
+                said = f"it did not end within {TIMEOUT_S:.0f} s"
+        if process.returncode:
+            raise failure("merge", said.strip().splitlines() or ["git was killed"])
+
+    async def _recover(self) -> None:
+        if plan := os.fsdecode(_content_of(self._journal / "plan")):
+            old, new, branch = plan.split(" ")
+            head = await self._git("rev-parse", "HEAD")
+            index = self._journal / "index"
+            if index.exists() and head != new:  # without it, git has finished or never begun
+                await self._put_back(old, new)
+            elif index.exists() and _is_newer(index, self._git_dir / "index"):
+                index.replace(self._git_dir / "index")
+            await self._unlock(old, new, branch)
+        await asyncio.to_thread(self._delete_journal)
+
+    async def _unlock(self, old: str, new: str, branch: str) -> None:
+        """Remove the locks whose content shows that they are this merge's."""
+        ref = self._folder / await self._git("rev-parse", "--git-path", f"{HEADS}{branch}.lock")
+        if _content_of(ref).strip() == new.encode():
+            (self._git_dir / "HEAD.lock").unlink(missing_ok=True)
+            ref.unlink()
+        for name, ours in (("ORIG_HEAD.lock", f"{old}\n".encode()), ("index.lock", _SIGNATURE)):
+            if _content_of(self._git_dir / name) == ours:
+                (self._git_dir / name).unlink()
+
+    async def _put_back(self, old: str, new: str) -> None:
+        """A file that the person has edited, staged or committed since stays as it is."""
+        listing = await self._git("diff-index", "--cached", "-z", "--name-status", old)
+        staged = set(listing.split("\0")[1::2])
+        restored = {}
+        for number, name in enumerate(await self._paths(old, new)):
+            path = self._folder / name
+            kept = self._journal / str(number)
+            state = self._state_of(path)
+            if name in staged or state == self._state_of(kept):
+                continue
+            if state and not await self._is_start_of(new, name):
+                log.warning("landing_left_an_edit", path=str(path))
+                continue
+            if state:
+                path.unlink()
+                with suppress(OSError):
+                    os.removedirs(path.parent)
+            if self._state_of(kept):
+                restored[kept] = path
+        for kept, path in restored.items():  # only now, because a folder may have replaced a file
+            await asyncio.to_thread(_restore, kept, path)
+
+    async def _is_start_of(self, commit: str, name: str) -> bool:
+        """Whether a file has what git writes for this commit, or the start of that."""
+        found = await asyncio.to_thread(_content_of, self._folder / name)
+        for form in ("blob", "--filters"):
+            with suppress(GitFailed):
+                show = ("cat-file", form, f"{commit}:{name}")
+                ended = await run_git(self._git_dir, *show, tree=self._folder, personal=True)
+                if ended.stdout.startswith(found):
+                    return True
+        return False
+
+    def _state_of(self, path: Path) -> tuple[int, ...]:
+        """Return the mode, size and time of a file or link. Nothing behind a link counts."""
+        top = self._journal if path.parent == self._journal else self._folder
+        if path.parent.resolve() != top.resolve() / path.parent.relative_to(top):
+            return ()
+        if not (path.is_symlink() or path.is_file()):
+            return ()
+        found = path.lstat()
+        return found.st_mode, found.st_size, found.st_mtime_ns
+
+    async def _paths(self, old: str, new: str) -> list[str]:
+        listing = await self._git("diff-tree", "-r", "-z", "--name-status", old, new)
+        return listing.split("\0")[1::2]
+
+    async def _git(self, *args: str) -> str:
+        settings = ["protocol.version=2"]
+        return await git(self._git_dir, *args, tree=self._folder, settings=settings, personal=True)
+
+
+async def checkouts_of(url: str) -> list[OwnCheckout]:
+    """Return the work trees of a repository on this machine. Raises GitFailed and OSError."""
+    if (folder := folder_of(url)) is None:
+        return []
+    listing = await git(None, "-C", str(folder), "worktree", "list", "--porcelain")
+    found = []
+    for entry in listing.split("\n\n"):
+        facts = dict(line.partition(" ")[::2] for line in entry.split("\n"))
+        branch = facts.get("branch", "").removeprefix(HEADS)
+        found.append(OwnCheckout(Path(facts["worktree"]), branch))
+    return found
+
+
+def _take(lock: int) -> bool:
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:  # NFS cannot lock a folder, and must do with the index's lock
+        return not isinstance(error, BlockingIOError)
+    return True
+
+
+def _restore(kept: Path, path: Path) -> None:
+    """The old file stays in the journal, so that a second recovery finds nothing to do."""
+    with suppress(OSError):
+        path.rmdir()
+    with suppress(FileExistsError, NotADirectoryError):  # the person has put something there
+        path.parent.mkdir(parents=True, exist_ok=True)
+        _link(kept, path)
+
+
+def _link(source: Path, to: Path) -> None:
+    try:
+        os.link(source, to, follow_symlinks=False)
+    except FileExistsError:
+        raise
+    except (OSError, NotImplementedError):  # another disk, or one without hard links
+        shutil.copy2(source, to, follow_symlinks=False)
+
+
+def _is_newer(path: Path, other: Path) -> bool:
+    return not other.exists() or path.stat().st_mtime_ns > other.stat().st_mtime_ns
+
+
+def _content_of(path: Path) -> bytes:
+    with suppress(FileNotFoundError):
+        return bytes(path.readlink()) if path.is_symlink() else path.read_bytes()
+    return b""
