@@ -8,6 +8,9 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.agents.processes.stderr import printable
+from crewlet.agents.workspaces.git import message_of
+
 MAX_COMMANDS_BYTES: Final = 256 * 1024
 
 _FLUSH: Final = b"0000"
@@ -60,14 +63,17 @@ def refusal_of(push: Push, reasons: Mapping[str, str]) -> bytes:
 
 def results_in(report: bytes, push: Push) -> dict[str, str]:
     """For each ref of the push, why the host's report refuses it; '' if it was accepted."""
+    said = b""
     if not push.capabilities.isdisjoint((b"side-band", b"side-band-64k")):
+        said = b"".join(part[1:] for part in _packets(report) if part.startswith(b"\2"))
         report = b"".join(part[1:] for part in _packets(report) if part.startswith(b"\1"))
+    message = message_of(map(printable, said.decode(errors="replace").splitlines()))
     results = dict.fromkeys(push.refs, "the git host did not confirm it")
     for line in _packets(report):
         word, _, rest = line.decode(errors="surrogateescape").strip().partition(" ")
         ref, _, reason = rest.partition(" ")
         if ref in results and word in ("ok", "ng"):
-            results[ref] = "" if word == "ok" else reason or "refused"
+            results[ref] = "" if word == "ok" else f"{reason}\n{message}".strip() or "refused"
     return results
 
 

@@ -77,6 +77,7 @@ def serve_git(
     allowed = None if spec.pushes is None else partial(may_push, spec.pushes, turn.seat.handle)
     base = f"{gateway.url}/git"
     refusals = refusals_of(turn)
+    on_push = partial(_pushed, turn, on_push)
     if spec.is_http:
         route = GitRoute(spec.repo, base, partial(_token, turn, spec), allowed, refusals, on_push)
     elif spec.is_local and spec.limits_pushes and allowed is not None:
@@ -86,6 +87,13 @@ def serve_git(
     gateway.routes["git"] = route
     gateway.resources.push_async_callback(route.upstream.aclose)
     return route.variables
+
+
+async def _pushed(turn: Turn, then: OnPush | None, results: Mapping[str, str]) -> None:
+    if (workspace := state_of(turn).workspace) is not None:
+        _workspaces(turn).note_refusal(workspace, max(results.values(), key=len))
+    if then is not None:
+        await then(results)
 
 
 def _workspaces(turn: Turn) -> Workspaces:

@@ -13,7 +13,7 @@ from msgspec import Struct, field, structs
 from actors.failpoints import reached
 from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.agents.workspaces.checkout import Conflicts
-from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.doubts import Candidate, with_doubt
 from crewlet.features.checks.landing import land
@@ -93,10 +93,11 @@ class Judge:
 
     async def _land(self, found: Finding, tips: Tips, commit: str) -> Finding:
         reached("before_merge_pushed")
-        await land(await self._trials.repository(), tips, commit)
+        notice = await land(await self._trials.repository(), tips, commit)
         reached("after_merge_pushed")
         self._base.green = (commit, self._spec)
-        return _merged(found, tips, commit)
+        merged = _merged(found, tips, commit)
+        return merged.adding(notice and f"The repository said: {one_line(notice, SAID_CHARS)}")
 
     async def _on_new_base(self, tips: Tips) -> Tips:
         """The head stays: a commit that another has pushed since was neither claimed nor shown."""
@@ -117,6 +118,8 @@ class Judge:
             changes = await self._changes(tips.base, commit)
             if not changes:
                 return unchanged(tips), "", {}
+            if marked := await checkout.markers(tips.base):
+                return _with_markers(head, marked), "", {}
             ran = await self._trials.run(checkout, tips)
         await self._on_ran(ran)
         place = f"on {head[:7]} with {base}"
@@ -154,6 +157,16 @@ def passed_by(ran: Ran, head: str, what: str) -> Finding:
     )
 
 
+def _with_markers(head: str, paths: list[str]) -> Finding:
+    where = listed([shown(path) for path in paths])
+    text = f"{CHECK_FAILED}: {head[:7]} adds the markers of a conflict to {where}."
+    advice = (
+        "Resolve each conflict, and remove its lines <<<<<<<, ======= and >>>>>>>. "
+        "A file that must have such lines needs `conflict-marker-size=32` in .gitattributes."
+    )
+    return Finding(verdict="failed", head=head, text=text, output=advice, reason="check")
+
+
 def unchanged(tips: Tips) -> Finding:
     text = f"Nothing to check: no change to {tips.base_name or 'the repository'}."
     return Finding(verdict="unchanged", head=tips.head, text=text)
@@ -167,8 +180,8 @@ def _merged(passed: Finding, tips: Tips, commit: str) -> Finding:
 
 def _refused(tips: Tips, error: GitFailed) -> str:
     """The server's own words come first. If there are none, git's are kept."""
-    said = re.sub(r"^git \w+:|\b(remote|error|fatal):", "", str(error)).strip()
-    reason = one_line(re.split(r" To \S+ ! | Aborting", said)[0], 300)
+    said = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
+    reason = one_line(said, SAID_CHARS)
     return (
         f"Not merged: the repository refused ({reason}). Remove the cause, or "
         f"merge {tips.branch} yourself, and then say yes. A protected branch needs `merge: off` "
