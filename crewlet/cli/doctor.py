@@ -63,11 +63,11 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
             sink.write_text("".join(f"{visible(line)}\n" for line in lines))
 
     async def run() -> None:
-        async for one in findings(company, offline=offline):
+        async for one in findings(company, offline=offline, data=data):
             add(one)
         needed = (one for one in found if one.check.startswith(("file", "sandbox", "repository")))
         if all(one.state != "failed" for one in needed):
-            await try_turns(load_company(company), folder, add, offline=offline)
+            await try_turns(load_company(company), folder, add, offline=offline, node_data=data)
 
     logs.configure(quiet=True)
     asyncio.run(run())

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from crewlet.agents.job import job_of
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.agents.turn_workspace import open_workspace, spec_of
+from crewlet.agents.workspaces.bases import copy_bases
 from crewlet.agents.workspaces.toolchains import search_path
 from crewlet.broker.memory import MemoryBroker
 from crewlet.cli.local_repository import CommittedFiles
@@ -55,7 +56,12 @@ _COMMIT: Final = "git commit-tree $(git write-tree) <<END\nTest\nEND"
 
 
 async def try_turns(
-    company: Company, folder: Path, add: Callable[[Finding], None], *, offline: bool
+    company: Company,
+    folder: Path,
+    add: Callable[[Finding], None],
+    *,
+    offline: bool,
+    node_data: Path | None = None,
 ) -> None:
     """Call `add` with each finding. With `offline`, neither `setup` nor `check` runs."""
     workspaces = dict(_workspaces(company, offline))
@@ -65,6 +71,8 @@ async def try_turns(
         TemporaryDirectory(prefix="crewlet-doctor-", ignore_cleanup_errors=True) as data,
         standing_in(ScriptedModel(lambda request: "OK")),
     ):
+        if node_data is not None:
+            copy_bases(node_data, Path(data))
         broker = MemoryBroker().client("doctor")
         node = Node(tried, folder=folder, broker=broker, data=data, web=False)
         node.features.remove(polling.setup)

@@ -17,9 +17,13 @@ from crewlet.agents.handlers.check_file import check_references
 from crewlet.agents.models.model import PROBE, Model
 from crewlet.agents.models.reply import ModelError
 from crewlet.agents.secrets import default_keys, use_env_file
+from crewlet.agents.workspaces.bases import find_base, kept_base
+from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
+from crewlet.agents.workspaces.repository import is_checkout, try_push
 from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.service import clone_path, must_push, url_of
 from crewlet.company import Company, env_file
 from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.load import read_company
@@ -41,8 +45,10 @@ class Finding(Struct, frozen=True):
     fix: str = ""
 
 
-async def findings(file: Path, *, offline: bool) -> AsyncIterator[Finding]:
-    """With `offline`, no request leaves the machine."""
+async def findings(
+    file: Path, *, offline: bool, data: Path | None = None
+) -> AsyncIterator[Finding]:
+    """With `offline`, no request leaves the machine. `data` is the node's folder."""
     folder = _folder_of(file)
     read = read_company(file, Report(str(file)))
     check_references(read, folder, imports=False)
@@ -56,10 +62,15 @@ async def findings(file: Path, *, offline: bool) -> AsyncIterator[Finding]:
     redaction.register(use_env_file(company, folder))
     for found in (*await _env_file(folder), *_programs(company, folder), *_sandbox(company)):
         yield found
-    repos = {(one.repo, one.token, one.base): one for one in company.workspaces.values()}
+    specs = sorted(company.workspaces.values(), key=must_push)  # the last of equal ones counts
+    repos = {(one.repo, one.token, one.base): one for one in specs}
     tries = [
         *(_model(spec, offline) for spec in company.models.values()),
-        *(_repository(spec, folder, offline) for spec in repos.values() if spec.repo),
+        *(
+            _repository(spec, folder, offline, data or folder)
+            for spec in repos.values()
+            if spec.repo
+        ),
     ]
     for task in [asyncio.create_task(one) for one in tries]:
         yield await task
@@ -155,28 +166,36 @@ async def _model(spec: ModelSpec, offline: bool) -> Finding:
     return Finding("ok", check, answered)
 
 
-def _local(folder: Path, repo: str) -> str:
-    return str(folder / Path(repo).expanduser())
-
-
-async def _repository(spec: WorkspaceSpec, folder: Path, offline: bool) -> Finding:
+async def _repository(spec: WorkspaceSpec, folder: Path, offline: bool, data: Path) -> Finding:
     check = f"repository {spec.repo}"
     token = spec.token.reveal() if spec.token else ""
     is_local = ":" not in spec.repo.partition("/")[0]
     if APP_REFERENCE.search(token) or (offline and not is_local):
         return Finding("skipped", check, "the first turn fetches it")
-    url = _local(folder, spec.repo) if is_local else spec.repo
+    url = url_of(folder, spec.repo)
     try:
         async with asyncio.timeout(WAIT_S):
-            heads = await git(
-                None, "ls-remote", url, spec.base or "HEAD", env=credentials(url, token)
-            )
+            return await _try_repository(check, spec, url, credentials(url, token), data)
     except TimeoutError:
         return Finding("failed", check, f"no answer within {WAIT_S:g} s", "check the network")
     except (GitFailed, SeatBlocked) as error:
         blocked = fetch_failed(url, error) if isinstance(error, GitFailed) else error
         return Finding("failed", check, str(blocked), blocked.fix or "check `workspace.repo`")
-    if not heads:
-        what = f"the branch {spec.base}" if spec.base else "a commit"
+
+
+async def _try_repository(
+    check: str, spec: WorkspaceSpec, url: str, env: dict[str, str], data: Path
+) -> Finding:
+    base = spec.base
+    if not base and is_checkout(url):
+        clone = BareClone(clone_path(data, url))
+        base = kept_base(clone) or await find_base(url, clone)
+    if not (heads := await git(None, "ls-remote", url, HEADS + base if base else "HEAD", env=env)):
+        what = f"the branch {base}" if base else "a commit"
         return Finding("failed", check, f"it lacks {what}", "commit, or correct `workspace.base`")
-    return Finding("ok", check, f"{spec.base or 'HEAD'} is at {heads[:8]}")
+    try:
+        await try_push(url, env)
+    except SeatBlocked as error:
+        return Finding("failed" if must_push(spec) else "warning", check, str(error), error.fix)
+    name = f"the base {base}" if base != spec.base else base or "HEAD"
+    return Finding("ok", check, f"{name} is at {heads[:8]}")
