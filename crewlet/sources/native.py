@@ -39,6 +39,13 @@ FOLLOWED: Final = "followed"
 UNBLOCKED: Final = "unblocked"
 UNCLAIMED: Final = "unclaimed"
 
+COMMENT_NUMBER: Final = "comment_number"
+"""In a change's metadata: the comment that its text has."""
+PART: Final = "part"
+"""In a change's metadata: the key of a part of the item that has closed."""
+PART_CLOSED: Final = "part.closed"
+"""The event type of that change. It is only for the item's assignee, so no route matches it."""
+
 RETAINED: Final = "record.retained"
 """The event type of a delivery that names a record which the publishing node could not apply."""
 

@@ -12,6 +12,7 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.events import Event, types
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.board.rules import PURGED, ROUTE, Cause, Rules, sentence_of
+from crewlet.features.domains.seats import is_agent
 from crewlet.features.feature import Host
 from crewlet.features.learning.in_turn import TurnLessons
 from crewlet.features.outbound.failure import PostFailed
@@ -25,7 +26,7 @@ from crewlet.inbound.acts import act_in
 from crewlet.inbound.recipients import matches
 from crewlet.sources import Notification
 from crewlet.sources.mentions import mentions
-from crewlet.sources.native import FOLLOWED, POSITION, TRACKER
+from crewlet.sources.native import FOLLOWED, PART, POSITION, TRACKER
 from crewlet.storage.statelog.answers import Freshness, Level
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM
@@ -83,8 +84,7 @@ class Board:
         return Freshness(level=level, min_position=self._host.state_logs.floors.of(STREAM))
 
     def _is_agent(self, name: str) -> bool:
-        seat = self._host.company().seat(name)
-        return seat is not None and seat.is_agent
+        return is_agent(self._host.company(), name)
 
     async def cause_of(self, event: TurnEvent | Constituent, seat: str) -> Cause:
         """An answer is as old as its question, because it continues the work that asked."""
@@ -115,6 +115,7 @@ class Board:
             position=packed(position),
             reason=str(facts.get("reason")),
             sender=event.sender,
+            part=str(facts.get(PART, "")),
             mentions=seat in map(str.lower, mentions(event.body)),
             to_others=bool(facts.get("addressed")) and not event.addressed,
             is_notice=facts.get("author_role") == SYSTEM and event.event_type.startswith("comment"),

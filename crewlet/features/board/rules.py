@@ -23,7 +23,8 @@ class Cause(Struct, frozen=True, kw_only=True):
     """Why a seat would work: a change at `position`, or else something that it asked for `at`.
 
     `mentions`: the change's text names the seat. `to_others`: it addresses another seat.
-    `is_notice`: it is a comment of the node. `is_automatic`: a forge sent it, and no person."""
+    `is_notice`: it is a comment of the node. `is_automatic`: a forge sent it, and no person.
+    `part` is the key of a part of the item that has closed."""
 
     at: datetime
     position: int = 0
@@ -33,6 +34,7 @@ class Cause(Struct, frozen=True, kw_only=True):
     to_others: bool = False
     is_notice: bool = False
     is_automatic: bool = False
+    part: str = ""
 
     def precedes(self, act: Act) -> bool:
         return self.position < act.position if self.position else self.at <= act.at
@@ -101,6 +103,8 @@ class Rules:
             return ""
         if (act := self.ending) and self._still_bars(act, cause):
             return sentence_of(act, item.key)
+        if cause.part:
+            return "" if item.state in OPEN_STATES else f"{item.key} is {item.state}"
         if self._is_report_to_follower(cause):
             return "the result of a closed item wakes only the seats that waited for it"
         is_for_worker = cause.reason in _BEGINS_WORK or (

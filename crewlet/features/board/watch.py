@@ -15,7 +15,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.agents.log_state import EXPOSED
 from crewlet.agents.session import AgentSession
 from crewlet.errors import CrewletError, StoreUnavailable, TurnStopped
-from crewlet.features.board import leftovers, wording
+from crewlet.features.board import leftovers, parts, wording
 from crewlet.features.board.asking import ask_on_item
 from crewlet.features.board.board import Board, note_id
 from crewlet.features.board.rules import Cause, Rules, sentence_of
@@ -125,6 +125,8 @@ class Watch:
         begins_late = any(cause.reason in (UNBLOCKED, UNCLAIMED) for cause in self._causes)
         if begins_late or rules.unheard_ending or rules.item.is_blocked:
             recap = wording.recap(rules, await self._board.detail(self._key), shown)
+        if closed := [cause.part for cause in self._causes if cause.part]:
+            recap = f"{await parts.results(self._host, self._key, closed)}\n\n{recap}"
         return f"{recap}\n\n{wording.attachment_hint(shown + recap, self._key)}".strip()
 
     def _known_position(self, rules: Rules) -> int:
@@ -164,7 +166,9 @@ class Watch:
         if self._ending is None and all(act and act.turn != turn_id for act in overruling):
             self._ending = overruling[-1]
         if self._ending and (running := self._host.turns.running(self._handle, turn_id)):
-            self._host.turns.stop_turn(running, self._ending.by)
+            self._host.turns.stop_turn(
+                running, self._ending.by, sentence_of(self._ending, self._key)
+            )
         return self._ending is not None
 
     async def _record_stop(self) -> None:

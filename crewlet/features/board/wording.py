@@ -14,6 +14,8 @@ from crewlet.features.tracker.standing import Act
 
 MAX_CHARS: Final = 8000
 MAX_COMMENTS: Final = 10
+MAX_RESULT: Final = 4
+"""Comments of a closed part that its parent reads."""
 
 
 def note_about(acts: Sequence[Act], item: Detail, seat: str) -> str:
@@ -59,6 +61,22 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
         if comment.at >= since and comment.by != rules.item.seat and comment.text not in shown:
             parts.append(f"Comment {comment.number}, by {comment.by}:\n{_quoted(comment.text)}")
     return "\n\n".join(parts)
+
+
+def result_of(part: Detail) -> str:
+    """What the assignee wrote in its last turn, and the comments since, such as the node's."""
+    turns = [one.turn for one in part.comments if one.by == part.assignee and one.turn]
+    first = next((one.number for one in part.comments if one.turn in turns[-1:]), 0)
+    last = [one for one in part.comments if one.number >= first]
+    # The node posts an agent's notices under its name, without a turn.
+    said = [one for one in last if one.turn or one.by != part.assignee or not turns]
+    texts = [f"On {part.key}, {one.by} wrote:\n{_quoted(one.text)}" for one in said[-MAX_RESULT:]]
+    return "\n\n".join(texts) or f"{part.key} has no comment with a result."
+
+
+def parts_of(item: Detail) -> str:
+    lines = [f"- {one.key} ({one.state}): {one.title}" for one in item.children]
+    return "\n".join([f"The parts of {item.key}:", *lines])
 
 
 def _quoted(text: str) -> str:

@@ -40,6 +40,16 @@ def own_seat(by: Author) -> str:
     return by.seat
 
 
+def is_agent(company: Company, handle: str) -> bool:
+    seat = company.seat(handle)
+    return seat is not None and seat.is_agent
+
+
+def is_person(company: Company, handle: str) -> bool:
+    seat = company.seat(handle)
+    return seat is not None and not seat.is_agent
+
+
 def is_agent_or_program(company: Company, handle: str, runs_model: bool = True) -> bool:
     """Whether the seat is an `agent` or a `program`, whose every turn costs money.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from crewlet.agents.prompt import Told
 from crewlet.company import Company
-from crewlet.sources.native import TRACKER
+from crewlet.sources.native import PART, TRACKER, UNBLOCKED, UNCLAIMED
 from crewlet.turns.contract.turn import Turn
 
 
@@ -13,7 +13,31 @@ def item_told(company: Company, turn: Turn) -> Told:
     source, _, key = turn.conversation.conversation_identity.partition(":")
     if source != TRACKER or company.work_tools.get(handle) in ("read", "none"):
         return Told()
-    text = f"If {key} is yours, do its work, then set its state with `work_update`."
+    text = _task(turn, key)
     if people := company.approvers_of(handle):
         text += f' To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
     return Told(text)
+
+
+def _task(turn: Turn, key: str) -> str:
+    reasons = {event.metadata.get("reason") for event in turn.events}
+    are_parts = [PART in event.metadata for event in turn.events]
+    if any(are_parts) and UNBLOCKED in reasons:
+        return (
+            f"Compare the results of the parts with what {key} asks for. If nothing is missing, "
+            f"set {key} to done with `work_update`. Otherwise file what is missing as new parts."
+        )
+    if all(are_parts):
+        return (
+            f"A part of {key} has closed. Act only if its result changes the plan; otherwise end "
+            "your turn. The other parts go on by themselves, and each wakes you when it closes."
+        )
+    text = f"If {key} is yours, do its work, then set its state with `work_update`."
+    if UNCLAIMED in reasons:
+        text = f"{key} has no assignee. Assign it with `work_update`, or take it and do its work."
+    if UNCLAIMED in reasons or turn.seat.manages:
+        text += (
+            f' To split it, file parts with parent "{key}" and an assignee, and leave it open: '
+            "each part wakes you here when it closes."
+        )
+    return text

@@ -1,35 +1,54 @@
-"""Reads the description and the comments of an item that is new to a seat."""
+"""Reads the goal, the description and the comments of an item that is new to a seat."""
 
 from __future__ import annotations
 
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from crewlet.agents.threads import Post, Thread, ThreadUnreadable
 from crewlet.errors import CrewletError
-from crewlet.sources.native import TRACKER
+from crewlet.sources.native import COMMENT_NUMBER, TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import Turn
 
+if TYPE_CHECKING:
+    from crewlet.features.tracker.results import Detail
+
 
 async def earlier_comments(service: StateLogService, turn: Turn) -> Thread | None:
-    """Implements `ReadThread`."""
-    item = turn.work_item
-    if item is None or item.backend != TRACKER or turn.events[0].event_type == "item.created":
+    """Implements `ReadThread`. The goals above a part come first, the outermost before all."""
+    if turn.work_item is None or turn.work_item.backend != TRACKER:
         return None
+    item = await _read(service, turn.work_item.id)
+    posts = await _goals(service, item)
+    if turn.events[0].event_type == "item.created":
+        return Thread(posts=posts)
+    in_turn = {event.metadata.get(COMMENT_NUMBER) for event in turn.events}
+    for comment in item.comments:
+        at = datetime.fromisoformat(comment.at)
+        # A later one comes as a message.
+        if str(comment.number) not in in_turn and at <= turn.events[-1].timestamp:
+            posts.append(Post(comment.by, at, comment.text))
+    return Thread(item.body, posts)
+
+
+async def _goals(service: StateLogService, part: Detail) -> list[Post]:
+    if part.parent is None:
+        return []
+    goal = await _read(service, part.parent.key)
+    text = f"The goal of which {part.key} is one part, {goal.key}: {goal.title}\n{goal.body}"
+    post = Post(goal.opened_by, datetime.fromisoformat(goal.opened_at), text)
+    return [*await _goals(service, goal), post]
+
+
+async def _read(service: StateLogService, key: str) -> Detail:
     from crewlet.features.tracker import queries, questions  # only with a `project`
 
-    args = queries.Show(key=item.id, comments=queries.MAX_PAGE)
+    args = queries.Show(key=key, comments=queries.MAX_PAGE)
     floor = service.floors.of(service.register[TRACKER].stream)
     freshness = Freshness(level="stale", min_position=floor)
     try:
-        answer = await service.read(questions.SHOW, args, surface="rest", freshness=freshness)
+        return (await service.read(questions.SHOW, args, surface="rest", freshness=freshness)).value
     except CrewletError as error:
         raise ThreadUnreadable(str(error)) from None
-    posts = []
-    for comment in answer.value.comments:
-        at = datetime.fromisoformat(comment.at)
-        is_in_turn = any(f"\nComment {comment.number}, " in event.body for event in turn.events)
-        if not is_in_turn and at <= turn.events[-1].timestamp:  # a later one comes as a message
-            posts.append(Post(comment.by, at, comment.text))
-    return Thread(answer.value.body, posts)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from actors.delivery import ReceivedMessage
 from crewlet.agents.prompt import Told
@@ -17,8 +17,13 @@ from crewlet.features.tracker.costs import ItemCosts
 from crewlet.features.tracker.earlier_comments import earlier_comments
 from crewlet.features.tracker.lost_costs import LostCosts
 from crewlet.features.wakes.singleton import WakeSingleton
+from crewlet.sources.native import TRACKER, Delivery
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks
+
+if TYPE_CHECKING:
+    from crewlet.storage.statelog.domain import Tables
+    from crewlet.storage.statelog.schema import StoredWakes
 
 
 def _parts() -> DomainParts:
@@ -43,6 +48,13 @@ async def setup(host: Host) -> Parts:
     costs = ItemCosts(host.state_logs)
     host.closers.push_async_callback(costs.stop)
     host.use(WakeSingleton).tasks.append(LostCosts(costs, host.broker, host.clock).run)
+
+    def amend(delivery: Delivery, row: StoredWakes, tables: Tables) -> Delivery:
+        from crewlet.features.tracker.delivery import amended  # only with a `project`
+
+        return amended(delivery, row, tables, host.company(), host.has_model)
+
+    host.use(WakeSingleton).amend_with(TRACKER, amend)
 
     async def head_starts(waiting: Sequence[ReceivedMessage]) -> dict[str, float]:
         if not costs.is_on():

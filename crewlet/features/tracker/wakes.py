@@ -27,12 +27,12 @@ def wakes_of(tables: Tables, change: Change) -> tuple[Wake, ...]:
     wake = Wake(
         conversation=f"{NAME}:{item.key}",
         event_type=_event_type(change),
-        subject=_subject(item),
+        subject=subject_of(item),
         text="\n".join(_lines(tables, change)),
         to=to,
         lead_of=item.project if not to and _is_unclaimed(change) else "",
         progress="state" in change.fields,
-        metadata=_metadata(tables, item) | _said(change),
+        metadata=metadata_of(tables, item) | _said(change),
     )
     return (wake, *unblocked_wakes(tables, change, f"is {item.state}"))
 
@@ -44,17 +44,17 @@ def unblocked_wakes(tables: Tables, change: Change, what_happened: str) -> tuple
         Wake(
             conversation=f"{NAME}:{item.key}",
             event_type="item.unblocked",
-            subject=_subject(item),
-            text=f"{_subject(item)}\nNothing blocks it any more: {cause}.",
+            subject=subject_of(item),
+            text=f"{subject_of(item)}\nNothing blocks it any more: {cause}.",
             to={item.assignee: "unblocked"} if item.assignee else {},
             lead_of="" if item.assignee else item.project,
-            metadata=_metadata(tables, item),
+            metadata=metadata_of(tables, item),
         )
         for item in change.unblocked
     )
 
 
-def _metadata(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
+def metadata_of(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
     return {
         "project": item.project,
         "key": item.key,
@@ -109,7 +109,7 @@ def _event_type(change: Change) -> str:
     return "comment.answered" if change.comment.answers else "comment.created"
 
 
-def _subject(item: Item) -> str:
+def subject_of(item: Item) -> str:
     return f"{item.key}: {item.title}"
 
 
@@ -117,7 +117,7 @@ def _lines(tables: Tables, change: Change) -> Iterator[str]:
     """One line a field, then the body if it is news to a reader, then the comment in full."""
     who = name_of(change.by)
     verb = "filed" if change.created else "changed" if change.fields else "commented on"
-    yield f"{who} {verb} {_subject(change.item)}"
+    yield f"{who} {verb} {subject_of(change.item)}"
     for name, (old, new) in change.fields.items():
         if change.created:
             if name not in ("key", "title", "body"):
@@ -149,5 +149,9 @@ def _comment_lines(change: Change, who: str) -> Iterator[str]:
     if comment.options:
         yield f"Options: {' | '.join(comment.options)}"
     if comment.ask:
-        how = f'work_comment {{"key": "{change.item.key}", "answers": {change.number}, ...}}'
+        how = answer_call(change.item.key, change.number)
         yield from ("", f"The question stays open until {comment.ask} answers it: {how}")
+
+
+def answer_call(key: str, number: int) -> str:
+    return f'work_comment {{"key": "{key}", "answers": {number}, ...}}'

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
-from typing import Final
 
 from crewlet.company import Company
 from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.sources.native import (
     ASK_PERSON,
     BY_MACHINE,
-    FOLLOWED,
     OUTSIDERS_SEAT,
     TRACKER,
     UNBLOCKED,
@@ -23,11 +20,6 @@ from crewlet.storage.statelog.domain import Wake
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import Position
 
-# Nodes of every release must store the same wakes, so these facts are only in the tracker's text:
-# a line about the item, then a line for each changed field.
-_STOP: Final = re.compile(r".*\nstopped: .*")
-_UNASSIGNED: Final = re.compile(r"(?:.+\n)+assignee: \S+ -> \(none\)$", re.MULTILINE)
-
 
 def delivery_of(
     source: str, position: Position, by: Author, wakes: Sequence[Wake], company: Company
@@ -38,12 +30,11 @@ def delivery_of(
             event_type=wake.event_type,
             subject=wake.subject,
             text=wake.text,
-            to=_recipients(source, wake, by, company),
+            to=_without_author(wake.to, by) or _lead(source, wake, company),
             progress=wake.progress,
             metadata=_metadata(wake, by),
         )
         for wake in wakes
-        if not (source == TRACKER and _STOP.fullmatch(wake.text))
     )
     sender = by.seat or f"{by.role}:{by.name}"
     return Delivery(
@@ -85,23 +76,6 @@ def _without_author(to: Mapping[str, str], by: Author) -> Mapping[str, str]:
 def _lead(source: str, wake: Wake, company: Company) -> Mapping[str, str]:
     area = (company.projects if source == TRACKER else company.spaces).get(wake.lead_of)
     return {area.lead: UNCLAIMED} if area is not None and area.lead else {}
-
-
-def _recipients(source: str, wake: Wake, by: Author, company: Company) -> Mapping[str, str]:
-    to = _without_author(wake.to, by) or _lead(source, wake, company)
-    if source != TRACKER or set(to.values()) - {FOLLOWED} or not _needs_assignee(wake):
-        return to
-    if any(route.covers(source, wake.event_type) and not route.where for route in company.routes):
-        return to  # the company file says who sorts new work
-    taker = taker_of(company, str(wake.metadata["project"]))
-    return {**to, taker: UNCLAIMED} if taker and taker != by.seat else to
-
-
-def _needs_assignee(wake: Wake) -> bool:
-    """Followers do not take an item, so it needs an assignee also if it has some."""
-    if wake.metadata.get("assignee") != "" or wake.metadata["state"] in ("done", "dropped"):
-        return False
-    return bool(wake.lead_of or wake.event_type == "item.created" or _UNASSIGNED.match(wake.text))
 
 
 def taker_of(company: Company, project: str) -> str:

@@ -10,7 +10,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from functools import partial
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 import structlog
@@ -32,7 +33,12 @@ from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.position import NEVER, Mark, Position
 
 if TYPE_CHECKING:
+    from crewlet.storage.statelog.domain import Tables
     from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.schema import StoredWakes
+
+Amend: TypeAlias = "Callable[[Delivery, StoredWakes, Tables], Delivery]"
+"""Completes a delivery from the log's rows. The stored wakes must be equal in all releases."""
 
 BATCH: Final = 64
 
@@ -70,6 +76,7 @@ class WakeFeed:
     ) -> None:
         self.name = name
         self.replica: Replica | None = None
+        self.amend: Amend | None = None
         self.changed = asyncio.Event()
         self._company = company
         self._queue = queue
@@ -127,9 +134,8 @@ class WakeFeed:
         for row in ready:
             if not lease.may_settle(self._clock.monotonic()):
                 return sent, AGAIN_S
-            company = self._company()
-            delivery = delivery_of(self.name, row.position, row.by, row.wakes, company)
-            if concerns_a_seat(self.name, delivery, company):
+            delivery = await self._delivery_of(replica, row)
+            if concerns_a_seat(self.name, delivery, self._company()):
                 await self._publish(delivery, moment(row.at_us))
                 if isinstance(keeping := self._published(delivery), Awaitable):
                     await keeping
@@ -148,6 +154,12 @@ class WakeFeed:
         await self._publish(Delivery(position=str(retained)), appended)
         self._through = retained.mark
         return True, 0.0
+
+    async def _delivery_of(self, replica: Replica, row: StoredWakes) -> Delivery:
+        delivery = delivery_of(self.name, row.position, row.by, row.wakes, self._company())
+        if self.amend is None:
+            return delivery
+        return await replica.look_up(partial(self.amend, delivery, row))
 
     def _report_held(self, retained: Position, left_s: float) -> None:
         if self._reported != retained:
@@ -174,9 +186,9 @@ class WakeFeed:
 
     async def late_delivery(self, position: Position) -> Delivery:
         """Return the delivery of a record that was retained. Raises NotApplied."""
-        if self.replica is None:
+        if (replica := self.replica) is None:
             raise NotApplied(f"this node has no copy of {self.name} to read {position} from")
-        page = await self.replica.wakes((position.generation, position.seq - 1), 1)
+        page = await replica.wakes((position.generation, position.seq - 1), 1)
         if page.first_retained == position or page.position.mark < position.mark:
             raise NotApplied(
                 f"this node cannot apply the record at {position}, so its wakes are unknown; "
@@ -184,5 +196,5 @@ class WakeFeed:
             )
         for row in page.rows:
             if row.position == position:
-                return delivery_of(self.name, position, row.by, row.wakes, self._company())
+                return await self._delivery_of(replica, row)
         return Delivery(position=str(position))

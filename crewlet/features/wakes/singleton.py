@@ -14,7 +14,7 @@ from crewlet.broker.coordination.store import Store
 from crewlet.broker.queue import Publisher
 from crewlet.company import Company
 from crewlet.features.feature import Run
-from crewlet.features.wakes.feed import WakeFeed
+from crewlet.features.wakes.feed import Amend, WakeFeed
 from crewlet.sources.native import NAMES, Delivery
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.service import StateLogService
@@ -57,6 +57,9 @@ class WakeSingleton:
             for run in (*(feed.run for feed in self._feeds.values()), *self.tasks):
                 group.create_task(run(lease))
             group.create_task(self._watch_copies())
+
+    def amend_with(self, source: str, amend: Amend) -> None:
+        self._feeds[source].amend = amend
 
     async def has_published_all(self) -> bool:
         return all([await feed.has_published_all() for feed in self._feeds.values()])

@@ -14,7 +14,7 @@ from crewlet.storage.statelog import decisions, identity, operation_id, schema
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.appender import Appender
 from crewlet.storage.statelog.applier import Applier
-from crewlet.storage.statelog.domain import A, Command, Domain, Question, R
+from crewlet.storage.statelog.domain import A, Command, Domain, Question, R, Tables
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import RandomBits
 from crewlet.storage.statelog.own_records import Eviction
@@ -171,6 +171,10 @@ class Replica:
         return await self._reader.run(
             lambda tables: schema.wakes(tables, after, limit), light=limit <= 100
         )
+
+    async def look_up(self, job: Callable[[Tables], R]) -> R:
+        """Run a short job on this copy's rows as they are. Raises ReadRefused."""
+        return await self._reader.run(job, light=True)
 
     async def last_purge(self) -> int:
         """The sequence of the last record that deleted a subject, or 0. Raises ReadRefused."""

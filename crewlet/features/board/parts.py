@@ -1,0 +1,47 @@
+"""Reads the results of closed parts, for the turn of their parent."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from crewlet.features.board import wording
+from crewlet.features.board.board import Board
+from crewlet.features.feature import Host
+from crewlet.features.stalls.seats import states_of
+from crewlet.features.tracker.queries import Show
+from crewlet.features.tracker.questions import SHOW
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.domain import Rejected
+
+ANSWER_S: Final = 120.0
+"""An agent closes its part before it answers. The parent's turn waits this long for the answer."""
+
+LOOK_S: Final = 0.5
+MAX_RESULTS: Final = 20
+
+
+async def results(host: Host, key: str, closed: Sequence[str]) -> str:
+    """Raises LogRefusal, and Rejected if the parent was purged."""
+    board = Board(host)
+    children = (await board.detail(key)).children
+    workers = {one.assignee for one in children if one.assignee and one.key in closed}
+    with suppress(TimeoutError):
+        async with asyncio.timeout(ANSWER_S):
+            await _until_answered(host, workers, {f"{TRACKER}:{part}" for part in closed})
+    texts = []
+    for part in dict.fromkeys(closed[-MAX_RESULTS:]):
+        with suppress(Rejected):  # it was purged
+            answer = await host.state_logs.read(SHOW, Show(key=part), surface="seat")
+            texts.append(wording.result_of(answer.value))
+    return "\n\n".join([*texts, wording.parts_of(await board.detail(key))])
+
+
+async def _until_answered(host: Host, workers: set[str], conversations: set[str]) -> None:
+    while True:
+        seats = (await states_of(host, workers)).values()
+        if all(conversations.isdisjoint(seat.conversations) for seat in seats):
+            return
+        await asyncio.sleep(LOOK_S)
