@@ -133,6 +133,10 @@ def _answer(id: str, text: str, data: Path, out: Output) -> None:
     if row["kind"] not in _DECIDED:
         way = f"use `crewlet answer {argument(id)} TEXT`"
         raise Failed(f"no request {id[:64]!r} waits for a yes or no; {way}", REFUSED)
+    if row.get("options") and not _choice(row, text):
+        options = f"Choose one of: {' | '.join(row['options'])}"
+        way = f"`crewlet answer {argument(id)} TEXT` also takes your own words"
+        raise Failed(visible(f"{row['question']} {options}; {way}"), USAGE)
     if row["kind"] in ("question", "asked") and not row.get("options") and sys.stdin.isatty():
         asked = visible(f"This is a question: {row.get('question') or row['text']}")
         click.confirm(f"{asked}\nAnswer it with {text!r}?", abort=True, err=True)
@@ -215,10 +219,7 @@ def _choice(row: Row, text: str) -> str:
     from crewlet.features.tracker.comments import option_in
 
     options = row.get("options") or ()
-    choice = option_in(text, options) or option_in(text.partition(":")[0], options)
-    if options and not choice:
-        raise Failed(visible(f"{row['question']} Choose one of: {' | '.join(options)}"), USAGE)
-    return choice
+    return option_in(text, options) or option_in(text.partition(":")[0], options)
 
 
 def _done(out: Output, target: str, said: str) -> None:

@@ -39,7 +39,8 @@ def test_a_script_gets_the_notice_of_a_question_and_answers_it_by_its_run_id():
         (notice,) = team.notices
         assert (notice["kind"], notice["reminder"], notice["expires_at"]) == ("question", 0, None)
         assert [one["handle"] for one in notice["to"]] == ["ada", "kim"]
-        assert notice["text"].endswith("MIT or Apache-2.0?\n\n`crewlet answer ENG-1 TEXT`")
+        assert "MIT or Apache-2.0?" in notice["text"]
+        assert notice["text"].endswith("`crewlet answer ENG-1 TEXT`")
         said = {"handle": notice["handle"], "run_id": notice["run_id"], "text": "Take MIT"}
         for wrong in ({"handle": "ops"}, {"run_id": "ENG-9"}, {"text": " "}):
             with pytest.raises(Refused):

@@ -74,7 +74,6 @@ def test_only_a_person_or_a_new_assignee_starts_the_count_again(act, second):
         (lambda night: night.set(blocked_by=ListEdit(add=("ENG-2",))), "blocked"),
         (lambda night: night.set("ENG-2", parent="ENG-1"), "parts"),
         (lambda night: night.comment("Which?", ask="code", by=seat("dev")), "question"),
-        (lambda night: night.set(due="2999-01-01"), "due"),
         (lambda night: night.first.ask("seat.pause", handle="dev"), "held"),
         (lambda night: night.set(assignee="code"), "stalled"),
         (lambda night: night.set(state="review"), None),
@@ -222,3 +221,30 @@ def test_an_item_that_a_seat_gave_itself_has_the_rights_of_that_turn(sender):
         company=company,
         more=more,
     )
+
+
+def test_a_deadline_does_not_delay_the_chase():
+    async def test(night):
+        await night.new(assignee="dev", due="2999-01-01", wait_s=170)
+        assert await night.chases() == [""]
+
+    play(test)
+
+
+def test_a_chase_is_counted_whatever_its_words(monkeypatch):
+    async def test(night):
+        await night.new(assignee="dev", wait_s=500)
+        assert await night.chases() == ["", "ada"]
+
+    monkeypatch.setattr(chaser, "CHASE", "the item rests")
+    play(test)
+
+
+def test_a_chase_of_an_earlier_release_counts():
+    async def test(night):
+        await night.new(assignee="dev")
+        node = Author(name="crewlet", role="system")
+        await night.comment("@dev nothing will move this item.", by=node, wait_s=200)
+        assert await night.chases() == ["", "ada"]
+
+    play(test)

@@ -18,10 +18,9 @@ from crewlet.agents.processes.stderr import Lines
 from crewlet.company import Company, Seat
 from crewlet.features.approvals import wording
 from crewlet.features.outbound import Poster, Receipt
-from crewlet.sources.native import FOLLOWED, Change, Delivery, is_native
+from crewlet.sources.native import FOLLOWED, TRACKER, Change, Delivery, is_native
 from crewlet.turns.runs.request import Request
 from crewlet.turns.runs.state_machine import Run
-from crewlet.wording import argument
 
 COMMAND_S: Final = 30.0
 
@@ -47,7 +46,27 @@ class NotifyHook:
         payload = {"kind": kind, "handle": handle, "to": list(map(_person, people)), "text": text}
         return await self._notify(company, {**payload, **(more or {})})
 
+    async def question(
+        self, handle: str, key: str, people: Sequence[str], text: str, reminder: int = 0
+    ) -> list[str]:
+        """Send a question on an item, in the form that scripts know from a run's question."""
+        company = self._company()
+        payload = {
+            "kind": "question",
+            "handle": handle,
+            "run_id": key,
+            "conversation": f"{TRACKER}:{key}",
+            "to": [_person(seat) for seat in map(company.seat, people) if seat is not None],
+            "text": text,
+            "tool": "",
+            "arguments": "",
+            "reminder": reminder,
+            "expires_at": None,
+        }
+        return await self._notify(company, payload)
+
     async def _notify(self, company: Company, payload: dict[str, Any]) -> list[str]:
+        payload = {**payload, "text": wording.fitted(payload["text"])}
         errors = []
         if company.approvals.notify:
             error = await self._run_command(company, payload)
@@ -102,8 +121,6 @@ class Notifier(NotifyHook):
         company = self._company()
         sender = delivery.sender
         text = change.text
-        if change.to[person] == "asked":
-            text = wording.question_for_person(text)
         errors = []
         if self._poster.chat_with(sender, person):
             key = f"{delivery.position} {change.conversation}"
@@ -111,7 +128,9 @@ class Notifier(NotifyHook):
             errors.append("" if receipt.posted else f"the post failed: {receipt.reason}")
         if delivery.is_question:
             if change.to[person] == "asked":  # one notice names all approvers
-                errors += await self._notify(company, _question(company, sender, change))
+                people = [one for one, reason in change.to.items() if reason != FOLLOWED]
+                key = change.conversation.partition(":")[2]
+                errors += await self.question(sender, key, people, text)
         elif (seat := company.seat(person)) is not None:
             payload = {
                 "kind": "change",
@@ -165,25 +184,6 @@ class Notifier(NotifyHook):
 
 def _person(seat: Seat) -> dict[str, Any]:
     return {"handle": seat.handle, "name": seat.name, "email": seat.email, "contact": seat.contact}
-
-
-def _question(company: Company, handle: str, change: Change) -> dict[str, Any]:
-    """Scripts get `ask_person` in one form, whether it has made a run or a comment."""
-    key = change.conversation.partition(":")[2]
-    seats = (company.seat(one) for one, reason in change.to.items() if reason != FOLLOWED)
-    question = change.text.rpartition("\n\n")[0]  # the last paragraph tells a model how to answer
-    return {
-        "kind": "question",
-        "handle": handle,
-        "run_id": key,
-        "conversation": change.conversation,
-        "to": [_person(seat) for seat in seats if seat is not None],
-        "text": f"{question}\n\n`crewlet answer {argument(key)} TEXT`",
-        "tool": "",
-        "arguments": "",
-        "reminder": 0,
-        "expires_at": None,
-    }
 
 
 def _payload(run: Run, request: Request, people: list[Seat]) -> dict[str, Any]:

@@ -45,8 +45,11 @@ def notice_due(run: Run, request: Request, remind_s: float) -> datetime | None:
         return run.opened_at
     if not request.notices:
         return request.notified_at + timedelta(seconds=RESEND_S)
-    wait_s = remind_s * 2 ** min(request.notices - 1, DOUBLINGS)
-    return request.notified_at + timedelta(seconds=wait_s) if remind_s else None
+    return request.notified_at + wait_after(request.notices, remind_s) if remind_s else None
+
+
+def wait_after(notices: int, remind_s: float) -> timedelta:
+    return timedelta(seconds=remind_s * 2 ** min(notices - 1, DOUBLINGS))
 
 
 class Reminders:

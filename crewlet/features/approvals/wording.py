@@ -18,13 +18,18 @@ from crewlet.wording import argument, counted
 SHOWN: Final = 3000
 """Characters of the arguments in a notice, which should fit into one message."""
 
+MAX_NOTICE_BYTES: Final = 3000
+"""Push services count bytes. ntfy takes 4,096, and a link may follow the text."""
+
+_END_BYTES: Final = 700
+_CUT: Final = "\n[This is cut; the inbox shows all.]\n"
+
 STILL_OPEN: Final = "That decided nothing, and the question is still open."
 
 _LONGEST_START: Final = 1000
 """Characters of a notice's mentions and first words."""
 
 _MENTIONS: Final = re.compile(r"(?:(?:@[^\s,:]+|<@[^>]+>|\[~[^\]]+\])[\s,:]*)*")
-_ANSWER_CALL: Final = re.compile(r'work_comment \{"key": "([^"]+)", "answers": \d+, \.\.\.\}\Z')
 _RUN_ID: Final = re.compile(r"`?\b((?:approval|question|loop)-[0-9a-f]{10})\b`?")
 _STYLED: Final = re.compile(
     r"(?:(`+|\*+|_+|[\"'])|\{\{|\u201c)([^\n]{1,60}?)(?(1)\1|(?:\}\}|\u201d))(?=[\s.!,:;]|\Z)"
@@ -127,6 +132,15 @@ def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
     return f"{head} {what}\n{_how(run, request, in_conversation)}".strip()
 
 
+def fitted(text: str) -> str:
+    """Cut a long notice in its middle, because its end says how to answer."""
+    data = text.encode(errors="replace")
+    if len(data) <= MAX_NOTICE_BYTES:
+        return text
+    start = data[: MAX_NOTICE_BYTES - _END_BYTES - len(_CUT)]
+    return _CUT.join(part.decode(errors="ignore") for part in (start, data[-_END_BYTES:]))
+
+
 def still_open(run: Run, request: Request, *, in_conversation: bool) -> str:
     """The message for an approver whose words were like an answer and were none."""
     return f"{STILL_OPEN} A yes must stand alone.\n{_how(run, request, in_conversation)}"
@@ -176,8 +190,3 @@ def outcome(request: Request, verdict: Verdict) -> str:
         return f"{verdict.by} approved one call of {request.tool} with {request.arguments}."
     reason = f": {verdict.text}" if verdict.text else "."
     return f"{verdict.by} did not approve the call of {request.tool}, and it was not made{reason}"
-
-
-def question_for_person(text: str) -> str:
-    """Replace the tool call that ends a question on an item with the command that a person has."""
-    return _ANSWER_CALL.sub(r"`crewlet answer \1 TEXT`", text)

@@ -25,9 +25,8 @@ async def ask_on_item(host: Host, turn: Turn, key: str, question: str) -> str:
     try:
         text = redacted_for_storage(question)
         new = AddComment(key=key, text=text, ask=people[0], mentions=people[1:])
-        for one in (await Board(host).detail(key)).comments:
-            if (one.by, one.ask, one.text) == (handle, new.ask, new.text) and not one.answered_in:
-                return people[0]  # a rerun, or the model repeats itself
+        if (await Board(host).detail(key)).has_open_question(handle, people[0], new.text):
+            return people[0]  # a rerun, or the model repeats itself
         written = await host.state_logs.write(ADD_COMMENT, new, by=by)
     except LogRefusal as error:
         raise StoreUnavailable(f"cannot ask on {key}: {error}") from error

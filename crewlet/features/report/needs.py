@@ -8,14 +8,15 @@ from typing import Final
 import msgspec
 from msgspec.structs import asdict, replace
 
+from crewlet.company import Company
 from crewlet.display_names import word
 from crewlet.features.alarms import Alarm
 from crewlet.features.report.results import Need
-from crewlet.features.stalls import rules
+from crewlet.features.stalls import questions, rules
 from crewlet.features.todo import Todo, command_of
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import OpenItem
-from crewlet.sources.native import NODE, TRACKER
+from crewlet.sources.native import TRACKER
 from crewlet.wording import argument
 
 _HOLDS: Final = {
@@ -42,7 +43,12 @@ def of_request(row: Todo, items: Mapping[str, OpenItem]) -> Need:
     return Need(**asdict(row), command=command_of(row.kind, row.id), item=item)
 
 
-def of_item(progress: OpenItem, people: Collection[str], facts: rules.Facts | None) -> Need | None:
+def of_item(
+    progress: OpenItem,
+    people: Collection[str],
+    facts: rules.Facts | None,
+    company: Company | None = None,
+) -> Need | None:
     """Return the item's strongest claim on one of `people`."""
     item = progress.item
     row = Need(
@@ -56,9 +62,8 @@ def of_item(progress: OpenItem, people: Collection[str], facts: rules.Facts | No
         item=msgspec.to_builtins(item),
     )
     is_open = item.state in OPEN_STATES
-    for asked in () if item.state == "dropped" else item.questions:
-        # The node asks what should become of an item, and closing it is an answer.
-        if asked.ask in people and (is_open or asked.by != NODE):
+    for asked in questions.for_people(progress, company) if company else item.questions:
+        if asked.ask in people:
             text, options = progress.questions[asked.comment]
             return replace(
                 row,

@@ -96,7 +96,7 @@ class Reader:
         rows += [row for alarm in self.alarms if (row := needs.of_alarm(alarm, rows))]
         humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
         for conversation, progress in by_conversation.items():
-            row = needs.of_item(progress, {person} if person else humans, facts)
+            row = needs.of_item(progress, {person} if person else humans, facts, host.company())
             if row is not None and not (
                 row.kind in ("review", "unassigned") and conversation in covered
             ):
@@ -221,7 +221,8 @@ async def questions_on_items(host: Host, handle: str) -> list[Todo]:
     except survey.UNREADABLE:  # `why` is needed most when a part of the node does not work
         return []
     humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
-    rows = (needs.of_item(one, humans, None) for one in found.items if one.item.assignee == handle)
+    own = (one for one in found.items if one.item.assignee == handle)
+    rows = (needs.of_item(one, humans, None, host.company()) for one in own)
     asked = [row for row in rows if row is not None and row.kind == "asked"]
     return [replace(row, text=text.short(row.question)) for row in asked[:MAX_ITEMS]]
 

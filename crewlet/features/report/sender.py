@@ -1,4 +1,4 @@
-"""Sends the report at its time, and each lasting alarm once."""
+"""Sends the report at its time, each lasting alarm once, and reminders of questions on items."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
 from crewlet.features.report import text, troubles
 from crewlet.features.report.reader import SETTLING, Reader
+from crewlet.features.report.reminders import Reminded, remind
 from crewlet.features.report.troubles import Told, Trouble
 from crewlet.features.stalls.survey import UNREADABLE
 
@@ -39,6 +40,7 @@ class Sent(Struct):
 
     report: datetime | None = None
     told: Told = {}
+    reminded: Reminded = {}
 
 
 class Sender:
@@ -60,7 +62,7 @@ class Sender:
                     entry = await host.store.get(CONFIG, KEY)
                     stored = msgspec.json.encode(Sent()) if entry is None else entry.value
                     self._sent = msgspec.json.decode(stored, type=Sent)
-                for step in (self._report, self._alarms):
+                for step in (self._report, self._alarms, self._remind):
                     if lease.may_start(host.clock.monotonic()):
                         await step()
                     if (row := msgspec.json.encode(self._sent)) != stored:
@@ -110,6 +112,9 @@ class Sender:
             alarms = (troubles.of_alarm(one) for one in reader.alarms if one.node not in down)
             await self._tell([*alarms, *filter(None, map(troubles.of_need, report.needs_you))])
 
+    async def _remind(self) -> None:
+        self._sent.reminded = await remind(self._host, self._sent.reminded)
+
     async def _tell(self, found: Sequence[Trouble]) -> None:
         now = self._host.clock.now()
         lasted = timedelta(seconds=self._host.company().approvals.alarms_after_s)
@@ -137,5 +142,6 @@ class Sender:
     def _wait_s(self) -> float:
         now = self._host.clock.now()
         until_report_s = ((self._next_report() or now) - now).total_seconds()
-        waits = (SWEEP_S, self._host.company().approvals.alarms_after_s, until_report_s)
+        settings = self._host.company().approvals
+        waits = (SWEEP_S, settings.alarms_after_s, settings.remind_s, until_report_s)
         return max(0.1, min(wait for wait in waits if wait > 0))

@@ -8,13 +8,11 @@ from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
 from crewlet.events.bodies import WorkChecked
+from crewlet.features.approvals.wording import MAX_NOTICE_BYTES
 from crewlet.features.report.results import CompanyReport, Need
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import publication_of
 from crewlet.wording import counted
-
-MAX_NOTICE_BYTES: Final = 3000
-"""Push services count bytes. ntfy takes 4,096, and a link may follow the text."""
 
 MAX_TITLE_CHARS: Final = 50
 MAX_TEXT_CHARS: Final = 200
@@ -82,7 +80,9 @@ def need_line(row: Need) -> Line:
         )
     if row.item is None:
         return Line(row.handle, short(what), row.command)
-    return _item(row.item["key"], row.item["title"], what)._replace(command=row.command)
+    line = _item(row.item["key"], row.item["title"], what)
+    options = f" Options: {short(' | '.join(row.options))}" if row.options else ""
+    return Line(line.key, line.text + options, row.command)
 
 
 def notice(report: CompanyReport) -> str:

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from crewlet.features.alarms import Alarm
+from crewlet.features.approvals.wording import MAX_NOTICE_BYTES
 from crewlet.features.report import text
 from crewlet.features.report.results import Need
 
@@ -60,7 +61,7 @@ def due(
     for one in troubles:
         if one.since <= begun_by and (one.keys & seen) - told.keys():
             size += len(one.text.encode()) + len("\n\n")
-            if found and size > text.MAX_NOTICE_BYTES:
+            if found and size > MAX_NOTICE_BYTES:
                 break
             found.append(one)
     return found

@@ -1,9 +1,10 @@
-"""Looks for stalled items, and comments on them. Those comments are the state of a chase."""
+"""Comments on stalled items, and withdraws moot questions. The comments are the only state."""
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
 from datetime import datetime
 from typing import Final
 
@@ -17,12 +18,13 @@ from crewlet.agents.transcripts.service import Transcripts
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.port import COUNTED
 from crewlet.features.feature import Host
-from crewlet.features.stalls import rules, survey
+from crewlet.features.stalls import questions, rules, survey
 from crewlet.features.stalls.rules import Chase
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
-from crewlet.features.tracker.progress import CHASE, OpenItem
+from crewlet.features.tracker.progress import CHASE, CHASE_MARK, OpenItem
 from crewlet.sources.native import NODE, TRACKER
 from crewlet.storage.history.arguments import EventsArgs
+from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import derived_op_id
 
@@ -47,17 +49,19 @@ async def run(host: Host, started: datetime, lease: SeatLease) -> None:
 
 
 async def _sweep(host: Host, started: datetime, lease: SeatLease) -> None:
+    items = (await survey.open_items(host)).items
+    for progress in items:
+        await _withdraw_moot(host, progress)
     if await host.store.get(CONFIG, survey.CHASED_FROM) is None:
         await host.store.put(CONFIG, survey.CHASED_FROM, msgspec.json.encode(started))
-    elif host.company().approvals.stalled_after_s and (first := await _due(host)):
+    elif host.company().approvals.stalled_after_s and (first := await _due(host, items)):
         await asyncio.sleep(CONFIRM_S)
-        for chase in await _due(host):
+        for chase in await _due(host, (await survey.open_items(host)).items):
             if chase in first and lease.may_start(host.clock.monotonic()):
                 await _comment(host, chase)
 
 
-async def _due(host: Host) -> list[Chase]:
-    items = (await survey.open_items(host)).items
+async def _due(host: Host, items: Sequence[OpenItem]) -> list[Chase]:
     quiet = [one for one in items if rules.may_stall(one, host.company(), host.clock.now())]
     return rules.chases(quiet, await survey.facts_about(host, quiet, COUNTED)) if quiet else []
 
@@ -71,12 +75,29 @@ async def _comment(host: Host, chase: Chase) -> None:
     else:
         text = f"@{item.assignee} {CHASE}. Finish it, or say what it waits for."
         comment = AddComment(key=item.key, text=text, mentions=(item.assignee,))
-    by = Author(name=NODE, role=SYSTEM, outsider=not await _was_for_insiders(host, chase.progress))
-    # A log refuses an id that is older than a month, so the id has the day and not the act's time.
-    today = host.clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
-    op_id = derived_op_id(today, chase.progress.id, chase.counted_from, chase.ask, step="chase")
+    outsider = not await _was_for_insiders(host, chase.progress)
+    by = Author(name=NODE, role=SYSTEM, turn=CHASE_MARK, outsider=outsider)
+    op_id = _op_id(host, chase.progress.id, chase.counted_from, chase.ask, step="chase")
     await host.state_logs.write(ADD_COMMENT, comment, by=by, op_id=op_id)
     log.info("item_chased", item=item.key, seat=item.assignee, asks=chase.ask)
+
+
+async def _withdraw_moot(host: Host, progress: OpenItem) -> None:
+    for question in progress.item.questions:
+        if why := questions.why_moot(question, progress, host.company()):
+            text = f"The question is withdrawn: {why}."
+            comment = AddComment(key=progress.item.key, text=text, answers=question.comment)
+            # With the asker as its author too, the answer does not wake it.
+            by = Author(name=NODE, role=SYSTEM, seat=progress.askers[question.comment])
+            op_id = _op_id(host, progress.id, question.comment, why, step="withdraw")
+            with suppress(Rejected):  # it has just been answered
+                await host.state_logs.write(ADD_COMMENT, comment, by=by, op_id=op_id)
+
+
+def _op_id(host: Host, *parts: object, step: str) -> str:
+    """A log refuses an id that is older than a month, so the id has the day and no act's time."""
+    today = host.clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
+    return derived_op_id(today, *parts, step=step)
 
 
 async def _was_for_insiders(host: Host, progress: OpenItem) -> bool:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from datetime import datetime
+from functools import partial
 from typing import Final
-from zoneinfo import ZoneInfo
 
 from msgspec import Struct
 
 from crewlet.company import Company
 from crewlet.display_names import word
-from crewlet.features.domains.seats import is_agent_or_program
+from crewlet.features.domains.seats import is_agent, is_agent_or_program
 from crewlet.features.stalls.seats import SeatState
 from crewlet.features.tracker.progress import OpenItem
 from crewlet.sources.native import TRACKER
@@ -93,9 +93,6 @@ def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
         yield Wait("held", f"waits for {seat.handle} ({word('state', seat.state)})")
     elif seat.state in BUSY or seat.handle in facts.with_mail:
         yield Wait("queued", f"{seat.handle} has other work first")
-    today = facts.now.astimezone(ZoneInfo(facts.company.timezone)).date()
-    if item.due is not None and item.due > today.isoformat():
-        yield Wait("due", f"is not due until {item.due}")
 
 
 def chases(items: Sequence[OpenItem], facts: Facts) -> list[Chase]:
@@ -134,6 +131,6 @@ def next_chase(progress: OpenItem, company: Company) -> Chase | None:
 
 def _counted_from(progress: OpenItem, company: Company) -> datetime:
     """Return the time of the last act of a person, or of the last change of assignee."""
-    agents = {seat.handle for seat in company.agents()}
-    by_people = (act.at for act in progress.last_acts if act.is_by_person(agents.__contains__))
+    is_agents_name = partial(is_agent, company)
+    by_people = (act.at for act in progress.last_acts if act.is_by_person(is_agents_name))
     return max([progress.assigned, *by_people])

@@ -276,7 +276,9 @@ def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
     if args.replies:
         record = structs.replace(record, answers=only_question(tables, item, deciding.by.seat))
     if record.answers:
-        record = with_choice(tables, item, record)
+        by = deciding.by
+        must_choose = args.replies or by.role == SEAT or by.assistant or by.machine
+        record = with_choice(tables, item, record, must_choose=must_choose)
     return _draft(COMMENT, item.id, record, item.paths, [])
 
 

@@ -67,8 +67,10 @@ def only_question(tables: Tables, item: Item, seat: str) -> int:
     return int(rows[0][0]) if len(rows) == 1 else 0
 
 
-def with_choice(tables: Tables, item: Item, comment: CommentRecord) -> CommentRecord:
-    """Let only a choice close a question with options. Any other text is a comment to the asker.
+def with_choice(
+    tables: Tables, item: Item, comment: CommentRecord, *, must_choose: bool = True
+) -> CommentRecord:
+    """Find the option that an answer names. If it `must_choose`, any other text is a comment.
 
     The writer decides this, because nodes of every release must apply a record alike."""
     asker = check_answer(tables, item, comment)
@@ -79,6 +81,8 @@ def with_choice(tables: Tables, item: Item, comment: CommentRecord) -> CommentRe
         return comment
     if choice := option_in(comment.text, options):
         return replace(comment, choice=choice)
+    if not must_choose:
+        return comment
     return replace(comment, answers=0, mentions=tuple(filter(None, (*comment.mentions, asker))))
 
 

@@ -15,7 +15,7 @@ from crewlet.features.tracker.items import Item
 from crewlet.features.tracker.listing import summary_of
 from crewlet.features.tracker.results import Summary
 from crewlet.features.tracker.schema import NAME
-from crewlet.features.tracker.standing import Act, last_acts
+from crewlet.features.tracker.standing import Act, last_acts, since_questions
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Tables
@@ -25,7 +25,10 @@ MAX_CLOSED: Final = 500
 MAX_QUESTION_CHARS: Final = 500
 
 CHASE: Final = "nothing will move this item"
-"""Words in the text of a chase. Stored comments are counted by them."""
+"""Earlier releases know a chase only by these words, and write it without its mark."""
+
+CHASE_MARK: Final = "chase"
+"""The `turn` of a chase's comment. Unlike a tag, it leaves the item and its version unchanged."""
 
 _ASKED: Final = "id IN (SELECT item FROM comment WHERE ask != '' AND answered_in = 0)"
 _LAST_ACTIVITY: Final = """SELECT max(at_us) FROM (
@@ -50,11 +53,19 @@ class OpenItem(Struct, frozen=True, kw_only=True):
     """The keys of the first open parts."""
     questions: dict[int, tuple[str, tuple[str, ...]]] = {}
     """The start and the options of each open question, by the number of its comment."""
+    askers: dict[int, str] = {}
+    """The seat that the answer to each would wake."""
     last_acts: tuple[Act, ...] = ()
+    since_questions: tuple[Act, ...] = ()
     chases: tuple[datetime, ...] = ()
     """The last two."""
     stopped: datetime | None = None
     """When a person last stopped a turn of its assignee."""
+
+    def asking(self, comment: int) -> Act | None:
+        """Return the act of an open question. A node of an earlier release reports none."""
+        asked = (act for act in self.since_questions if act.field == "comment")
+        return next((act for act in asked if act.new == str(comment)), None)
 
 
 class Closed(Struct, frozen=True):
@@ -96,14 +107,14 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
     this = (item.id,)
     parts = "SELECT key FROM item WHERE parent = ? AND parent != '' AND open ORDER BY opened"
     questions = tables.all(
-        f"SELECT number, substr(text, 1, {MAX_QUESTION_CHARS}), options FROM comment"
+        f"SELECT number, substr(text, 1, {MAX_QUESTION_CHARS}), options, seat FROM comment"
         " WHERE item = ? AND ask != '' AND answered_in = 0 ORDER BY number LIMIT 20",
         this,
     )
     chases = tables.all(
-        "SELECT at_us FROM comment WHERE item = ? AND author = ? AND seat = '' AND instr(text, ?)"
-        " ORDER BY number DESC LIMIT 2",
-        (item.id, NODE, CHASE),
+        "SELECT at_us FROM comment WHERE item = ? AND author = ? AND seat = ''"
+        " AND (turn = ? OR turn = '' AND instr(text, ?)) ORDER BY number DESC LIMIT 2",
+        (item.id, NODE, CHASE_MARK, CHASE),
     )
     assignment = tables.one(
         "SELECT turn FROM history WHERE item = ? AND field = 'assignee' ORDER BY position DESC",
@@ -121,8 +132,10 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         assigned=moment(item.assigned_us),
         assigned_in=assignment[0] if assignment else "",
         parts=tuple(key for (key,) in tables.all(f"{parts} LIMIT 20", this)),
-        questions={n: (text, tuple(json.loads(options))) for n, text, options in questions},
+        questions={n: (text, tuple(json.loads(options))) for n, text, options, _ in questions},
+        askers={n: seat for n, _, _, seat in questions},
         last_acts=last_acts(tables, item),
+        since_questions=since_questions(tables, item) if questions else (),
         chases=tuple(moment(at_us) for (at_us,) in chases),
         stopped=None if stopped_us is None else moment(stopped_us),
     )

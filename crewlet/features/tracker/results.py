@@ -133,6 +133,10 @@ class Detail(Summary, frozen=True, kw_only=True, omit_defaults=True):
     cost: Cost
     budgets: list[Limited] = []
 
+    def has_open_question(self, by: str, ask: str, text: str) -> bool:
+        unanswered = (one for one in self.comments if not one.answered_in)
+        return any((one.by, one.ask, one.text) == (by, ask, text) for one in unanswered)
+
 
 class SeatLoad(Struct, kw_only=True):
     """The open items of one assignee, or of none. `asked` counts the questions to that seat."""

@@ -117,6 +117,14 @@ def last_acts(tables: Tables, item: Item) -> tuple[Act, ...]:
     return tuple(Act(moment(at_us), *rest) for at_us, *rest in rows)
 
 
+def since_questions(tables: Tables, item: Item) -> tuple[Act, ...]:
+    """Return the open questions, and the later changes of state and assignee."""
+    numbers = "SELECT '' || number FROM comment WHERE item = ?1 AND ask != '' AND answered_in = 0"
+    if not (asked := _acts(tables, item, f"field = 'comment' AND new IN ({numbers})")):
+        return ()
+    return (*asked, *_acts(tables, item, f"{_DECIDING} AND position > {asked[0].position}"))
+
+
 def check_not_overruled(tables: Tables, item: Item, seat: str) -> None:
     """Raise Rejected if a new state or assignee from `seat` would undo a person's decision."""
     latest = {act.field: act for act in _acts(tables, item, _DECIDING)}
