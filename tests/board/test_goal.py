@@ -28,6 +28,7 @@ def closes_its_part(team, request):
     return Step("work_update", {"key": "ENG-2", "state": "done"})
 
 
+@pytest.mark.certifies(1070)
 def test_the_steps_of_a_part_do_not_wake_the_lead() -> None:
     async def test(team) -> None:
         await split(team, assignee="dev")
@@ -41,6 +42,7 @@ def test_the_steps_of_a_part_do_not_wake_the_lead() -> None:
     in_team(test)
 
 
+@pytest.mark.certifies(1070)
 @pytest.mark.parametrize(
     "change",
     [
@@ -59,6 +61,7 @@ def test_a_part_wakes_the_lead_that_it_addresses_or_names_as_a_follower(change) 
     in_team(test)
 
 
+@pytest.mark.certifies(1071)
 def test_the_lead_hears_of_a_part_once_with_the_answer_that_follows_its_close() -> None:
     async def test(team) -> None:
         await split(team, assignee="dev", wait_s=30)
@@ -69,6 +72,7 @@ def test_the_lead_hears_of_a_part_once_with_the_answer_that_follows_its_close() 
     in_team(test, closes_its_part)
 
 
+@pytest.mark.certifies(1071)
 @pytest.mark.parametrize("blocked_by", [(), ("ENG-2", "ENG-3")])
 def test_only_the_last_part_asks_the_lead_to_close_the_goal(blocked_by) -> None:
     async def test(team) -> None:
@@ -85,6 +89,7 @@ def test_only_the_last_part_asks_the_lead_to_close_the_goal(blocked_by) -> None:
     in_team(test)
 
 
+@pytest.mark.certifies(1071)
 def test_a_last_part_that_the_lead_did_itself_wakes_it_for_the_goal() -> None:
     async def test(team) -> None:
         await split(team, assignee="lead")
@@ -118,6 +123,7 @@ def test_a_route_gets_a_close_once() -> None:
     in_team(test, company=COMPANY + "routes: [{event: tracker/*, to: ops}]")
 
 
+@pytest.mark.certifies(1070)
 def test_a_function_in_the_leads_place_keeps_its_events() -> None:
     async def test(scene) -> None:
         await split(scene)
@@ -128,6 +134,7 @@ def test_a_function_in_the_leads_place_keeps_its_events() -> None:
     in_scene(test, company=COMPANY)
 
 
+@pytest.mark.certifies(1072)
 @pytest.mark.parametrize(("assignee", "after"), [(None, "lead"), ("ada", "ada")])
 @pytest.mark.parametrize(
     "step",
@@ -145,6 +152,7 @@ def test_splitting_takes_only_a_free_item(step, assignee, after) -> None:
     in_team(test, lambda team, request: "Split." if request.results else step)
 
 
+@pytest.mark.certifies(1073)
 @pytest.mark.parametrize("parent", ["ENG-1", "ENG-2"])
 @pytest.mark.parametrize("filed_for", ["dev", "ada"])
 def test_a_worker_reads_the_goal_behind_its_part_once(parent, filed_for) -> None:

@@ -72,6 +72,7 @@ def test_a_person_answers_in_their_own_words() -> None:
     in_team(test)
 
 
+@pytest.mark.certifies(1074)
 @pytest.mark.parametrize(
     ("by", "options", "choice"),
     [("lead", (), ""), ("dev", (), ""), ("ops", OPTIONS, ""), ("lead", OPTIONS, "yes")],
@@ -86,6 +87,7 @@ def test_no_agent_answers_for_a_person(by, options, choice) -> None:
     in_team(test)
 
 
+@pytest.mark.certifies(1074)
 def test_a_model_that_repeats_its_question_asks_once() -> None:
     def asks(team, request):
         call = Step("work_comment", {"key": "ENG-1", "text": "Which price?", "ask": "ada"})
@@ -100,6 +102,7 @@ def test_a_model_that_repeats_its_question_asks_once() -> None:
     in_team(test, asks)
 
 
+@pytest.mark.certifies(1075)
 @pytest.mark.parametrize(
     ("by", "change", "is_withdrawn"),
     [
@@ -125,6 +128,7 @@ def test_a_question_goes_when_it_no_longer_matters(by, change, is_withdrawn) -> 
     in_team(test)
 
 
+@pytest.mark.certifies(1075)
 def test_a_question_goes_with_the_work_that_a_comment_has_guided() -> None:
     async def test(team) -> None:
         await team.new(by=DEV, assignee="dev", ask="ada", options=OPTIONS)
