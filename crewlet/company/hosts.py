@@ -19,6 +19,9 @@ from msgspec import Struct
 
 OPEN: Final = "open"
 REGISTRIES: Final = "registries"
+LOOPBACK: Final = "loopback"
+"""Lets a command on macOS listen and connect there. Elsewhere it has a loopback of its own."""
+
 WEB_PORTS: Final = (80, 443)
 
 _REGISTRIES: Final = (
@@ -57,6 +60,8 @@ def rules_of(entry: str) -> list[Rule]:
     """Return what one entry allows. Raises ValueError."""
     if entry == OPEN:
         return [Rule("*", ())]
+    if entry == LOOPBACK:
+        return []
     if entry == REGISTRIES:
         return [Rule(host) for host in _REGISTRIES]
     host, port = split_port(entry)

@@ -3,15 +3,23 @@
 import json
 import os
 import re
+import shutil
+import socket
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import psutil
 import pytest
 
-from actors import syscalls
+from crewlet.agents.gateway import closed_sandbox, ports
 from crewlet.agents.workspaces import sandbox, seatbelt
+from tests.doubles import sandbox_exec
+from tests.workspaces.conftest import origin  # noqa: F401 - a fixture
+from tests.workspaces.test_model_seat import Seat
+
+# ruff: noqa: F811
 
 pytestmark = pytest.mark.real
 
@@ -44,14 +52,14 @@ def test_a_node_runs_a_command_with_its_tools_and_takes_its_broker_with_it(tmp_p
 
 @pytest.fixture
 def macos(monkeypatch, tmp_path):
-    """A `sandbox-exec` that checks its arguments and confines nothing."""
+    """A `sandbox-exec` that enforces the profile's folders and ports."""
+    if not sandbox_exec.is_possible():
+        pytest.skip("this kernel's Landlock cannot limit ports")
     program = tmp_path / "sandbox-exec"
-    program.write_text(
-        '#!/bin/sh\nwhile [ "$1" = -D ]; do shift 2; done\n'
-        '[ "$1 $3" = "-p --" ] || exit 64\nshift 3; exec "$@"\n'
-    )
+    program.write_text(f'#!/bin/sh\nexec {sys.executable} -IS {sandbox_exec.__file__} "$@"\n')
     program.chmod(0o700)
-    monkeypatch.setattr(syscalls, "MACOS", True)
+    for module in (sandbox, seatbelt, closed_sandbox, ports):
+        monkeypatch.setattr(module, "syscalls", SimpleNamespace(MACOS=True))
     monkeypatch.setattr(seatbelt, "PROGRAM", str(program))
 
 
@@ -103,3 +111,73 @@ def test_a_command_keeps_its_input_and_exit_code_and_loses_its_temporary_files(m
     done = subprocess.run(argv, input="hi\n", capture_output=True, text=True, check=False)
     line, mark, temporary = done.stdout.split()
     assert (done.returncode, line, mark, Path(temporary).exists()) == (7, "hi", "1", False)
+
+
+SERVE = "s = socket.create_server(('127.0.0.1', 0)); socket.create_connection(s.getsockname())"
+
+
+def python(code):
+    return f'{os.path.realpath(sys.executable)} -Sc "import socket; {code}"'
+
+
+def results(home, *commands, network=("loopback",)):
+    calls = [("run", {"command": one}) for one in commands]
+    return Seat(home, *calls, network=list(network), read=[]).work()
+
+
+def test_a_test_can_serve_on_loopback_only_with_that_entry(macos, origin, tmp_path):
+    assert results(tmp_path, python(SERVE)) == ["[exit code 0]"]
+    assert "PermissionError" in results(tmp_path, python(SERVE), network=[])[0]
+
+
+def test_loopback_leaves_the_ports_of_the_node_closed(macos, origin, tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as of_the_node:
+        connect = python(f"socket.create_connection({of_the_node.getsockname()})")
+        assert "PermissionError" in results(tmp_path, connect)[0]
+
+
+def test_a_gateway_that_opens_later_is_closed_too(macos):
+    closed = ports.own_ports()
+    with ports.gateway_listener(1) as later:
+        assert later.getsockname()[1] in closed
+
+
+def test_folders_above_the_checkout_can_be_listed_but_not_read(macos, origin, tmp_path):
+    listed, read = results(tmp_path, "ls ..", "cat ../*.json")
+    assert listed.endswith(".json\n[exit code 0]")
+    assert "Permission denied" in read
+
+
+@pytest.mark.parametrize("options", ["", "-d", "-dt build", "-q -t build"])
+def test_mktemp_is_given_the_sandboxs_own_folder(macos, options):
+    """Linux's `mktemp` refuses these prefixes, and would otherwise fill in ten characters."""
+    script = f'made=$(mktemp {options}) && test -e "$made" && echo "${{made#$TMPDIR}}"'
+    paths = {"writable": [], "readable": [], "hidden": []}
+    argv = sandbox.confined(["sh", "-c", script], mode="required", **paths)
+    assert re.fullmatch(r"/(tmp|build)\.\w{8}\n", subprocess.check_output(argv, text=True))
+
+
+@pytest.mark.skipif(not shutil.which("java"), reason="Java is not installed")
+def test_java_takes_the_sandboxs_folder_and_ipv4(macos, origin, tmp_path):
+    (settings,) = results(tmp_path, "java -XshowSettings:properties -version")
+    assert "java.io.tmpdir = /tmp/crewlet-" in settings
+    assert "java.net.preferIPv4Stack = true" in settings
+
+
+def test_a_closed_profile_allows_what_those_of_codex_and_sandbox_runtime_both_do():
+    argv = seatbelt.command(["true"], {}, offline=True, port=0, mark="M")
+    profile = argv[argv.index("-p") + 1]
+    words = set(re.findall(r"[\w.*/-]+", profile))
+    prefixes = tuple(re.findall(r'sysctl-name-prefix "(.*?)"', profile))
+    shared = """
+        process-exec process-fork process-info* signal ipc-posix-sem user-preference-read pseudo-tty
+        /dev/null /dev/ptmx /dev/ttys RootDomainUserClient com.apple.PowerManagement.control
+        com.apple.system.opendirectoryd.libinfo hw.ncpu hw.memsize hw.optional.arm.FEAT_AES
+        kern.argmax kern.hostname kern.maxfilesperproc kern.maxproc kern.osproductversion
+        kern.osvariant_status kern.secure_kernel kern.usrstack64 kern.version kern.proc.pid.1
+        kern.proc.pgrp.1 machdep.cpu.brand_string net.routetable.0 sysctl.proc_cputype vm.loadavg
+    """
+    assert [
+        one for one in shared.split() if one not in words and not one.startswith(prefixes)
+    ] == []
+    assert profile.count("(") == profile.count(")")

@@ -91,41 +91,58 @@ def variables_from(path: str, name: str) -> dict[str, str]:
     return variables
 
 
+def _tmpfs_kib() -> int:
+    """What the sandbox's own folders in memory hold. A mount of a part of one is the node's."""
+    kib = {}
+    with open("/proc/self/mountinfo", "rb") as mounts:
+        for line in mounts:
+            device, part, path, options = line.split()[2:6]
+            if b" - tmpfs " in line and part == b"/" and options.startswith(b"rw"):
+                with suppress(OSError):
+                    disk = os.statvfs(path)
+                    kib[device] = (disk.f_blocks - disk.f_bfree) * disk.f_frsize // 1024
+    return sum(kib.values())
+
+
 def excess(memory_mb: int, processes: int) -> str:
     """Say which limit the other processes have passed. /proc lists only this sandbox's."""
-    kib = tasks = 0
+    kib = shared_kib = tasks = 0
     for name in os.listdir("/proc"):
         if name.isdigit() and int(name) not in (1, os.getpid()):
             with suppress(OSError), open(f"/proc/{name}/status", "rb") as status:
                 for line in status:
-                    if line.startswith((b"RssAnon:", b"RssShmem:", b"VmSwap:")):
+                    if line.startswith((b"RssAnon:", b"VmSwap:")):
                         kib += int(line.split()[1])
+                    elif line.startswith(b"RssShmem:"):
+                        shared_kib += int(line.split()[1])
                     elif line.startswith(b"Threads:"):
                         tasks += int(line.split()[1])
-    if memory_mb and kib > memory_mb * 1024:
-        return f"more than {memory_mb} MiB of memory; raise `workspace.memory_mb`"
+    # A mapped file in /dev/shm is in both counts.
+    if memory_mb and kib + max(shared_kib, _tmpfs_kib()) > memory_mb * 1024:
+        return f"more than {memory_mb} MiB of memory and /tmp; raise `workspace.memory_mb`"
     if processes and tasks > processes:
         return f"more than {processes} processes and threads; raise `workspace.processes`"
     return ""
 
 
-def _exit_with(child: int) -> None:
-    _, status = os.waitpid(child, 0)
-    os._exit(os.WEXITSTATUS(status) if os.WIFEXITED(status) else 128 + os.WTERMSIG(status))
-
-
 def wait(child: int, memory_mb: int, processes: int) -> int:
-    """Exit with the child, or return at a limit. The sandbox and its processes end with this one.
+    """Return at the child's exit, or at a limit. The sandbox and its processes end with this one.
 
     The main thread enforces the limits, so that an error there ends the sandbox too."""
-    waiting = threading.Thread(target=_exit_with, args=(child,), daemon=True)
+    ended: list[int] = []
+    waiting = threading.Thread(target=lambda: ended.append(os.waitpid(child, 0)[1]), daemon=True)
     waiting.start()
-    while waiting.is_alive():
-        waiting.join(POLL_S if memory_mb or processes else None)
-        if passed := excess(memory_mb, processes):
+    is_limited = memory_mb or processes
+    while True:
+        waiting.join(POLL_S if is_limited else None)
+        has_ended = not waiting.is_alive()
+        # A command that has failed may have met the size of /tmp since the last look.
+        if is_limited and ended != [0] and (passed := excess(memory_mb, processes)):
             print(f"error: the sandbox was ended at {passed}", file=sys.stderr, flush=True)
-            break
-    return KILLED
+            return KILLED
+        if has_ended:
+            status = ended[0]
+            return os.WEXITSTATUS(status) if os.WIFEXITED(status) else 128 + os.WTERMSIG(status)
 
 
 def java_proxy(port: int) -> str:
@@ -155,6 +172,10 @@ def main(text: str, *argv: str) -> int:
         # It stops a fork bomb between two polls. The margin is for the relay's own threads.
         with suppress(ValueError):
             resource.setrlimit(resource.RLIMIT_NPROC, (2 * processes + 512,) * 2)
+    if memory_mb:
+        # Several commands can use up the machine together. The kernel then ends one of them.
+        with suppress(OSError), open("/proc/self/oom_score_adj", "wb") as score:
+            score.write(b"1000")
     ignored_by_python = (signal.SIGPIPE, signal.SIGXFSZ)
     try:
         child = os.posix_spawnp(argv[0], argv, variables, setsigdef=ignored_by_python)

@@ -20,6 +20,7 @@ from actors import syscalls
 from actors.syscalls import short_address
 from actors.tasks import Tasks
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Client, Exchange, Refusal
+from crewlet.agents.gateway.ports import gateway_listener
 from crewlet.redaction import redacted
 
 SOCKET: Final = "gateway.sock"
@@ -76,7 +77,7 @@ class Gateway:
             with short_address(str(behind_runner or self.folder / SOCKET)) as address:
                 listeners[0].bind(address)
             if behind_runner is None:
-                listeners.append(stack.enter_context(socket.create_server(("127.0.0.1", 0))))
+                listeners.append(stack.enter_context(gateway_listener(MAX_CONNECTIONS)))
                 self.port = listeners[1].getsockname()[1]
             loop = asyncio.get_running_loop()
             for listener in listeners:

@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -21,6 +21,7 @@ from crewlet.agents.workspaces import seatbelt, toolchains
 from crewlet.errors import SeatBlocked
 
 _TMP: Final = "/tmp"  # noqa: S108 - the mount point of a private folder
+_SHM: Final = "/dev/shm"  # noqa: S108
 
 MARK: Final = "CREWLET_SANDBOX"
 """Set in the sandbox. Every node knows a sandboxed caller by this argument of its ancestor."""
@@ -72,42 +73,35 @@ def confined(
     offline: bool = False,
     closed: Iterable[Path] | None = None,
     port: int = 0,
+    loopback_but: Collection[int] | None = None,
+    tmpfs_mb: int = 0,
 ) -> list[str]:
     """Return `argv` in the sandbox, or unchanged if `mode` allows that. Raises SeatBlocked.
 
     All files are read-only, `hidden` folders are empty, `hidden` files cannot be opened, and /tmp
     is private. `writable` and `readable` paths are visible even below those. The innermost path
-    decides. `offline` leaves only a loopback network of its own; on macOS, only the node's `port`.
+    decides. `offline` leaves only a loopback network of its own; on macOS, only the node's `port`,
+    or all of loopback but the ports in `loopback_but`. `tmpfs_mb` limits each folder in memory.
 
     With `closed`, only the system and the installation are visible beside the named paths, and
     the `closed` folders are empty even if they are part of those.
     """
     if not is_confined(mode):
         return list(argv)
-    private = existing([Path(_TMP), Path(tempfile.gettempdir())])
-    masked = existing([*hidden, *_socket_folders(offline)]) - private
     readable = list(readable)
     writable = list(writable)
     tools = [*_on_path(), *toolchains.installed(), *network.trust_paths()]
-    named = existing(readable)
-    installed = existing([*tools, Path(sys.prefix), Path(sys.base_prefix), *_packages()])
-    if closed is None:
-        installed = _within(installed, private)
-    else:
-        covered = existing(closed) - private
-        covered -= _within(covered, named)
-        installed -= covered
-        named |= existing([Path("/etc/resolv.conf")])  # often a link into /run
-    shown = named | (installed - _within(installed, masked))
-    if closed is not None:
-        visible = [*shown, *_system_folders()]
-        masked = _within(masked | covered, visible)
+    private = existing([Path(_TMP), Path(tempfile.gettempdir())])
+    masked = existing([*hidden, *_socket_folders(offline)]) - private
+    shown, masked = _shown_and_masked(existing(readable), tools, private, masked, closed)
     if syscalls.MACOS:
         system = [Path("/")] if closed is None else _system_folders()
         access: dict[Path, seatbelt.Access] = dict.fromkeys([*system, *shown], "read")
         access |= dict.fromkeys(existing(writable), "write")
         access |= dict.fromkeys(private | masked, "none")
-        return seatbelt.command(argv, access, offline=offline, port=port, mark=MARK)
+        return seatbelt.command(
+            argv, access, offline=offline, port=port, mark=MARK, loopback_but=loopback_but
+        )
     root = _EVERYTHING if closed is None else _system()
     mounts: dict[Path, tuple[str, ...]] = {path: ("--ro-bind", str(path)) for path in shown}
     mounts |= {path: ("--bind", str(path)) for path in existing(writable)}
@@ -118,7 +112,12 @@ def confined(
     if offline:
         words.append("--unshare-net")
     words += ["--setenv", MARK, "1"]
+    size = ["--size", str(tmpfs_mb * 2**20)] if tmpfs_mb and _limits_tmpfs(words[0]) else []
+    if size:  # `--dev` takes no size
+        words += [*size, "--tmpfs", _SHM]
+        empty.add(Path("/dev"))
     for path in _needed(mounts):
+        words += size if path in private else []
         words += [*mounts[path], str(path)]
     if closed is None:
         words += _links_to([*readable, *writable], {Path("/"): _EVERYTHING, **mounts})
@@ -131,6 +130,24 @@ def confined(
     # SIGTERM would end bwrap, and with it the command before its time to clean up.
     env = shutil.which("env", path=absolute_path()) or "env"  # this one runs unconfined
     return [env, "--ignore-signal=TERM", *words, "--", "env", "--default-signal=TERM", *argv]
+
+
+def _shown_and_masked(
+    named: set[Path],
+    tools: Iterable[Path],
+    private: set[Path],
+    masked: set[Path],
+    closed: Iterable[Path] | None,
+) -> tuple[set[Path], set[Path]]:
+    installed = existing([*tools, Path(sys.prefix), Path(sys.base_prefix), *_packages()])
+    installed -= _within(installed, masked)
+    if closed is None:
+        return named | _within(installed, private), masked
+    covered = existing(closed) - private
+    covered -= _within(covered, named)
+    resolver = existing([Path("/etc/resolv.conf")])  # often a link into /run
+    shown = named | resolver | (installed - covered)
+    return shown, _within(masked | covered, [*shown, *_system_folders()])
 
 
 def _within(paths: Iterable[Path], folders: Iterable[Path]) -> set[Path]:
@@ -215,6 +232,12 @@ def _problem(program: str | None) -> str:
     if problem:
         log.warning("sandbox_unavailable", reason=problem)
     return problem
+
+
+@functools.cache
+def _limits_tmpfs(bwrap: str) -> bool:
+    """An older `bwrap` lacks the option."""
+    return not _error_of([bwrap, "--size", "1", "--tmpfs", _TMP, "--version"])
 
 
 @functools.cache

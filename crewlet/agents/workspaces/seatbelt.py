@@ -6,9 +6,11 @@ no file name becomes a part of the profile's text. Of the rules that match, the 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Literal
+
+from actors import syscalls
 
 Access = Literal["none", "read", "write"]
 
@@ -18,7 +20,7 @@ SYSTEM: Final = (
     *("/bin", "/sbin", "/usr", "/opt", "/nix", "/System/Library", "/System/Cryptexes"),
     *("/System/Volumes/Preboot/Cryptexes", "/Library/Apple", "/Library/Developer"),
     *("/Library/Frameworks", "/Applications/Xcode.app", "/private/etc", "/private/var/select"),
-    *("/private/var/db/dyld", "/private/var/db/timezone"),
+    *("/private/var/db/dyld", "/private/var/db/timezone", "/Library/Java"),
 )
 """What a closed sandbox shows. Not all of /System, which leads to the users' files too."""
 
@@ -26,27 +28,38 @@ _BASE: Final = """\
 (version 1)
 (deny default)
 (allow process-exec process-fork pseudo-tty ipc-posix-sem file-read-metadata mach-host*)
-(allow ipc-posix-shm)
+(allow ipc-posix-shm user-preference-read)
+(allow iokit-open (iokit-registry-entry-class "RootDomainUserClient"))
 (allow signal process-info* (target same-sandbox))
 (allow sysctl-read (sysctl-name-prefix "hw.") (sysctl-name-prefix "machdep.cpu.")
   (sysctl-name-prefix "kern.os") (sysctl-name-prefix "kern.max") (sysctl-name "kern.argmax")
   (sysctl-name "kern.hostname") (sysctl-name "kern.version") (sysctl-name "kern.usrstack64")
-  (sysctl-name "vm.loadavg"))
+  (sysctl-name "vm.loadavg") (sysctl-name "kern.secure_kernel") (sysctl-name "sysctl.proc_cputype")
+  (sysctl-name-prefix "kern.proc.pid.") (sysctl-name-prefix "kern.proc.pgrp.")
+  (sysctl-name-prefix "net.routetable."))
 (allow mach-lookup (global-name "com.apple.system.opendirectoryd.libinfo")
   (global-name "com.apple.trustd.agent") (global-name "com.apple.bsd.dirhelper")
   (global-name "com.apple.logd") (global-name "com.apple.system.logger")
-  (global-name "com.apple.system.notification_center"))
+  (global-name "com.apple.system.notification_center")
+  (global-name "com.apple.PowerManagement.control")
+  (global-name "com.apple.SystemConfiguration.configd"))
 (allow system-socket (socket-domain AF_UNIX))
 (allow file-read* (literal "/") (literal "/dev/random") (literal "/dev/urandom"))
 (allow file-read* file-write* file-ioctl (literal "/dev/null") (literal "/dev/zero")
-  (literal "/dev/ptmx") (subpath "/dev/fd"))"""
+  (literal "/dev/ptmx") (subpath "/dev/fd")
+  (require-all (regex #"^/dev/ttys[0-9]+") (extension "com.apple.sandbox.pty")))"""
+"""Only a terminal that the sandbox has opened has that extension, so the user's stay closed."""
+
+_LOOPBACK: Final = """\
+(allow network-bind network-inbound (local ip "*:*"))
+(allow network-outbound (remote ip "localhost:*"))"""
+"""A listener needs `*`, because `localhost` does not match IPv4 on a socket of IPv6."""
 
 _ONLINE: Final = """\
 (allow network-outbound (remote ip "*:*"))
 (allow network-bind network-inbound (local ip "*:*"))
 (allow network-outbound (remote unix-socket (path-literal "/private/var/run/mDNSResponder")))
 (allow mach-lookup (global-name "com.apple.dnssd.service")
-  (global-name "com.apple.SystemConfiguration.configd")
   (global-name "com.apple.SystemConfiguration.DNSConfiguration"))"""
 
 _NO_NODE: Final = (
@@ -54,37 +67,82 @@ _NO_NODE: Final = (
 )
 """A process can leave the sandbox's tree here, so a node could not tell where it came from."""
 
-_WITH_TMP: Final = (
-    "TMPDIR=$(mktemp -d /tmp/crewlet-sandbox.XXXXXX) && TMPDIR=$(cd $TMPDIR && pwd -P) || exit;"
-    ' export TMPDIR TMPPREFIX=$TMPDIR/zsh CLAUDE_CODE_TMPDIR=$TMPDIR "$1=1"; shift; trap : TERM;'
-    ' "$0" -D "TMP=$TMPDIR" "$@"; code=$?; rm -rf "$TMPDIR"; exit $code'
-)
-"""zsh writes here-documents below TMPPREFIX, and ignores TMPDIR."""
+_MKTEMP: Final = """\
+#!/bin/sh
+flags= prefix=tmp
+while getopts :dqut: option; do
+  case $option in
+    [dqu]) flags="$flags -$option" ;;
+    t) prefix=$OPTARG ;;
+    *) exec /usr/bin/mktemp "$@" ;;
+  esac
+done
+[ "$OPTIND" -le $# ] || set -- $flags "$TMPDIR/$prefix.XXXXXXXX"
+exec /usr/bin/mktemp "$@"
+"""
+"""Without a template, Apple's `mktemp` takes the user's temporary folder, which has the files of
+other turns."""
+
+_WITH_TMP: Final = f"""\
+TMPDIR=$(mktemp -d "/tmp/crewlet-$CREWLET_TURN_ID.XXXXXX") && TMPDIR=$(cd $TMPDIR && pwd -P) || exit
+mkdir $TMPDIR/.bin && printf %s '{_MKTEMP}' > $TMPDIR/.bin/mktemp && chmod +x $TMPDIR/.bin/mktemp
+java="-Djava.io.tmpdir=$TMPDIR -Djava.net.preferIPv4Stack=true $JAVA_TOOL_OPTIONS"
+export TMPDIR TMPPREFIX=$TMPDIR/zsh CLAUDE_CODE_TMPDIR=$TMPDIR JAVA_TOOL_OPTIONS="$java" "$1=1"
+shift; trap : TERM
+PATH="$TMPDIR/.bin:$PATH" "$0" -D "TMP=$TMPDIR" "$@"
+code=$?; /bin/rm -rf "$TMPDIR"; exit $code"""
+"""zsh, Claude Code and Java ignore TMPDIR too. Java would reach the gateway by a socket of IPv6."""
+
+
+def temporary_folders(turn_id: str) -> list[Path]:
+    """Return the TMPDIR of each running command of a turn."""
+    pattern = f"tmp/crewlet-{turn_id}.*"
+    found = Path("/").glob(pattern) if syscalls.MACOS else ()
+    return [one for one in found if not one.is_symlink()]
 
 
 def probe() -> list[str]:
     """Return a command that succeeds if the system accepts every kind of rule that is used."""
     paths: dict[Path, Access] = {Path("/"): "read", Path("/private/tmp"): "none"}
-    return command(["/usr/bin/true"], paths, offline=False, port=1, mark="PROBE")
+    return command(["/usr/bin/true"], paths, offline=False, port=1, mark="PROBE", loopback_but=[2])
 
 
 def command(
-    argv: Sequence[str], paths: Mapping[Path, Access], *, offline: bool, port: int, mark: str
+    argv: Sequence[str],
+    paths: Mapping[Path, Access],
+    *,
+    offline: bool,
+    port: int,
+    mark: str,
+    loopback_but: Collection[int] | None = None,
 ) -> list[str]:
     """Return `argv` in the sandbox, with a private TMPDIR and the variable `mark`.
 
     The innermost of `paths` decides. `port` is a loopback port that is open even if `offline`.
+    With `loopback_but`, so are all but those, and the command may listen.
     """
     rules = [_BASE]
     parameters = []
     for number, path in enumerate(sorted(paths)):  # a folder sorts before its contents
         parameters += ["-D", f"P{number}={path}"]
         rules += _rules(f"P{number}", paths[path], sockets=path != Path("/"))
+    # Tools list these on their search for a project's root. That shows only names.
+    parents = {parent for path in paths if paths[path] == "write" for parent in path.parents}
+    for number, parent in enumerate(sorted(parents)):
+        parameters += ["-D", f"L{number}={parent}"]
+        rules.append(f'(allow file-read* (literal (param "L{number}")))')
     rules += _rules("TMP", "write", sockets=True)
     rules += [] if offline else [_ONLINE]
-    rules += [f'(allow network-outbound (remote ip "localhost:{port}"))'] if port else []
+    if loopback_but is not None:
+        rules.append(_LOOPBACK)
+        rules += [_port_rule("deny", one) for one in sorted(loopback_but) if one != port]
+    rules += [_port_rule("allow", port)] if port else []
     profile = "\n".join([*rules, _NO_NODE])
     return ["/bin/sh", "-c", _WITH_TMP, PROGRAM, mark, *parameters, "-p", profile, "--", *argv]
+
+
+def _port_rule(verdict: str, port: int) -> str:
+    return f'({verdict} network-outbound (remote ip "localhost:{port}"))'
 
 
 def _rules(parameter: str, access: Access, *, sockets: bool) -> list[str]:
