@@ -14,6 +14,7 @@ import structlog
 from actors import syscalls
 from actors.machines.retry_policy import Backoff
 from crewlet.agents.processes.environment import child_environment
+from crewlet.agents.runaway import has_commands
 from crewlet.node.node import Node
 from crewlet.turns.outage import SETUP, Outage
 from crewlet.turns.running import SeatTally
@@ -31,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 
 def has_work(node: Node) -> bool:
-    if node.turns.all_running():
+    if node.turns.all_running() or has_commands():  # a check may run outside any turn
         return True
     now = node.clock.now()
     return any(

@@ -72,6 +72,7 @@ def test_the_ssh_agent_of_launchd_is_left_to_each_login(text, monkeypatch):
 
 
 @pytest.mark.parametrize("name", ["DATABASE_URL", "OTEL_EXPORTER_OTLP_HEADERS", "HF_TOKEN"])
+@pytest.mark.certifies(1120)
 def test_a_variable_that_the_service_does_not_get_is_named(crewlet, monkeypatch, name):
     crewlet("init", "--handler", "python")
     monkeypatch.setenv(name, "a private value")
@@ -107,6 +108,7 @@ def job(request, crewlet, tmp_path, monkeypatch):
 
 
 @pytest.mark.real
+@pytest.mark.certifies(1120)
 def test_a_second_install_gives_a_running_node_the_new_toolchain(crewlet, job, monkeypatch):
     crewlet(*INSTALL)
     monkeypatch.setenv("PYENV_VERSION", "3.13")
@@ -120,6 +122,7 @@ def test_a_second_install_gives_a_running_node_the_new_toolchain(crewlet, job, m
 
 
 @pytest.mark.real
+@pytest.mark.certifies(1120)
 def test_a_node_that_exits_is_not_installed_and_its_log_is_shown(crewlet, job):
     Path("node.yaml").write_text("no_such_key: 1")
     code, _, err = crewlet(*INSTALL)
@@ -129,6 +132,7 @@ def test_a_node_that_exits_is_not_installed_and_its_log_is_shown(crewlet, job):
 
 
 @pytest.mark.real
+@pytest.mark.certifies(1120)
 def test_a_failed_install_puts_the_earlier_service_back(crewlet, job):
     file = Path(json.loads(crewlet(*INSTALL)[1])["file"])
     earlier = file.read_text()

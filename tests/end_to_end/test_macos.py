@@ -125,17 +125,20 @@ def results(home, *commands, network=("loopback",)):
     return Seat(home, *calls, network=list(network), read=[]).work()
 
 
+@pytest.mark.certifies(1122)
 def test_a_test_can_serve_on_loopback_only_with_that_entry(macos, origin, tmp_path):
     assert results(tmp_path, python(SERVE)) == ["[exit code 0]"]
     assert "PermissionError" in results(tmp_path, python(SERVE), network=[])[0]
 
 
+@pytest.mark.certifies(1122)
 def test_loopback_leaves_the_ports_of_the_node_closed(macos, origin, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as of_the_node:
         connect = python(f"socket.create_connection({of_the_node.getsockname()})")
         assert "PermissionError" in results(tmp_path, connect)[0]
 
 
+@pytest.mark.certifies(1122)
 def test_a_gateway_that_opens_later_is_closed_too(macos):
     closed = ports.own_ports()
     with ports.gateway_listener(1) as later:

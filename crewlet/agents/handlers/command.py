@@ -126,8 +126,13 @@ class Command:
         self.folder = (folder or Path()).absolute()
         self._on_overdue = on_overdue
 
-    async def run(self, turn: Turn, launch: Launch, timeout_s: float) -> ChildProcess | Outcome:
-        """Return the process after its exit, or the outcome if it did not start or timed out."""
+    async def run(
+        self, turn: Turn, launch: Launch, timeout_s: float, stop: asyncio.Future[None] | None = None
+    ) -> ChildProcess | Outcome:
+        """Return the process after its exit, or the outcome if it did not start or timed out.
+
+        `stop` takes the place of the turn's own request to stop.
+        """
         lines = Lines(lambda line: _log(turn, "handler_stderr", line=line))
         try:
             child = ChildProcess(launch.max_stdout, lines)
@@ -137,7 +142,7 @@ class Command:
         try:
             child.write(launch.stdin)
             with owned_by(turn.turn_id, child.pid):
-                ended = await self._supervise(turn, child, timeout_s)
+                ended = await self._supervise(turn, child, timeout_s, stop)
             failed = start_error(launch.argv[0], child.exit_code, lines.last)
             return ended if failed is None else self.not_started(failed)
         except asyncio.CancelledError:
@@ -167,9 +172,9 @@ class Command:
         return Misconfigured(*map(reason_of, problem.cause_and_fix))
 
     async def _supervise(
-        self, turn: Turn, child: ChildProcess, timeout_s: float
+        self, turn: Turn, child: ChildProcess, timeout_s: float, stop: asyncio.Future[None] | None
     ) -> ChildProcess | Outcome:
-        stop = asyncio.ensure_future(turn.stopping())
+        stop = stop or asyncio.ensure_future(turn.stopping())
         try:
             exited = await child.exited(bound(timeout_s), stop)
         finally:
@@ -258,7 +263,7 @@ class CommandHandler:
         except (ValueError, TypeError) as error:
             return command.not_started(error)
         launch = _in_workspace(turn, launch, file.path.parent)
-        child = await command.run(turn, launch, allowed_s(turn, self._timeout_s))
+        child = await self._run_watched(turn, launch, file.path.parent)
         if not isinstance(child, ChildProcess):
             return child
         if child.exit_code in (0, process.EX_TEMPFAIL, process.EX_UNAVAILABLE):
@@ -268,6 +273,18 @@ class CommandHandler:
         if len(tail := list(child.stderr.tail)[-LOGGED_TAIL:]) > 1:
             _warn(turn, "handler_failed", exit_code=child.exit_code, exception="\n".join(tail))
         return _outcome(child, file)
+
+    async def _run_watched(
+        self, turn: Turn, launch: Launch, private: Path
+    ) -> ChildProcess | Outcome:
+        timeout_s = allowed_s(turn, self._timeout_s)
+        if open_workspace(turn) is None:
+            return await self._command.run(turn, launch, timeout_s)
+        from crewlet.agents.runaway import watched  # most have no workspace
+
+        async with watched(job_of(turn), private, ends_turn=True) as command:
+            child = await self._command.run(turn, launch, timeout_s, command.stop)
+        return nak(command.note) if command.note else child
 
 
 def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:

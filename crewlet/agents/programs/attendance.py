@@ -119,15 +119,18 @@ class Attendance:
             await stack.enter_async_context(gateway.listening(folder.path / runner.NODE))
             yield
 
-    async def attend(self) -> bool:
-        """Wait for the program's end. False if its runner had ended before. Raises Left."""
+    async def attend(self, stop: asyncio.Future[None] | None = None) -> bool:
+        """Wait for the program's end. False if its runner had ended before. Raises Left.
+
+        `stop` takes the place of the turn's own request to stop.
+        """
         run = self._run
         async with run.folder.attached() as attached:
             if attached is None:
                 return False
             try:
                 with owned_by(self._turn.turn_id, attached.pid):
-                    await self._wait(attached)
+                    await self._wait(attached, stop)
             except asyncio.CancelledError:
                 if not run.is_detached:
                     await run.folder.stop()
@@ -136,13 +139,13 @@ class Attendance:
                 run.progressed(is_over=True)
         return True
 
-    async def _wait(self, attached: Attached) -> None:
+    async def _wait(self, attached: Attached, stop: asyncio.Future[None] | None) -> None:
         run = self._run
         tasks = Tasks()
         run.progressed()
         following = tasks.start(self._follow(attached))
         tasks.start(self._stay(attached))
-        for cause in (self._turn.stopping, self._overstays):
+        for cause in (lambda: stop or self._turn.stopping(), self._overstays):
             tasks.start(_stop_after(cause, attached))
         ends: list[asyncio.Future[Any]] = [following, run.leaving]
         try:

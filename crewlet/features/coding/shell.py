@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import shlex
 import shutil
 from pathlib import Path
 from typing import Final, Literal
 
+from msgspec import structs
+
 from crewlet.agents.job import Job, job_of
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
+from crewlet.agents.runaway import KILLED, watched
 from crewlet.agents.turn_workspace import has_sandbox, sandboxed
 from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
 from crewlet.company.sections.workspace import WorkspaceSpec
@@ -76,8 +78,7 @@ class Shell:
             folder=self._checkout,
             connects=by != "node",
         )
-        stop = asyncio.ensure_future(self._job.stopping())
-        try:
+        async with watched(self._job, self._home, self._cache) as command:
             ended = await run_process(
                 argv,
                 variables,
@@ -85,10 +86,10 @@ class Shell:
                 timeout_s=timeout_s,
                 head=_KEPT_BYTES,
                 tail=_KEPT_BYTES,
-                stop=stop,
+                stop=command.stop,
             )
-        finally:
-            stop.cancel()
+        if command.note:
+            return structs.replace(ended, code=KILLED, stderr=f"error: {command.note}")
         return ended
 
     async def git(self, *args: str, timeout_s: float) -> Ended:
