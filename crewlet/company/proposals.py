@@ -17,7 +17,6 @@ from crewlet.company.projects.scripts import lines_run
 FIRST_CHECK: Final = "if [ -e Makefile ]; then make test; fi"
 """The check of a repository that `init` makes. It tests nothing until there is a Makefile."""
 
-READ: Final = ("pyproject.toml", "setup.cfg", "package.json", "Makefile")
 MAX_COMMANDS: Final = 12
 
 _ENGINE: Final = r"\b(docker|podman|nerdctl)(-compose| +(compose|run|exec|start|build))\b"
@@ -36,12 +35,13 @@ _MAX_CI_FILES: Final = 50
 
 
 class Proposal(Struct, frozen=True, kw_only=True):
-    """`tools` are the programs that the commands need. `left_out` has lines for a person."""
+    """The commands need the programs in `tools`, and `hosts`. `left_out` has lines for a person."""
 
     setup: str = ""
     check: str = ""
     tests: tuple[str, ...] = ()
     tools: tuple[str, ...] = ()
+    hosts: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
 
 
@@ -62,6 +62,7 @@ def propose(files: Files) -> Proposal:
         check=" && ".join(check.commands),
         tests=tuple(patterns_of(files, usual)) or FOR_NEW.tests,
         tools=_unique(name for one in installed for name in one.tool.programs.split()),
+        hosts=_unique(host for one in installed for host in one.tool.hosts),
         left_out=_unique([*_unreadable(projects), *check.left_out, *_services(files)]),
     )
 

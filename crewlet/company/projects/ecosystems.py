@@ -13,6 +13,9 @@ from crewlet.company.projects import python
 from crewlet.company.projects.folder import Folder
 from crewlet.company.projects.scripts import MAKEFILES, make_rules, package_scripts
 
+_OF_GO: Final = ("storage.googleapis.com",)
+_OF_GRADLE: Final = ("github.com", "release-assets.githubusercontent.com")
+_GRADLEW: Final = "./gradlew --no-daemon"
 _BUNDLE: Final = "bundle config set --local path vendor/bundle && bundle install"
 
 
@@ -26,6 +29,8 @@ class Tool(Struct, frozen=True):
     setup: str | Callable[[Folder], str]
     check: str | Callable[[Folder], Iterable[str]]
     having: str = ""
+    hosts: tuple[str, ...] = ()
+    """Where its registry redirects. Anyone can store data there, so `registries` lacks them."""
 
     def applies(self, folder: Folder) -> bool:
         names = folder.find(self.file)
@@ -137,7 +142,7 @@ ECOSYSTEMS: Final = (
     Ecosystem(
         name="Go",
         manifests=("go.mod",),
-        tools=(Tool("go.mod", "go", "go mod download", "go test ./..."),),
+        tools=(Tool("go.mod", "go", "go mod download", "go test ./...", hosts=_OF_GO),),
         runner=r"\bgo +test|gotestsum|ginkgo",
         workspace=None,
         tests=("*_test.go",),
@@ -147,7 +152,7 @@ ECOSYSTEMS: Final = (
         manifests=("pom.xml", "gradlew", "build.gradle*"),
         tools=(
             Tool("pom.xml", "mvn java", "mvn -B -q test-compile", "mvn -B test"),
-            Tool("gradlew", "java", "", "./gradlew --no-daemon test"),
+            Tool("gradlew", "java", f"{_GRADLEW} help", f"{_GRADLEW} test", hosts=_OF_GRADLE),
             Tool("build.gradle*", "gradle java", "", "gradle --no-daemon test"),
         ),
         runner=r"\b(mvn|gradle)w? .*\b(test|verify|check)",
