@@ -19,7 +19,7 @@ from tests.cli.conftest import COMMAND, Shell
 from tests.cli.operated import FILE, Running
 from tests.cli.test_guide import commands
 
-GUIDE = Path(__file__).parents[2] / "docs" / "reference" / "command-line.md"
+GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "shell.md"
 
 
 @pytest.fixture
@@ -488,7 +488,7 @@ def test_the_guide_has_every_reason_of_why():
 
     codes = set(re.findall(r'Reason\(\s*"(\w+)"', Path(module.__file__).read_text()))
     codes |= {health.STORAGE_FULL, health.SERVER_DOWN, *module._REQUESTS.values()}
-    text = GUIDE.with_name("troubleshooting.md").read_text()
+    text = (GUIDE.parents[1] / "reference/troubleshooting.md").read_text()
     rows = text[text.index("| code | meaning |") :].partition("\n\n")[0]
     table = "".join(re.findall(r"^\| (`.*?) \|", rows, re.MULTILINE))
     assert codes == set(re.findall(r"`(\w+)`", table))

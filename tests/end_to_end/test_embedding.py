@@ -17,7 +17,7 @@ from tests.end_to_end.test_examples import ROOT
 
 GUIDE = (ROOT / "docs" / "guide" / "embedding.md").read_text(encoding="utf-8")
 
-COMPANY = "name: Acme\nroles:\n  - {name: Developer, handle: dev}\n"
+PROGRAMS = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)
 
 
 def test_the_guide_has_every_argument_of_a_node() -> None:
@@ -29,10 +29,7 @@ def test_the_guide_has_every_argument_of_a_node() -> None:
 @pytest.mark.real
 @pytest.mark.parametrize("ended_by", ["signal", "command"])
 def test_the_guides_program_runs_and_stops_on_request(tmp_path: Path, ended_by: str) -> None:
-    (tmp_path / "acme.yaml").write_text(COMPANY)
-    text = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)[0]
-    text = text.replace('data="data")', 'data="data", web=False)')  # its port may be in use here
-    (tmp_path / "acme.py").write_text(text)
+    (tmp_path / "acme.py").write_text(PROGRAMS[1])
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
     with subprocess.Popen(
         [sys.executable, "acme.py"],
@@ -53,3 +50,23 @@ def test_the_guides_program_runs_and_stops_on_request(tmp_path: Path, ended_by: 
         finally:
             program.kill()
     assert program.returncode == 0, complaints.decode()
+
+
+def test_the_guide_begins_with_the_example() -> None:
+    assert (ROOT / "examples/embed.py").read_text().endswith(PROGRAMS[0])
+
+
+@pytest.mark.real
+def test_the_program_of_the_readme_has_the_actors_that_the_docs_show(tmp_path: Path) -> None:
+    (text,) = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+    shell = [sys.executable, "-m", "crewlet", "shell", "-c", "tree", "-c", "drain"]
+    command = [sys.executable, "-u", "-c", text]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as program:
+        try:
+            assert program.stdout.readline() == "HELLO\n"
+            tree = subprocess.check_output(shell, cwd=tmp_path, text=True, timeout=60)
+            assert program.wait(60) == 0
+        finally:
+            program.kill()
+    kinds = re.compile(r"(\w+) +running +\d")
+    assert set(kinds.findall(tree)) == set(kinds.findall((ROOT / "docs/runtime.md").read_text()))

@@ -1,15 +1,15 @@
-"""The examples of docs/guide/embedding.md."""
+"""The examples of docs/guide/testing.md."""
 
 import re
 from pathlib import Path
 
 import pytest
 
-from tests.docs.pages import section
+from tests.docs.pages import DOCS
 
 pytestmark = pytest.mark.real
 
-PAGE = section("guide/embedding.md", "Testing your agent")
+PAGE = (DOCS / "guide/testing.md").read_text()
 
 
 def blocks(language):

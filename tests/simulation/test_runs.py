@@ -24,7 +24,6 @@ from crewlet.testing.simulated.quiet import quiet
 from crewlet.testing.simulation import Promise, simulate
 from crewlet.turn import Turn
 from crewlet.turns.ledger import Ledger
-from tests.docs.pages import section
 from tests.simulation import planned
 
 ROOT = Path(__file__).parents[2]
@@ -166,7 +165,7 @@ def test_a_ledger_that_forgets_is_found(monkeypatch: pytest.MonkeyPatch):
 
 @pytest.mark.real
 def test_the_guide_s_examples_run():
-    text = section("guide/embedding.md", "Testing a function under faults")
+    text = (ROOT / "docs/guide/simulating.md").read_text()
     text += (ROOT / "docs/reference/simulation.md").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
     tests = re.findall(r"^def (test_\w+)\(", "\n".join(blocks), re.MULTILINE)
