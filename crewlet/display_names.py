@@ -98,6 +98,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "record_dropping": "history drops events",
         "history_partial": "history incomplete",
         "search_degraded": "search by meaning fails",
+        "forge_failing": "forge not followed",
         "usage_unpublished": "spend not reported",
     },
     "event": {

@@ -226,7 +226,10 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     def reviews_lessons(self, handle: str) -> bool:
         """Whether a lesson from an exposed turn of insiders waits for a person."""
         stated = self.learning.get(handle, Learning()).review
-        return self.integrations != Integrations() if stated is None else stated
+        if stated is not None:
+            return stated
+        has_forge = any(one.forge for one in self.workspaces.values())
+        return has_forge or self.integrations != Integrations()
 
     def secrets(self) -> list[str]:
         """Return all secrets of the file, so that they can be withheld from handlers."""

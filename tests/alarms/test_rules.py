@@ -114,7 +114,7 @@ def test_a_cause_raises_one_alarm_with_its_start_and_a_way_out(code, since, fact
 
 
 def test_every_code_has_a_case():
-    of_features = {"usage_unpublished", "search_degraded"}
+    of_features = {"forge_failing", "usage_unpublished", "search_degraded"}
     assert {code for code, _, _ in RAISED} == set(CODES) - of_features
 
 

@@ -36,6 +36,7 @@ CODES: Final = (
     "record_dropping",
     "history_partial",
     "search_degraded",
+    "forge_failing",
     "usage_unpublished",
 )
 """All codes, the most important first."""

@@ -28,7 +28,7 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SEAT, Author
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.turns.contract.tool import Image, Tool, ToolResult
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 
 class SeatTools:
@@ -46,7 +46,8 @@ class SeatTools:
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         handle = turn.seat.handle
-        outsider = not from_insiders(turn.events, self._domains.company())
+        is_limited = bool(await state_of(turn).insiders_limit())
+        outsider = is_limited or not from_insiders(turn.events, self._domains.company())
         by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
         tool = next((tool for tool, *_ in self._allowed(by.seat) if tool.name == name), None)
         if tool is None or (tool.writes and not by.turn):

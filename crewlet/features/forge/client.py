@@ -101,7 +101,13 @@ class Forge(ABC):
     # -- issues and comments ------------------------------------------------------------
 
     async def issue(self, number: int) -> Payload:
-        return fields.obj(await self._get(f"/issues/{number}"))
+        """It is empty if the issue was deleted or moved."""
+        try:
+            return fields.obj(await self._get(f"/issues/{number}"))
+        except PostFailed as failure:
+            if failure.kind != "permanent":
+                raise
+            return {}
 
     async def is_own(self, post: Payload) -> bool:
         """Whether the node wrote it. A person may share the account, or copy a marker."""
@@ -116,6 +122,10 @@ class Forge(ABC):
             if marker_in(fields.text(one, "body")) == marker and await self.is_own(one):
                 return
         await self._write("POST", f"/issues/{number}/comments", {"body": marked(text, marker)})
+
+    async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:
+        """Return those comments on lines of a review that have no event of their own."""
+        return ()
 
     @abstractmethod
     async def _comments(self, number: int) -> Sequence[Payload]: ...

@@ -24,6 +24,13 @@ class Gitea(Forge):
             required_approvals=fields.number(found, "required_approvals") or 0,
         )
 
+    async def may_push(self, login: str) -> bool | None:
+        """Only admins may ask. Any token can see who is not even a possible assignee."""
+        if (told := await super().may_push(login)) is not None:
+            return told
+        members = await if_allowed(self._get("/assignees")) or ()
+        return None if any(fields.text(one, "login") == login for one in members) else False
+
     async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
         """The list has no filter by branch. Only `label` keeps the name of a deleted one."""
         found = await self._all("/pulls", state="open", sort="oldest")
@@ -71,8 +78,10 @@ class Gitea(Forge):
             return MergeResult("behind" if is_behind else "refused", str(failure))
         return MergeResult("merged")
 
-    async def line_comments(self, number: int, review: int) -> Sequence[Payload]:
-        return await if_allowed(self._get(f"/pulls/{number}/reviews/{review}/comments")) or ()
+    async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:
+        if (id := fields.number(review, "review_id")) is None:
+            return ()
+        return await if_allowed(self._get(f"/pulls/{number}/reviews/{id}/comments")) or ()
 
     async def _comments(self, number: int) -> Sequence[Payload]:
         return list(await self._get(f"/issues/{number}/comments"))  # this list has no pages

@@ -48,9 +48,12 @@ class Cursor(Struct):
     since: float
     done: dict[str, float] = {}
 
+    def lacks(self, one: Delivery) -> bool:
+        return one.at >= self.since and one.id not in self.done
+
 
 class RepositoryPoller:
-    """Its methods raise PostFailed, StoreUnavailable and BrokerError."""
+    """Each `reader` has its own cursor. Methods raise PostFailed, StoreUnavailable, BrokerError."""
 
     def __init__(
         self,
@@ -59,24 +62,24 @@ class RepositoryPoller:
         store: Store,
         clock: Clock,
         publish: Callable[[Delivery], Awaitable[None]],
+        reader: str = "",
     ) -> None:
         self._api = api
         self._path = f"/repos/{repo}"
         self._store = store
         self._clock = clock
         self._publish = publish
-        self._key = hashlib.sha256(f"{api.url} {repo.casefold()}".encode()).hexdigest()[:24]
+        name = f"{api.url} {repo.casefold()} {reader}".rstrip()
+        self._key = hashlib.sha256(name.encode()).hexdigest()[:24]
         self._is_gitea = api.url.endswith(GITEA_API)
 
     async def poll(self, start: datetime) -> None:
         """The first poll only notes `start`: a repository's past wakes no seat."""
         repository = await self._api.get(self._path)
         began = (self._clock.now() + self._api.skew).timestamp()
-        if (entry := await self._store.get(POLLS, self._key)) is None:
-            await self._save(Cursor(int((start + self._api.skew).timestamp()) - 1))
+        if (cursor := await self._cursor()) is None:
+            await self.begin(start)
             return
-        cursor = msgspec.json.decode(entry.value, type=Cursor)
-        about = {key: fields.at(repository, key) for key in ("full_name", "html_url", "private")}
         changed = await self._all("/issues", state="all", since=_iso(cursor.since))
         for issue in sorted(changed, key=lambda one: seconds(one, "updated_at")):
             changed_at = seconds(issue, "updated_at")
@@ -84,16 +87,37 @@ class RepositoryPoller:
             if version in cursor.done:
                 continue
             found = await self._history(issue, _iso(cursor.since))
-            new = [one for one in found if one.at >= cursor.since and one.id not in cursor.done]
-            for one in new:
-                payload = {**one.payload, "repository": about}
-                await self._publish(Delivery(f"{self._key}-{one.id}", one.at, one.event, payload))
+            for one in filter(cursor.lacks, found):
+                await self._publish(self._completed(one, repository))
                 cursor.done[one.id] = one.at
+                await self._save(cursor)
             if changed_at < began - SETTLED_S:
                 cursor.done[version] = changed_at
-            if new:
-                await self._save(cursor)
         await self._advance(cursor, began)
+
+    async def begin(self, start: datetime) -> None:
+        """Note from when changes count, unless the repository was polled before."""
+        if await self._cursor() is None:
+            await self._save(Cursor(int((start + self._api.skew).timestamp()) - 1))
+
+    async def peek(self, issue: Payload) -> None:
+        """Publish the news of one issue ahead of the next poll, which publishes them again."""
+        if (cursor := await self._cursor()) is not None:
+            for one in filter(cursor.lacks, await self._history(issue, _iso(0))):
+                await self._publish(self._completed(one, await self._api.get(self._path)))
+
+    async def history(self, issue: Payload) -> list[Delivery]:
+        """Return all changes of an issue, with the ids under which they are published."""
+        return [self._completed(one, {}) for one in await self._history(issue, _iso(0))]
+
+    def _completed(self, one: Delivery, repository: Payload) -> Delivery:
+        about = {key: fields.at(repository, key) for key in ("full_name", "html_url", "private")}
+        payload = {**one.payload, "repository": about}
+        return Delivery(f"{self._key}-{one.id}", one.at, one.event, payload)
+
+    async def _cursor(self) -> Cursor | None:
+        entry = await self._store.get(POLLS, self._key)
+        return None if entry is None else msgspec.json.decode(entry.value, type=Cursor)
 
     async def _advance(self, cursor: Cursor, now: float) -> None:
         since = max(cursor.since, now - OVERLAP_S)
@@ -101,8 +125,7 @@ class RepositoryPoller:
 
     async def skip(self) -> None:
         """Move the cursor without a request, over a time in which webhooks could arrive."""
-        if (entry := await self._store.get(POLLS, self._key)) is not None:
-            cursor = msgspec.json.decode(entry.value, type=Cursor)
+        if (cursor := await self._cursor()) is not None:
             await self._advance(cursor, self._clock.now().timestamp())
 
     async def _history(self, issue: Payload, since: str) -> list[Delivery]:

@@ -1,0 +1,73 @@
+"""Writes to the tracker for a forge and its people."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from crewlet.errors import StoreUnavailable
+from crewlet.features.feature import Host
+from crewlet.features.tracker.commands import CREATE, CreateItem
+from crewlet.features.tracker.fields import MAX_TITLE
+from crewlet.features.tracker.lookup import read_item
+from crewlet.features.tracker.queries import Filter
+from crewlet.features.tracker.questions import LIST
+from crewlet.features.tracker.results import Detail
+from crewlet.sources.native import NODE
+from crewlet.storage.statelog.domain import Command
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.storage.statelog.refusals import LogRefusal
+
+OLDEST_ID: Final = timedelta(days=28)
+"""The tracker refuses an operation id that is a day older."""
+
+
+class Board:
+    """Methods raise LogRefusal, Rejected and StoreUnavailable."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    async def item(self, key: str, *, stale: bool = False) -> Detail | None:
+        return await read_item(self._host.state_logs, key, stale=stale) if key else None
+
+    def op_id(self, at: datetime, *parts: str) -> str:
+        is_recent = self._host.clock.now() - at < OLDEST_ID
+        return derived_op_id(at, *parts, step="forge") if is_recent else ""
+
+    async def write(self, command: Command[Any], args: Any, by: Author, op_id: str = "") -> None:
+        try:
+            written = await self._host.state_logs.write(command, args, by=by, op_id=op_id)
+        except LogRefusal as refusal:
+            if refusal.code == "op_reused":  # an earlier try has written it, in other words
+                return
+            raise
+        if written.outcome == "unknown":
+            raise StoreUnavailable("the broker did not confirm a change of the tracker")
+
+    async def file(self, new: CreateItem, by: Author, op_id: str) -> Detail | None:
+        """File an item that has a reference. Return it, unless it is purged already."""
+        await self.write(CREATE, new, by, op_id)
+        return await self.item(await self._newest_with(new.references[0]))
+
+    async def tell_person(self, seat: str, reference: str, title: str, body: str) -> None:
+        """Give the seat's approver an item, once for each reference. The report then lists it."""
+        if await self._newest_with(reference):
+            return
+        company = self._host.company()
+        person = next(iter(company.approvers_of(seat)), None)
+        new = CreateItem(
+            title=title[:MAX_TITLE],
+            body=body,
+            project=company.project_of(seat),
+            assignee=person or seat,
+            state="todo" if person else "review",
+            references=(reference,),
+        )
+        await self.write(CREATE, new, Author(name=NODE, role=SYSTEM, seat=seat))
+
+    async def _newest_with(self, reference: str) -> str:
+        wanted = Filter(reference=reference, order="newest", limit=1)
+        found = await self._host.state_logs.read(LIST, wanted, surface="seat")
+        return next((one.key for one in found.value.items), "")

@@ -1,0 +1,103 @@
+"""What `workspace.forge` adds to a node. The tracker and the clients load on first use."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from actors.consumer.leased_mailbox import is_leased
+from actors.delivery import Defer, FreeDefer
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError
+from crewlet.company.sections.forge import FORGES
+from crewlet.errors import CrewletError
+from crewlet.events import Event, types
+from crewlet.features.alarms.feature import NodeAlarms
+from crewlet.features.alarms.lasting import Lasting
+from crewlet.features.feature import Host, Parts, Singleton
+from crewlet.features.forge import times
+from crewlet.features.forge.forges import Forges, address_for, reason_of, seats_by_place
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.tracker.lookup import read_item
+from crewlet.sources.native import TRACKER
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.contract.turn import Outcome, Turn, state_of
+from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.pending import PendingTurn
+
+GUESTS_TOOLS: Final = ("workspace_", "work_")
+"""The `insiders` tools for an item that has the words of a person without a role."""
+
+
+async def setup(host: Host) -> Parts:
+    forges = Forges(host)
+    fix = "remove the cause; the node then reads what it has missed"
+    alarm = host.use(NodeAlarms).lasting("forge_failing", "issues are not followed", fix)
+    return Parts(
+        singletons=(Singleton("forge", partial(_poll_often, forges, alarm), when=seats_by_place),),
+        follow=(forges.follow,),
+        listeners=(partial(_hear, forges),),
+        hooks=TurnHooks(guards=(partial(_guard, forges),), wrap=(partial(_limit_tools, forges),)),
+    )
+
+
+async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
+    try:
+        while True:
+            news = forges.news
+            seats = [first for first, *_ in seats_by_place(forges.host.company()).values()]
+            if reasons := [why for seat in seats if (why := await _poll(forges, seat, lease))]:
+                alarm.failed(reasons[0])
+            else:
+                alarm.ended()
+            await forges.pause(news)
+    finally:
+        alarm.ended()
+
+
+async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
+    """Return why it failed, or ''."""
+    from crewlet.features.forge.intake import Intake
+    from crewlet.features.forge.replies import post_replies
+
+    try:
+        async with forges.of(seat) as forge:
+            await Intake(forges, forge).poll()
+            if lease.may_start(forges.host.clock.monotonic()):
+                await post_replies(forges, forge)
+    except (PostFailed, CrewletError, BrokerError) as error:
+        return reason_of(error)
+    return ""
+
+
+def _hear(forges: Forges, topic: str, event: Event) -> None:
+    if event.type == types.RAW_WEBHOOK and event.source in FORGES:
+        forges.news += 1
+
+
+async def _guard(forges: Forges, work: PendingTurn) -> Defer | None:
+    address = address_for(forges.host.company(), work.seat.handle)
+    if address is None or work.adopted_turn:
+        return None
+    from crewlet.features.forge.webhooks import skip_events
+
+    try:
+        await skip_events(forges, work, address)
+    except CrewletError as error:
+        defer = FreeDefer if is_leased(work.messages[0].delivery) else Defer
+        return defer(f"cannot read the items of {address.name}: {error}", times.HASTENED_S)
+    return None
+
+
+async def _limit_tools(forges: Forges, call: Call, turn: Turn) -> Outcome | Stopped:
+    item = turn.work_item
+    if item is not None and item.backend == TRACKER and forges.is_used:
+        state_of(turn).insiders_limit = partial(_limit_for, forges, item.id)
+    return await call(turn)
+
+
+async def _limit_for(forges: Forges, key: str) -> tuple[str, ...]:
+    item = await read_item(forges.host.state_logs, key, stale=True)
+    if item is None or item.opened_by.partition(":")[0] in FORGES:
+        return GUESTS_TOOLS
+    return GUESTS_TOOLS if (await forges.links.of_item(item.id)).has_guest else ()

@@ -1,0 +1,232 @@
+"""Applies what people do on a forge to the tracker: it files, comments on and drops items.
+
+Each write has an operation id from the forge's event, so a repeated event changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+import structlog
+from msgspec.structs import replace
+
+from crewlet.features.forge import issues
+from crewlet.features.forge.board import Board
+from crewlet.features.forge.client import Forge, if_allowed
+from crewlet.features.forge.forges import Forges, seats_by_place
+from crewlet.features.forge.links import Link, place_of
+from crewlet.features.forge.people import People
+from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery
+from crewlet.features.polling.poller import RepositoryPoller
+from crewlet.features.tracker.commands import (
+    ADD_COMMENT,
+    UPDATE,
+    AddComment,
+    CreateItem,
+    UpdateItem,
+)
+from crewlet.features.tracker.items import OPEN_STATES
+from crewlet.features.tracker.results import Detail
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+from crewlet.storage.statelog.domain import Rejected
+
+FIRST_LOOK_BACK: Final = timedelta(days=1)
+"""An issue that was labelled this long before the node's first start still counts."""
+
+MAX_COUNTED: Final = 100
+
+log = structlog.get_logger(__name__)
+
+
+class Intake:
+    """For one read of one repository. Methods raise PostFailed and CrewletError."""
+
+    def __init__(self, forges: Forges, forge: Forge) -> None:
+        host = self._host = forges.host
+        self._forge = forge
+        self._address = forge.address
+        self._links = forges.links
+        self._board = Board(host)
+        self._company = host.company()
+        self._people = People(self._company, forge)
+        self._seats = seats_by_place(self._company)[place_of(forge.address)]
+        self._poller = RepositoryPoller(
+            forge.api, forge.address.name, host.store, host.clock, self._take, reader="items"
+        )
+
+    async def poll(self) -> None:
+        await self._poller.begin(self._host.clock.now() - FIRST_LOOK_BACK)
+        await self._poller.poll(self._host.clock.now())
+
+    async def catch_up(self, numbers: Sequence[int]) -> None:
+        """Take the news of these issues now, because a merge follows."""
+        for number in numbers:
+            if issue := await self._forge.issue(number):
+                await self._poller.peek(issue)
+
+    async def _take(self, one: Delivery) -> None:
+        key = await self._links.key_of(self._address, _number(one))
+        item = await self._board.item(key)
+        try:
+            match one.event, one.payload["action"]:
+                case "issues", "labeled" | "assigned" | "reopened":
+                    await self._begin(one, item)
+                case "issues", "unlabeled" | "unassigned" | "closed" if item:
+                    await self._end(one, item)
+                case "pull_request", "reopened" if item:
+                    await self._resume(one, item)
+                case _, "created" | "edited" | "submitted" if item:
+                    await self._copy(one, item)
+        except (Rejected, ValueError) as error:  # it would hold up all later events
+            log.error("forge_event_refused", number=_number(one), error=str(error))
+
+    # -- an issue begins and ends -------------------------------------------------------
+
+    async def _begin(self, one: Delivery, item: Detail | None) -> None:
+        is_reopening = one.payload["action"] == "reopened"
+        seat = (item and item.assignee) if is_reopening else self._seat_for(one.payload)
+        if not seat or seat not in await self._wanted(one) or not await self._is_writers(one):
+            return
+        if item is None:
+            await self._file(one, seat)
+        elif item.state not in OPEN_STATES:
+            await self._change(one, item, state="todo", assignee=seat)
+        elif item.assignee != seat:
+            await self._change(one, item, assignee=seat)
+
+    async def _file(self, one: Delivery, seat: str) -> None:
+        issue = one.payload["issue"]
+        author = fields.name(issue, "user", "login")
+        is_strangers = await self._people.standing(author) != "writer"
+        comments, omitted = await self._earlier_comments(one)
+        new = CreateItem(
+            title=issues.title_of(issue, is_strangers=is_strangers),
+            body=issues.body_of(issue, comments, omitted, is_strangers=is_strangers),
+            project=self._company.project_of(seat),
+            assignee=seat,
+            references=(fields.text(issue, "html_url"),),
+        )
+        # The turn may start before the link is stored, so the item's author must show a guest.
+        logins = [author, _sender(one), *(fields.name(post, "user", "login") for post in comments)]
+        by = max(map(self._people.author, logins), key=lambda person: person.guest)
+        if (item := await self._board.file(new, by, self._op_id(one))) is None:
+            return
+        number = _number(one)
+        facts = {"place": place_of(self._address), "issue": number, "replies_to": number}
+        await self._links.change(
+            item.id, lambda link: replace(link, **facts, is_strangers=is_strangers)
+        )
+        await self._links.attach(self._address, number, item.key)
+
+    async def _earlier_comments(self, one: Delivery) -> tuple[list[Payload], int]:
+        """Return those of writers, and the number of the others."""
+        kept = []
+        omitted = 0
+        for earlier in await self._poller.history(one.payload["issue"]):
+            if earlier.id == one.id:
+                break
+            if earlier.event != "issue_comment" or await self._forge.is_own(_post(earlier)):
+                continue
+            if await self._people.standing(_sender(earlier)) == "writer":
+                kept.append(_post(earlier))
+            else:
+                omitted += 1
+        return kept, omitted
+
+    async def _end(self, one: Delivery, item: Detail) -> None:
+        is_about_seat = one.payload["action"] == "closed" or self._seat_for(one.payload)
+        if item.state not in OPEN_STATES or not is_about_seat or await self._wanted(one):
+            return
+        link = await self._links.of_item(item.id)
+        pull = await if_allowed(self._forge.pull(link.pull)) if link.pull else None
+        is_merged = pull is not None and pull.state == "merged"
+        await self._change(one, item, state="done" if is_merged else "dropped")
+
+    async def _resume(self, one: Delivery, item: Detail) -> None:
+        """The node reopens a pull request too, and a person may have dropped the item since."""
+        changes = (entry.at for entry in reversed(item.history) if entry.field == "state")
+        dropped_at = datetime.fromisoformat(next(changes, item.opened_at)) + self._forge.api.skew
+        if item.state != "dropped" or one.at + AT_ONCE_S < dropped_at.timestamp():
+            return
+        if (await self._forge.pull(_number(one))).state == "open" and await self._is_writers(one):
+            await self._change(one, item, state="todo")
+
+    async def _change(self, one: Delivery, item: Detail, **changes: Any) -> None:
+        by = self._people.author(_sender(one))
+        await self._board.write(UPDATE, UpdateItem(key=item.key, **changes), by, self._op_id(one))
+
+    async def _wanted(self, one: Delivery) -> set[str]:
+        """Return the seats that the issue is for now. A later event may have undone this one."""
+        issue = await self._forge.issue(_number(one))
+        return {self._seat_for(added) for added in issues.additions(issue, one.payload)} - {""}
+
+    def _seat_for(self, change: Payload) -> str:
+        return issues.seat_for(change, self._address.vendor, self._company, self._seats)
+
+    # -- comments and reviews -----------------------------------------------------------
+
+    async def _copy(self, one: Delivery, item: Detail) -> None:
+        post = _post(one)
+        number = _number(one)
+        if item.state == "done" or await self._forge.is_own(post):
+            return
+        if not await self._is_writers(one):
+            await self._links.change(item.id, lambda link: _counting(link, one.id))
+            return
+        if not (text := issues.words_of(post, *await self._forge.comments_in(number, post))):
+            return
+        by = self._people.author(_sender(one))
+        if one.payload["action"] == "edited":  # perhaps by another writer
+            by = replace(by, guest=True)
+        await self._links.change(item.id, lambda link: _hearing(link, number, by.guest))
+        comment = AddComment(key=item.key, text=text, replies=not by.guest)
+        await self._board.write(ADD_COMMENT, comment, by, self._op_id(one))
+
+    async def _is_writers(self, one: Delivery) -> bool:
+        login = _sender(one)
+        standing = await self._people.standing(login)
+        if standing == "unknown":
+            vendor = self._address.vendor
+            role = f"{{name: {login}, kind: human, contact: {{{vendor}_login: {login}}}}}"
+            title = f"To let {login} direct agents, add this to `roles`: {role}"
+            body = (
+                f"What {login} did on {self._address.name}#{_number(one)} was ignored, because "
+                f"{vendor} tells only an admin's token who may push. Add the role, and ask "
+                f"{login} to do it again."
+            )
+            await self._board.tell_person(self._seats[0], f"{vendor}:{login}", title, body)
+        return standing == "writer"
+
+    def _op_id(self, one: Delivery) -> str:
+        """An edit changes the time of a comment's event, and not that of its creation."""
+        created = fields.moment(one.payload, "comment", "created_at")
+        at = datetime.fromisoformat(created) if created else datetime.fromtimestamp(one.at, UTC)
+        return self._board.op_id(at, one.id)
+
+
+def _counting(link: Link, id: str) -> Link:
+    return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_COUNTED])
+
+
+def _hearing(link: Link, number: int, is_guest: bool) -> Link:
+    return replace(
+        link,
+        replies_to=number,
+        has_guest=link.has_guest or is_guest,
+        is_discussed=link.is_discussed or number == link.pull,
+    )
+
+
+def _number(one: Delivery) -> int:
+    return fields.number(one.payload.get("issue") or one.payload["pull_request"], "number") or 0
+
+
+def _sender(one: Delivery) -> str:
+    return fields.name(one.payload, "sender", "login")
+
+
+def _post(one: Delivery) -> Payload:
+    return fields.obj(one.payload, "comment") or fields.obj(one.payload, "review")

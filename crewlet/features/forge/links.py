@@ -1,0 +1,83 @@
+"""Stores which issue and pull request belong to an item.
+
+An item's `references` show the same to people. They do not count, because an agent can edit them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.agents.log_store import digest_of
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store, update_row
+from crewlet.company.sections.forge import Address
+
+LINKS: Final = Bucket("forge", age_s=365 * 86_400.0, log=OWNERSHIP)
+TRIES: Final = 5
+
+
+class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One item's `issue` and `pull`, by number, in the repository `place`."""
+
+    place: str = ""
+    issue: int = 0
+    pull: int = 0
+    replies_to: int = 0
+    """Where a writer has last spoken, and the agent's comments go."""
+    is_strangers: bool = False
+    has_guest: bool = False
+    """The item has the words of a person without a role."""
+    is_discussed: bool = False
+    """A writer has commented on the pull request."""
+    omitted: tuple[str, ...] = ()
+    """The ids of strangers' comments."""
+
+
+def place_of(address: Address) -> str:
+    return digest_of(f"{address.api} {address.name}".casefold().encode())
+
+
+class Links:
+    """Methods raise StoreUnavailable."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    async def of_item(self, item_id: str) -> Link:
+        return _decoded(await self._store.get(LINKS, f"item.{item_id}"))
+
+    async def change(self, item_id: str, change: Callable[[Link], Link]) -> None:
+        def changed(entry: Entry | None) -> tuple[Link, bool]:
+            old = _decoded(entry)
+            new = change(old)
+            return new, new != old
+
+        await update_row(self._store, LINKS, f"item.{item_id}", changed, tries=TRIES, what="a link")
+
+    async def key_of(self, address: Address, number: int) -> str:
+        """Return the key of the item of an issue or a pull request, or ''."""
+        return await self._text(f"thread.{place_of(address)}.{number}")
+
+    async def attach(self, address: Address, number: int, key: str) -> None:
+        await self._put(f"thread.{place_of(address)}.{number}", key)
+
+    async def posted(self, address: Address) -> str:
+        """Return the position of the tracker up to which agents' comments are posted."""
+        return await self._text(f"posted.{place_of(address)}")
+
+    async def set_posted(self, address: Address, position: str) -> None:
+        await self._put(f"posted.{place_of(address)}", position)
+
+    async def _text(self, key: str) -> str:
+        entry = await self._store.get(LINKS, key)
+        return "" if entry is None else msgspec.json.decode(entry.value, type=str)
+
+    async def _put(self, key: str, text: str) -> None:
+        await self._store.put(LINKS, key, msgspec.json.encode(text))
+
+
+def _decoded(entry: Entry | None) -> Link:
+    return Link() if entry is None else msgspec.json.decode(entry.value, type=Link)

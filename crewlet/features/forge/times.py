@@ -1,0 +1,15 @@
+"""How often the node reads a forge."""
+
+from typing import Final
+
+READ_S: Final = 60.0
+
+QUIET_AFTER_S: Final = 3600.0
+QUIET_READ_S: Final = 300.0
+"""A pull request that has not changed for QUIET_AFTER_S is read this often."""
+
+HASTENED_S: Final = 5.0
+"""The least time between two reads, however many webhooks arrive."""
+
+SEARCH_AFTER_S: Final = 120.0
+"""A request to open a pull request whose outcome is unknown may still arrive for this long."""

@@ -1,0 +1,58 @@
+"""Keeps a forge's own events from a seat with `workspace.forge`, whose turns are its items'."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.broker.queue.decode import event_of
+from crewlet.company import Seat
+from crewlet.company.sections.forge import Address
+from crewlet.events import types
+from crewlet.features.forge.board import Board
+from crewlet.features.forge.forges import Forges
+from crewlet.sources import Notification
+from crewlet.turns.guard_events import trigger_skipped
+from crewlet.turns.pending import PendingTurn
+
+_TAKEN: Final = ("issues.labeled", "issues.assigned", "issues.unlabeled", "issues.unassigned")
+
+
+async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> None:
+    """Raises CrewletError."""
+    seat = work.seat
+    for message in work.messages:
+        event = event_of(message)
+        if event.type != types.EXTERNAL_NOTIFICATION:
+            continue
+        found = event.value("notification", Notification, None)
+        if found is None or found.source != address.vendor:
+            continue
+        if why := await _why_skipped(forges, found, seat, address):
+            now = forges.host.clock.now()
+            skip = trigger_skipped(
+                event, seat.handle, reason=why, turn_id="", completed_at=now, at=now
+            )
+            await forges.host.queue.record(skip)
+            work.finish([message.id])
+
+
+async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address: Address) -> str:
+    facts = found.metadata
+    repo = str(facts.get("repo", ""))
+    if not isinstance(number := facts.get("number"), int):
+        return ""
+    if repo.casefold() != address.name.casefold():
+        title = f"Add a role whose `workspace.repo` is {repo}: {seat.handle} cannot work on it"
+        why = f"{repo}#{number} started no turn, because {seat.handle} works on {address.name}."
+        await Board(forges.host).tell_person(seat.handle, f"{found.source}:{repo}", title, why)
+        return why
+    assignees = [str(one).casefold() for one in facts.get("assignees", ())]
+    is_assigned = seat.account(f"{found.source}_login").casefold() in assignees
+    is_handed_over = found.event_type in _TAKEN or (
+        is_assigned and found.event_type == "issues.opened"
+    )
+    is_own_branch = str(facts.get("head", "")).startswith(f"crewlet/{seat.handle}/")
+    item = await Board(forges.host).item(await forges.links.key_of(address, number), stale=True)
+    if is_handed_over or is_own_branch or (item is not None and item.assignee == seat.handle):
+        return "the node takes this event to its item"
+    return ""
