@@ -166,6 +166,10 @@ def message_of(lines: Iterable[str]) -> str:
 
 def fetch_failed(url: str, error: GitFailed) -> SeatBlocked:
     """A refusal is a wrong set-up, and anything else an outage."""
+    if "promisor remote" in error.said:
+        whole = "git config --unset remote.origin.partialclonefilter; git fetch --refetch origin"
+        fix = f"run `{whole}` there, or name its server as `workspace.repo`"
+        return SeatBlocked(f"{url} is a partial clone, which lacks older files", fix=fix)
     fix = "check `workspace.repo` and `workspace.token`, or the node's SSH key"
     return SeatBlocked(f"cannot fetch {url} ({error})", fix=fix if is_refusal(error) else "")
 
