@@ -1,10 +1,14 @@
 """What works in the user's checkout works in the node's."""
 
+import asyncio
+
 import pytest
 
-from tests.workspaces.conftest import sh
+from crewlet.agents.workspaces.clone import BareClone
+from crewlet.errors import SeatBlocked
+from tests.workspaces.conftest import person, sh
 from tests.workspaces.test_checkouts import Machine
-from tests.workspaces.test_following import LOCAL, with_submodules
+from tests.workspaces.test_following import LOCAL, change, with_submodules
 
 pytestmark = pytest.mark.real
 
@@ -34,3 +38,22 @@ def test_submodules_come_from_the_users_checkout(tmp_path, origin, site, url, op
     for _ in range(2):
         assert node.work("cat vendor/lib/inner/README; git status --short") == "hello"
         assert "not updated" not in node.notes
+
+
+@pytest.mark.parametrize("kind", ["blob:none", "tree:0", "blob:limit=1"])
+def test_a_partial_clone_is_named_with_a_command_that_helps(tmp_path, origin, kind):
+    person(origin, f"{change('README')}; git push -q")
+    sh(origin, "git config uploadpack.allowFilter true")
+    sh(tmp_path, f"git clone -q --filter={kind} file://{origin} app")
+    node = Machine(tmp_path / "1", tmp_path / "app")
+    with pytest.raises(SeatBlocked, match="is a partial clone") as caught:
+        node.work("true")
+    sh(tmp_path / "app", caught.value.fix.split("`")[1])
+    assert node.work("cat README") == "new"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-be"])
+def test_instructions_are_decoded_like_other_files(origin, encoding):
+    (origin.parent / "AGENTS.md").write_bytes("\ufeffPrüfe alles.\r\n".encode(encoding))
+    person(origin, "cp ../AGENTS.md .; git add .; git commit -qm Add; git push -q")
+    assert asyncio.run(BareClone(origin).text("trunk", "AGENTS.md")) == "Prüfe alles."

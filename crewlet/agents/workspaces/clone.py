@@ -12,10 +12,11 @@ from typing import Final
 
 import structlog
 
-from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
+from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git, run_git
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.salvage import has_empty_object, salvage
 from crewlet.agents.workspaces.tree import remove_tree
+from crewlet.text_files import decoded
 
 HEADS: Final = "refs/heads/"
 TAGS: Final = "refs/tags/"
@@ -113,8 +114,9 @@ class BareClone:
         """Return a file of a branch, or ''. Links within the repository are followed."""
         wanted = os.fsencode(f"{HEADS}{branch}:{name}\n")
         show = ("cat-file", "--batch=%(objecttype)", "--follow-symlinks")
-        kind, _, text = (await git(self.path, *show, stdin=wanted)).partition("\n")
-        return os.fsencode(text).decode("utf-8-sig", "replace") if kind == "blob" else ""
+        kind, _, data = (await run_git(self.path, *show, stdin=wanted)).stdout.partition(b"\n")
+        content = data.removesuffix(b"\n")  # git adds it
+        return decoded(content, errors="replace").rstrip() if kind == b"blob" else ""
 
     async def _create(self, url: str, env: Mapping[str, str]) -> None:
         """`git clone` takes over the repository's hash format. The folder appears when complete."""
