@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from contextlib import suppress
 from typing import Final
 
 import structlog
 
+from crewlet.agents.workspaces import toolchains
 from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.agents.workspaces.caches import digest_of_packages
 from crewlet.agents.workspaces.checkout import SET_UP, Checkout
@@ -30,6 +32,7 @@ log = structlog.get_logger(__name__)
 async def try_sandbox(turn: Turn, shell: Shell) -> None:
     """Raise SeatBlocked if nothing runs in it, so that this costs no message an attempt."""
     fix = "check `workspace.wrapper` and its image, or that `bwrap --unshare-net` works here"
+    await asyncio.to_thread(toolchains.installed)  # the first look at the PATH may be slow
     try:
         ended = await shell.run("true", timeout_s=TRIAL_S)
     except (OSError, ValueError) as error:
