@@ -101,6 +101,8 @@ class Checkout:
     ) -> None:
         self.path = path
         self.clone = clone
+        self.unfilled: dict[str, str] = {}
+        """A note for each submodule that is not at its commit, by its path."""
         self.origin = origin
         self._env = env or {}
         self._one_host = one_host
@@ -122,6 +124,7 @@ class Checkout:
         new.path.rename(self.path)
         self._base = fetched.base
         self.fetched_head = new.fetched_head
+        self.unfilled = new.unfilled
         return notes
 
     async def update(self, fetched: Fetched) -> list[str]:
@@ -159,11 +162,15 @@ class Checkout:
         notes = list(notes_on(found, upstream, await self._lacks(head, upstream), moved=moved))
         if not whole:
             notes.append("The server lacks some LFS files, which are only pointers here.")
+        await self._fill_submodules(tree)
+        return notes + list(self.unfilled.values())
+
+    async def _fill_submodules(self, tree: Tree) -> None:
+        self.unfilled = {}
         async for path, reason in submodules.fill(tree, self.clone.path.parents[2]):
             name = str(path.relative_to(self.path))
             log.warning("workspace_submodule_not_updated", submodule=name, reason=reason)
-            notes.append(f"The submodule {name} was not updated: {reason}.")
-        return notes
+            self.unfilled[name] = f"The submodule {name} was not updated: {reason}."
 
     async def is_damaged(self) -> bool:
         """It reads every object, so ask only after git has failed."""
@@ -331,9 +338,9 @@ class Checkout:
             raise Conflicts(str(error), paths.split("\0")[:-1]) from None
         await tree.git("clean", "--quiet", "-ffd")  # a merge leaves a removed submodule behind
         tree = await self._reclaimed()  # and the old URL of one that has moved
-        async for path, reason in submodules.fill(tree, self.clone.path.parents[2]):
-            log.warning("workspace_submodule_not_updated", submodule=path.name, reason=reason)
-            await asyncio.to_thread(remove_tree, path)  # its old files must make nothing pass
+        await self._fill_submodules(tree)
+        for name in self.unfilled:  # their old files must make nothing pass
+            await asyncio.to_thread(remove_tree, self.path / name)
         quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
         async with self.clone.lock:
             await git(self.clone.path, "fetch", *quietly, "--", str(tree.git_dir), "HEAD")
