@@ -1,4 +1,4 @@
-"""Turns the commands that a node advises into verbs with arguments, for a browser's buttons."""
+"""What a node advises: a command for a shell, and the same as a verb for a browser's button."""
 
 from __future__ import annotations
 
@@ -16,6 +16,9 @@ class Remedy(Struct, frozen=True):
     label: str
     verb: str
     args: dict[str, Any]
+
+    def __str__(self) -> str:
+        return f"`{self.command}`"
 
 
 COMMANDS: Final = (
@@ -44,10 +47,17 @@ _OUTAGES: Final = ("provider", "setup", "budget")
 _QUOTED: Final = re.compile(r"`(crewlet [^`]{1,200})`")
 
 
+def remedy(*words: str) -> Remedy:
+    """Return the remedy with these words after `crewlet`. They must fit one of COMMANDS."""
+    found = _fitting(shlex.join(("crewlet", *words)), list(words))
+    assert found is not None, words
+    return found
+
+
 def remedies_in(advice: str) -> tuple[Remedy, ...]:
-    """Return the remedies for the commands that stand between backticks in a node's advice."""
+    """Read back the remedies of advice that arrives only as text: an outage's, an older node's."""
     found = map(remedy_of, dict.fromkeys(_QUOTED.findall(advice)))
-    return tuple(remedy for remedy in found if remedy is not None)
+    return tuple(filter(None, found))
 
 
 def remedy_of(command: str) -> Remedy | None:
@@ -56,6 +66,10 @@ def remedy_of(command: str) -> Remedy | None:
         given = shlex.split(command)[1:]
     except ValueError:
         return None
+    return _fitting(command, given)
+
+
+def _fitting(command: str, given: list[str]) -> Remedy | None:
     for pattern, label, verb in COMMANDS:
         if (args := _arguments(pattern.split(), given)) is not None:
             again = args.get("reason") in _OUTAGES

@@ -8,6 +8,10 @@ from typing import Final
 CHECK_FAILED: Final = "Check failed"
 """The start of the node's line about work that has not passed `workspace.check`."""
 
+# Other nodes send these only as text, so their writer and their reader share the words.
+RAISE_THE_BUDGET: Final = "raise the budget"
+ASK_RECEIPT: Final = "asked {handle} on channel {channel}; the answer will wake this seat"
+
 
 def counted(count: int, noun: str) -> str:
     """Return `1 seat` or `2 seats`."""

@@ -116,7 +116,8 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
     found += [alarm for report in reports for one in report for alarm in one.alarms]
     named = {alarm.node for alarm in found if alarm.code == "node_silent"}
     found += alarms.of_unanswered(peer for peer in missing if peer not in named)
-    return [replace(one, remedies=remedies_in(one.fix)) for one in rules.ordered(found)], missing
+    found = [replace(one, remedies=one.remedies or remedies_in(one.fix)) for one in found]
+    return rules.ordered(found), missing
 
 
 async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:

@@ -16,7 +16,7 @@ from crewlet.broker.health import STORAGE_FULL
 from crewlet.features.alarms.alarm import CODES, Alarm
 from crewlet.features.alarms.facts import Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.state_logs import log_alarms
-from crewlet.remedies import remedies_in
+from crewlet.remedies import remedies_in, remedy
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.wording import argument, counted
 
@@ -40,16 +40,12 @@ _UNEXPLAINED: Final = ("idle", "detached", "not_here", "no_owner", "no_handler",
 """The states in which waiting mail is neither a person's choice nor another alarm's subject."""
 
 _HOLDS: Final = {
-    SETUP: ("a wrong set-up", "`crewlet seat release {seat} setup` tries again now"),
-    PROVIDER: (
-        "an unavailable provider",
-        "the node tries again by itself; `crewlet seat release {seat} provider` tries now",
-    ),
-    BUDGET: (
-        "a budget",
-        "wait for the reset (`crewlet spend --seat {seat}`), or `crewlet apply` a higher limit",
-    ),
+    SETUP: ("a wrong set-up", "{} tries again now"),
+    PROVIDER: ("an unavailable provider", "the node tries again by itself; {} tries now"),
+    BUDGET: ("a budget", "wait for the reset ({}), or `crewlet apply` a higher limit"),
 }
+
+_NODES: Final = remedy("node", "ls")
 
 _RECORD: Final = {
     "full": "the event store has stopped writing, to leave the disk to the broker",
@@ -79,7 +75,8 @@ def silent(node: str, what: str, now: datetime) -> Alarm:
         since=now,
         node=node,
         text=f"{node} {what}, so its alarms are unknown",
-        fix="unless it is starting or older, check its process and network (`crewlet node ls`)",
+        fix=f"unless it is starting or older, check its process and network ({_NODES})",
+        remedies=(_NODES,),
     )
 
 
@@ -113,8 +110,8 @@ def _broker(facts: NodeFacts) -> Iterator[Alarm]:
         yield Alarm(code=code, since=now, text=trouble.summary, fix=trouble.detail)
     elif not facts.connected:
         text = "the broker does not answer: no webhook is accepted and no turn starts"
-        fix = "check the broker and the network; a cluster needs most of its members"
-        yield Alarm(code="broker_away", since=now, text=text, fix=f"{fix} (`crewlet node ls`)")
+        fix = f"check the broker and the network; a cluster needs most of its members ({_NODES})"
+        yield Alarm(code="broker_away", since=now, text=text, fix=fix, remedies=(_NODES,))
 
 
 def _behind(facts: NodeFacts) -> Iterator[Alarm]:
@@ -157,6 +154,8 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
             continue
         seats = [seat for _, seat in held]
         first = facts.outages[seats[0]]
+        release = remedy("seat", "release", seats[0], hold)
+        way = remedy("spend", "--seat", seats[0]) if hold == BUDGET else release
         whose = "" if len(seats) == 1 else f"; {seats[0]}"
         yield Alarm(
             code=f"held_by_{hold}",
@@ -166,7 +165,8 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
             seat=_only(seats),
             count=len(seats),
             text=f"{cause} holds {_listed(seats)}{whose}: {first.reason}",
-            fix="; ".join(filter(None, (first.fix, fix.format(seat=seats[0])))),
+            fix="; ".join(filter(None, (first.fix, fix.format(way)))),
+            remedies=(*remedies_in(first.fix), way),
         )
 
 
@@ -186,6 +186,7 @@ def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
     )
     if of_seats := [one for one in stalled if one[1]]:
         seats = [seat for _, seat, _ in of_seats]
+        why = remedy("why", seats[0])
         mail = counted(sum(count for _, _, count in of_seats), "message")
         yield Alarm(
             code="mail_stalled",
@@ -193,7 +194,8 @@ def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
             seat=_only(seats),
             count=len(seats),
             text=f"no turn starts for {mail} to {_listed(seats)}",
-            fix=f"`crewlet why {seats[0]}`",
+            fix=str(why),
+            remedies=(why,),
         )
     for since, seat, count in stalled:
         if not seat:
@@ -280,6 +282,7 @@ def _unplaceable(facts: FleetFacts) -> Iterator[Alarm]:
 
 def _dead(facts: FleetFacts) -> Iterator[Alarm]:
     if (dead := facts.dead) is not None:
+        show, replay, drop = (remedy("dlq", verb, dead.id) for verb in ("show", "replay", "drop"))
         letters = ("at least " if dead.more else "") + counted(dead.count, "dead letter")
         whose = _listed([seat or "shared mailboxes" for seat in dead.seats])
         yield Alarm(
@@ -289,8 +292,8 @@ def _dead(facts: FleetFacts) -> Iterator[Alarm]:
             causes=dead.seats,
             count=dead.count,
             text=f"{letters} of {whose}; the newest: {dead.reason}",
-            fix=f"`crewlet dlq show {dead.id}`; fix the cause and `crewlet dlq replay {dead.id}`, "
-            f"or `crewlet dlq drop {dead.id}`",
+            fix=f"{show}; fix the cause and {replay}, or {drop}",
+            remedies=(show, replay, drop),
         )
 
 

@@ -26,9 +26,6 @@ _CUT: Final = "\n[This is cut; the inbox shows all.]\n"
 
 STILL_OPEN: Final = "That decided nothing, and the question is still open."
 
-_LONGEST_START: Final = 1000
-"""Characters of a notice's mentions and first words."""
-
 _MENTIONS: Final = re.compile(r"(?:(?:@[^\s,:]+|<@[^>]+>|\[~[^\]]+\])[\s,:]*)*")
 _RUN_ID: Final = re.compile(r"`?\b((?:approval|question|loop)-[0-9a-f]{10})\b`?")
 _STYLED: Final = re.compile(
@@ -89,12 +86,8 @@ def _bare(said: str) -> str:
 
 def is_notice(handle: str, said: str) -> bool:
     """Whether the node posted this text for the seat: a question, or what is said about one."""
-    # Jira's markup has escapes
-    seat = re.escape(handle)
-    text = said.replace("\\", "")
-    start = rf"(?:Reminder: )?(?:{seat} asks|Agents woke one another|{STILL_OPEN})"
-    command = f"run answer {seat} {_RUN_ID.pattern}"
-    return bool(re.search(start, text[:_LONGEST_START]) and re.search(command, text))
+    text = said.replace("\\", "")  # Jira's markup has escapes
+    return bool(re.search(f"run answer {re.escape(handle)} {_RUN_ID.pattern}", text))
 
 
 def canonical(arguments: str) -> str:
@@ -150,10 +143,19 @@ def _how(run: Run, request: Request, in_conversation: bool) -> str:
     place = "here" if in_conversation else f"in {run.origin.conversation_identity}"
     reply = f"Reply {place}" if request.kind == "question" else how_to_reply(run.run_id, place)
     can_reply = run.of and run.origin.conversation_identity
-    how = f"{f'{reply}, or run' if can_reply else 'Run'} `{command_for(run)}`."
+    # A post comes back as an event, and nodes of every release know it by the long command.
+    commands = f"`{command_for(run)}`" if in_conversation else _short_commands(run, request)
+    how = f"{f'{reply}, or run' if can_reply else 'Run'} {commands}."
     if request.expires_at is not None:
         how += f" The question expires at {request.expires_at:%Y-%m-%d %H:%M} UTC."
     return how
+
+
+def _short_commands(run: Run, request: Request) -> str:
+    id = argument(run.run_id)
+    if request.kind == "question":
+        return f"`crewlet answer {id} TEXT`"
+    return f"`crewlet approve {id}` or `crewlet refuse {id}`"
 
 
 def effect(request: Request, verdict: Verdict) -> str:

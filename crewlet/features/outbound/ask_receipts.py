@@ -8,7 +8,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_TEXT: Final = r"asked [\w-]{1,63} on channel ([\w-]{1,80}); the answer will wake this seat"
+from crewlet.wording import ASK_RECEIPT
+
+_TEXT: Final = ASK_RECEIPT.format(handle=r"[\w-]{1,63}", channel=r"([\w-]{1,80})")
 _RECEIPT: Final = re.compile(
     rf"^(?:handle +[\w-]+\nnote +)?{_TEXT}$"
     rf'|^(?:\[\s*)?\{{\s*"handle": ?"[\w-]+",\s*"note": ?"{_TEXT}"\s*\}}(?:\s*\])?$',

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from crewlet.remedies import remedies_in
 from crewlet.web.live.frames import LiveSeat
-from crewlet.wording import argument
+from crewlet.wording import RAISE_THE_BUDGET, argument
 
 HELD: Final[Mapping[str, tuple[str, str]]] = {
     "stuck": ("its handler does not end", "crewlet drain --on {node}"),
@@ -75,7 +75,7 @@ def held(seat: LiveSeat, state: str, detail: str = "", hold: str = "") -> LiveSe
         return replace(seat, remedies=remedies_in(f"`{fix}`"))
     found = _OUTAGE.fullmatch(detail)
     why, advice = found.groups("") if found else (detail, "")
-    if advice.startswith("raise the budget"):  # one call may cost more than the whole limit
+    if advice.startswith(RAISE_THE_BUDGET):  # one call may cost more than the whole limit
         fix = HELD["budget"][1].format(handle=seat.handle)
     handle = seat.handle
     hold = state

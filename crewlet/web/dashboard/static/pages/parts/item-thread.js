@@ -24,7 +24,7 @@ const SHOWN_AS = new Map(
   Object.entries({ state: (state) => STATES.get(state), assignee: nameOf, due: dayText }),
 );
 const ANSWERS_READ = 20;
-const NOTICE = /`crewlet run answer \S+ ((?:approval|question|loop)-[0-9a-f]{10})\b/;
+const RUN_ID = /\b((?:approval|question|loop)-[0-9a-f]{10})\b/;
 
 export function Text({ text }) {
   return html`<${Markdown} text=${text} pageLink=${domains.use().pages && linkByTitle} />`;
@@ -123,8 +123,9 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
   const writes = groupBy(changes.filter(({ field }) => field !== "comment"), (one) => one.position);
   function comment(one) {
     const key = `comment ${one.number}`;
-    const [, run] = (!one.turn && !one.ask && NOTICE.exec(one.text)) || [];
-    if (run && conversation.rows.some((row) => row.id === run)) return [];
+    // Only the node writes under an agent's name outside a turn.
+    const [, run] = (!one.turn && !one.ask && RUN_ID.exec(one.text)) || [];
+    if (run && conversation.rows.some((row) => row.id === run && row.handle === one.by)) return [];
     const asks = ({ id, seat }) => seat === one.by && starts.get(id) < timeOf(one) + 1000;
     const asker = run && turns.find(asks);
     if (asker) {
