@@ -60,6 +60,14 @@ def words_in(event: TurnEvent, company: Company) -> Words | None:
     return Words(by, own_words(said)) if by and said else None
 
 
+def words_of_verdict(event: TurnEvent) -> Words | None:
+    """Return the reason or the answer that ended a request. A token may have given it, so it
+    directs the turn and teaches no lesson."""
+    if event.type != types.RUN_COMPLETED or not event.metadata.get("words_by"):
+        return None
+    return Words(event.metadata["words_by"], own_words(event.metadata["words"]))
+
+
 def are_trusted(events: Sequence[TurnEvent], company: Company, trusted_text: str) -> bool:
     """Whether people or schedules wrote all that a model reads of these events.
 

@@ -137,3 +137,13 @@ def test_a_question_goes_with_the_work_that_a_comment_has_guided() -> None:
         assert (await team.said())[-1] == ("crewlet", "The question is withdrawn: ENG-1 is done.")
 
     in_team(test)
+
+
+def test_the_reason_of_a_refusal_reaches_the_model_as_the_persons_own_words() -> None:
+    async def test(team) -> None:
+        await team.new(assignee="dev")
+        (row,) = await team.first.ask("todo")
+        await team.comment(f"no {row['id']}, wait for Monday", by=ADA)
+        assert "own words of ada of this company:\nwait for Monday" in team.asked()[-1].text
+
+    in_team(test, lambda team, request: "Fine." if request.results else Step("deploy", {}))

@@ -132,3 +132,12 @@ def test_a_missed_webhook_is_fetched_and_a_received_one_is_not(monkeypatch, gap)
         company=COMPANY,
         more=HOOK.replace("secret", 'poll: [acme/app], token: "${SECRET}", secret'),
     )
+
+
+@pytest.mark.parametrize("vendor", ["github", "gitea"])
+def test_a_failed_run_is_named_also_without_its_workflow(vendor):
+    payload = {**run("failure"), "workflow": None, "repository": {"full_name": "a/b"}}
+    payload["workflow_run"]["name"] = "Nightly tests"
+    headers = {f"x-{vendor}-event": "workflow_run"}
+    (found,) = sources.parse(vendor, headers, msgspec.json.encode(payload))
+    assert "Nightly tests" in found.body

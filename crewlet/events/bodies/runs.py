@@ -80,7 +80,8 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
 
     The seat resumes under `turn_id`, the id of the suspended turn. `triggers` are that turn's
     triggers so far, and `work_item` is what it is charged to. The run of a `program` ends with its
-    turn instead, and names up to 50 `commits` and 200 changed `files`.
+    turn instead, and names up to 50 `commits` and 200 changed `files`. If a person has ended
+    a request with a reason or an answer, `words` has that text and `words_by` the person.
     """
 
     text: str
@@ -90,6 +91,8 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     program: str | UnsetType = UNSET
     commits: tuple[str, ...] | UnsetType = UNSET
     files: tuple[str, ...] | UnsetType = UNSET
+    words: str | UnsetType = UNSET
+    words_by: str | UnsetType = UNSET
 
 
 @event_type("sandbox_access_refused", "system", "{who} was refused the {kind} {target}: {fix}")

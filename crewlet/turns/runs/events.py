@@ -86,6 +86,8 @@ def ended(run: Run, end: RunNotice) -> Event:
     if (process := run.process) is not None:
         changes = {"commits": process.commits, "files": process.files}
         body = msgspec.structs.replace(body, program=process.program, **changes)
+    if run.request is not None and (verdict := run.request.verdict) and verdict.text:
+        body = msgspec.structs.replace(body, words=verdict.text, words_by=verdict.by)
     return _event(event_type, run, body, end.at, end.id, "ended")
 
 
