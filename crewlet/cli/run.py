@@ -6,6 +6,7 @@ import json
 import sys
 import threading
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,7 +16,7 @@ from crewlet.cli import stdout as sink
 from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
-from crewlet.cli.output import Output, encode
+from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import (
     DONE,
     Args,
@@ -41,6 +42,15 @@ Examples:
   crewlet run complete dev build-17 "all green"
   crewlet run answer dev approval-3f9c0a11d2 yes
 """
+
+
+def _name_questions(data: Path, args: Args) -> None:
+    """A question on an item is no run, so it is named beside the list."""
+    with suppress(Failed):
+        (report,) = map(json.loads, ask(data, "report", {"history": False}))
+        for row in report["needs_you"]:
+            if row["kind"] == "asked" and args.get("handle", "") in ("", row["handle"]):
+                note(f"a question waits on {row['id']}: {row['command']}")
 
 
 def _run_id() -> click.Argument:
@@ -110,6 +120,7 @@ ACTS: Final = (
         ),
         prepared=given_only,
         columns=ROWS,
+        then=_name_questions,
         examples="run ls\nrun ls dev -o json",
     ),
     RemoteCommand(

@@ -103,6 +103,8 @@ function AskedRow({ row: item }) {
         </a>
       </div>
       <p class="said" dir="auto"><${Prose} text=${item.need.question} /></p>
+      ${item.need.options.length > 0 &&
+      html`<p class="said muted">Options: ${item.need.options.join(" | ")}</p>`}
       ${useOperator() && isMine(item.need) &&
       html`<div class="actions">
         <button type="button" class="primary" aria-label="Answer ${item.key}"
