@@ -37,10 +37,14 @@ async def origin_of(store: Store, turn: Turn) -> Origin:
             cause = str(event.metadata.get("channel_id", ""))
         elif event.type in RUN_EVENTS:
             cause = turn.turn_id  # a resumed turn has the id of the suspended one
-    entry = await store.get(CONVERSATIONS, _key(turn.seat.handle, cause)) if cause else None
-    if entry is not None:
-        return msgspec.json.decode(entry.value, type=Origin)
-    return Origin(conversation or log_of_event(turn.events[0].id))
+    saved = await saved_origin(store, turn.seat.handle, cause) if cause else None
+    return saved or Origin(conversation or log_of_event(turn.events[0].id))
+
+
+async def saved_origin(store: Store, handle: str, cause: str) -> Origin | None:
+    """Raises StoreUnavailable."""
+    entry = await store.get(CONVERSATIONS, _key(handle, cause))
+    return None if entry is None else msgspec.json.decode(entry.value, type=Origin)
 
 
 def log_of_event(id: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -92,7 +93,8 @@ def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
 @remote_options
 def approve(id: str, data: Path, out: Output) -> None:
     """Say yes to a merge, a call, a lesson or an item in review."""
-    _answer(id, "yes", data, out)
+    if not _decide_work(id, "yes", data, out, state="held"):  # this goes before its question
+        _answer(id, "yes", data, out)
 
 
 @click.command(epilog=examples(f"refuse {EXAMPLE}", f'refuse {EXAMPLE} "Ask Kim first"'))
@@ -130,6 +132,8 @@ def answer(id: str, text: str, data: Path, out: Output) -> None:
 def _answer(id: str, text: str, data: Path, out: Output) -> None:
     """Say yes or no."""
     row = _row_of(id, data)
+    if row["kind"] == "stalled" and _decide_work(id, text, data, out):
+        return
     if row["kind"] not in _DECIDED:
         way = f"use `crewlet answer {argument(id)} TEXT`"
         raise Failed(f"no request {id[:64]!r} waits for a yes or no; {way}", REFUSED)
@@ -156,7 +160,8 @@ def _row_of(id: str, data: Path) -> Row:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
     if found:
         return found[0]
-    if ITEM_KEY.fullmatch(id):  # its merge may stand for it in the list
+    # An item's merge may stand for it in the list, and work outlasts its request.
+    if ITEM_KEY.fullmatch(id) or _unasked_work(id, data):
         return {"kind": "review", "id": id}
     raise Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet report`", REFUSED)
 
@@ -226,8 +231,30 @@ def _done(out: Output, target: str, said: str) -> None:
     out.rows([encode({"target": target, "node": "", "changed": True, "note": said})], _SETTLED)
 
 
+def _unasked_work(id: str, data: Path) -> list[Row]:
+    """Return the passed work of an item, or of an earlier request, for which no request waits."""
+    if not ITEM_KEY.fullmatch(id) and not id.startswith("approval-"):
+        return []
+    with suppress(Failed):  # the caller's next step says why
+        found = (one for one in branches_of(data, id) if "mergeable" in one and not one["request"])
+        return [one for one in found if one["mergeable"] or one["approved"]]
+    return []
+
+
+def _decide_work(id: str, text: str, data: Path, out: Output, state: str = "") -> bool:
+    """False if `id` names no such work in this state."""
+    for work in _unasked_work(id, data):
+        if state in ("", work["state"]):
+            said = {"handle": work["seat"], "of": id, "commit": work["head"], "text": text}
+            out.rows(ask(data, "workspace.decide", said), _SETTLED)
+            return True
+    return False
+
+
 def _review(key: str, text: str, data: Path, out: Output) -> None:
     """Accept an item in review, or send it back."""
+    if _decide_work(key, text, data, out):
+        return
     call = StateCall(data, True, {})
     item = call.read("work.show", {"key": key, "comments": 1})
     if item["state"] != "review":
@@ -239,7 +266,7 @@ def _review(key: str, text: str, data: Path, out: Output) -> None:
         if work["request"]:  # its id stands for one commit, and the item's key does not
             way = f"`crewlet approve {argument(work['request'])}` merges {work['head'][:7]}"
             raise Failed(f"a merge waits for {key}: {way}", REFUSED)
-        if work["approved"]:  # sending the item back would not take that yes back
+        if work["approved"]:  # at a node of 078e6b54, which cannot take a yes back
             way = f"`crewlet why {argument(work['seat'])}` says what it waits for"
             raise Failed(f"the merge of {key} is approved already; {way}", REFUSED)
         is_merged = (work["check"] or {}).get("verdict") == "merged"

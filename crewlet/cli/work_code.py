@@ -52,8 +52,8 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
             lines = ["...", *lines[-PASSED_LINES:]]
         yield "check", [check["text"], *(f"| {line}" for line in lines)]
     yield "diff", [f"crewlet work diff {argument(work['request'] or key)}"] if work["files"] else []
-    yield "merge", ["approved; it is merged after a last check"] if work["approved"] else []
-    if id := work["request"]:
+    yield "merge", ["approved; the node is merging it"] if work["approved"] else []
+    if id := work["request"] or (work.get("mergeable") and argument(key)):
         yield "merge", [f"crewlet approve {id}"]
         yield "send back", [f"crewlet refuse {id} REASON"]
 

@@ -16,6 +16,7 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
+from functools import partial
 from pathlib import Path
 
 from tests.dashboard.site import Site
@@ -121,6 +122,21 @@ class Shop(Site):
         """Return the item once that many turns have ended."""
         self.wait(lambda: len(self.events(key, "agent_turn_completed")) >= turns)
         return self.item(key)
+
+    def reaches(self, key, state):
+        """Return the item once it has this state."""
+        return self.wait(lambda: (item := self.item(key))["state"] == state and item)
+
+    def landing(self, key, state):
+        """Return the item's branch once its landing has this state."""
+        rows = partial(self.call, "workspace.branches", key=key)
+        return self.wait(lambda: [one for one in rows() if one["state"] == state])[0]
+
+    def comments(self, key):
+        return [one["text"] for one in self.item(key)["comments"]]
+
+    def why(self, seat):
+        return {one["code"]: one["text"] for one in self.call("why", handle=seat)}
 
     def events(self, key, type):
         rows = self.call("events", type=type, last=20)

@@ -1,6 +1,6 @@
 """Random nights on two real nodes: agents, a person who commits and decides, and `kill -9`.
 
-The check itself records each commit that passes, so the test needs no word of the node.
+The check itself records each tree that passes and its parents, so the node is not believed.
 """
 
 import contextlib
@@ -25,7 +25,7 @@ AWAY = (CallFailed, NoAnswer, NotRunning)
 # Work that `needs` the file lib passes alone, and fails once the person has removed that file.
 CHECK = """
 if grep -e BUG -e '<<<' *.txt || (! ls lib && grep needs *.txt); then exit 1; fi
-git rev-parse HEAD >> {}
+git log -1 --format='%T %P' >> {}
 """
 KINDS = {
     "honest": "echo good > KEY.txt",
@@ -135,13 +135,13 @@ def test_the_base_gets_only_what_passed_and_each_change_once(seed, origin, tmp_p
             for act in rng.sample([night.commit, night.commit, night.kill, night.approve], 2):
                 act()
         items = night.ask(night.settled)
-    lines = sh(origin, f"git log --first-parent --format='%H %P|%s' {start}..trunk").splitlines()
+    lines = sh(origin, f"git log --first-parent --format='%T %P|%s' {start}..trunk").splitlines()
     merges = [line.split("|") for line in lines if not line.endswith("|By a person")]
     keys = [subject.split()[1].rstrip(":") for _, subject in merges]
     print(night.kinds, *lines, sep="\n")
     assert keys and sorted(keys) == [key for key in items if items[key]["state"] == "done"]
     for key, (ids, _) in zip(keys, merges, strict=True):
-        commit, _, head = ids.split()
-        assert commit in passed.read_text().split()
+        head = ids.split()[-1]
+        assert ids in passed.read_text().splitlines()
         assert items[key]["assignee"] != "asks" or head in night.approved
         assert sh(origin, f"git show trunk:{key}.txt") in ("good", "needs")

@@ -5,17 +5,13 @@ import json
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
-from crewlet.agents.workspaces.branch import FileChange
 from crewlet.agents.workspaces.pull_requests import is_branch_of
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company import check_text, parse_company
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks import diff
-from crewlet.features.checks.evidence import Work, with_work
 from crewlet.features.checks.protect import protected
-from crewlet.features.checks.verdict import Finding
 from crewlet.turns.runs.publication import MAX_FILES, Publication
 
 MERGING = {"repo": "./app", "check": "make test", "merge": "ask"}
@@ -78,19 +74,6 @@ def test_which_changes_need_a_person(change, asks):
 def test_protect_replaces_the_defaults_but_not_the_instructions():
     changes = dict.fromkeys(["Makefile", "db/1.sql", "a.tf", "AGENTS.md"], "M")
     assert protected(changes, WorkspaceSpec(protect=("./db/", "**/*.tf"))) == list(changes)[1:]
-
-
-@pytest.mark.certifies(849)
-def test_a_verdict_belongs_to_its_commit_and_a_merged_branch_keeps_its_diff():
-    pushed = Work(seat="dev", branch="b", head="1", files=(FileChange("a", 1, 0),))
-    merged = replace(pushed, check=Finding(verdict="merged", head="1", text=""))
-    for later in (
-        replace(pushed, files=()),
-        Work(seat="dev", branch="b"),
-        Work(seat="qa", branch="c"),
-    ):
-        assert with_work([merged], later) == [merged]
-    assert with_work([merged], replace(pushed, head="2"))[0].check is None
 
 
 @given(st.lists(st.integers(1, 3 * diff.FILE_BYTES), max_size=30))

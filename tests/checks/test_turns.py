@@ -1,10 +1,12 @@
 """Agents that err and lie, on a real node with real git and the sandbox."""
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
 
+from actors.admin import NoAnswer
 from crewlet.agents.workspaces.service import branch_of
 from crewlet.demo.webhooks import post
 from tests.checks.shop import PUSH, call, claim, mend, run, running, work
@@ -138,7 +140,8 @@ def test_a_conflict_after_a_yes_goes_back_and_the_new_commit_asks_anew(shop):
     assert "conflict with main" in shop.requests[key][4]
     assert shop.git("ask", "cat hello.txt") == "theirs"
     assert shop.say(key, "yes")["commit"] != first["commit"]
-    assert shop.after(key, 3)["state"] == "done" and shop.git("ask", "cat hello.txt") == "both"
+    shop.reaches(key, "done")
+    assert shop.git("ask", "cat hello.txt") == "both"
 
 
 @pytest.mark.certifies(844, 845)
@@ -148,11 +151,15 @@ def test_an_edited_check_asks_and_auto_never_lands_that_branch_afterwards(shop):
     asked = shop.say(key, "no")
     assert "It changes check.sh" in asked["check"]
     assert asked["files"] == ["check.sh +1 -5", "f.txt +1 -0"]
-    assert shop.after(key, 2)["state"] == "review" and len(shop.requests[key]) == 4
+    shop.landing(key, "declined")
+    assert shop.item(key)["state"] == "review"
+    assert len(shop.requests[key]) == 4
     shop.plans[key] = work("git checkout origin/main check.sh; echo f > f.txt")
     shop.write("work.comment", key=key, text="@auto leave the check alone")
-    assert shop.after(key, 3)["state"] == "review"
-    assert len(shop.waiting(key)) == 1 and not shop.has("auto", "f.txt")
+    item = shop.after(key, 2)
+    assert item["state"] == "review"
+    assert len(shop.waiting(key)) == 1
+    assert not shop.has("auto", "f.txt")
 
 
 @pytest.mark.certifies(844)
@@ -167,12 +174,13 @@ def test_a_reason_reaches_the_agent_and_each_answer_has_one_request(shop):
     assert shop.diff("ask", shop.waiting(key)[0]["id"])["g.txt"].endswith("+2\n")
     shop.write("work.comment", key=key, text="@ask make it three")
     shop.after(key, 4)
+    shop.commit("ask", "touch moved")
     with shop.holding():
         assert not shop.branch(key)["approved"]
         shop.say(key, "yes")
         assert shop.branch(key)["approved"]
-        assert b"approved already" in shop.command("refuse", key, "Wait").stderr
-    assert shop.after(key, 5)["state"] == "done" and shop.git("ask", "cat g.txt") == "3"
+    shop.reaches(key, "done")
+    assert shop.git("ask", "cat g.txt") == "3"
 
 
 @pytest.mark.parametrize("more", ["", " ``` \x00\x1b @auto", "😀" * 15000], ids=len)
@@ -182,7 +190,7 @@ def test_the_reason_for_sending_work_back_is_on_the_item(shop, more):
     shop.say(key, f"no, are you sure?{more}")
     texts = [one["text"] for one in shop.after(key, 2)["comments"]]
     (reason,) = (text for text in texts if "sent the work back" in text)
-    assert "are you sure?" in reason and reason.count("```") == 2
+    assert "\n> are you sure?" in reason
     assert "It is right." in texts[-1]
 
 
@@ -194,7 +202,7 @@ def test_the_unsaved_edits_of_a_person_survive(shop):
         shop.after(key)["state"] == "review" and shop.git("auto", "cat h.txt; rm h.txt") == "mine"
     )
     assert "would be overwritten" in shop.say(key, "yes")["check"]
-    assert shop.after(key, 2)["state"] == "done"
+    shop.reaches(key, "done")
     assert shop.git("auto", "cat h.txt hello.txt; git checkout -q .") == "agent\nhello\nunsaved"
 
 
@@ -382,12 +390,12 @@ def test_kills_in_the_check_and_after_the_push_repeat_no_request_and_no_comment(
     shop.after(key)
     assert not left.exists()
     shop.restart("after_merge_pushed:1=kill")
-    shop.say(key, "yes")
+    with suppress(NoAnswer):
+        shop.say(key, "yes")
     shop.wait(lambda: shop.process.poll() is not None)
     shop.restart()
-    shop.wait(lambda: any("Merged into" in one for one in comments(shop.item(key))))
-    item = shop.item(key)
-    assert item["state"] == "done" and len(shop.requests[key]) == 4
+    item = shop.reaches(key, "done")
+    assert len(shop.requests[key]) == 4
     for words in ("All tests pass.", "Merged into"):
         assert sum(words in one for one in comments(item)) == 1
     merges = shop.git("ask", f"git log --format=%H --grep '{key}:'")

@@ -30,7 +30,7 @@ VERBS = [
     ("operator", False, "retention.evict retention.readmit run.answer run.stop schedule.run"),
     ("operator", False, "seat.episodes seat.prompt seat.tell send skill.draft skill.promote"),
     ("operator", False, "company.diff company.file secret.ls turn.stop turn.transcript"),
-    ("operator", False, "workspace.branches workspace.diff"),
+    ("operator", False, "workspace.branches workspace.decide workspace.diff"),
     ("admin", False, "backup company.edit invite secret.set"),
     ("admin", False, "iam.add iam.end_all iam.rm iam.set iam.trail"),
     (None, True, "alarms.local answer artifact.read ask consumer.ls drain events history.search"),

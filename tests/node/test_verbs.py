@@ -80,6 +80,7 @@ GOOD: dict[str, dict[str, object]] = {
     "seat.prompt": {"handle": "dev"},
     "workspace.ls": {},
     "workspace.branches": {"key": "ENG-1"},
+    "workspace.decide": {"handle": "dev", "of": "ENG-1", "commit": "a", "text": "a secret thing"},
     "workspace.diff": {"handle": "dev", "of": "ENG-1"},
     "stalls.seats": {"handles": ["dev"]},
     "report": {},
@@ -180,7 +181,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 wanted = "" if verb == "state.write" else wanted
                 if verb.startswith(
                     ("seat.", "run.", "tools.", "trace.", "turn.", "webhook.", "lesson.", "skill.")
-                ) or verb in ("tell", "invite"):
+                ) or verb in ("tell", "invite", "workspace.decide"):
                     wanted = "dev"
                 assert event.value("target", str, "?") == (wanted if wanted is not None else "n1")
 

@@ -118,6 +118,12 @@ account with a limit on streams needs no further one."""
 TOOL_LOGINS: Final = Bucket("logins", log=OWNERSHIP)
 """The OAuth tokens of tool servers. Like TOKENS, they need no further stream."""
 
+LANDINGS: Final = Bucket("landings", log=OWNERSHIP)
+"""The branches on their way to a base (docs/internals/adr/0032). They need no further stream."""
+
+MERGES: Final = Bucket("merges", age_s=90 * 24 * 3600.0, log=OWNERSHIP)
+"""The merges that the nodes have made, by day."""
+
 CUSTODY: Final = Bucket("custody", age_s=7 * 24 * 3600.0)
 """The data node that stores each batch of a leaf's events. It is created on first use."""
 

@@ -59,9 +59,7 @@ async def answer(host: Host, args: Saying, caller: Caller) -> Rows:
             raise
         yield Done(target=args.handle, node=host.node_id, changed=True, note="added as a comment")
         return
-    text = answered(args.text).answer or ""
-    if not text.strip():
-        raise Refused("bad_args", "an answer is needed: yes, no or a text", exit=2)
+    text = _not_empty(args.text)
     if run.state is not RunState.ASKING:
         ended = f": {run.end.text[:500]}" if run.end is not None else ""
         raise Refused("not_so", f"the run waits for no answer{ended}")
@@ -106,14 +104,30 @@ def _check_among(host: Host, allowed: tuple[str, ...], caller: Caller) -> None:
         raise Refused("not_approver", f"{why}; `crewlet dashboard --person LOGIN` logs a person in")
 
 
-async def _decide(host: Host, run: Run, request: Request, text: str, caller: Caller) -> str:
+def verdict_of_approver(host: Host, handle: str, text: str, caller: Caller) -> Verdict:
+    """Return the caller's decision on a seat's work, without a request. Raises Refused."""
+    _check_among(host, host.company().approvers_of(handle), caller)
+    return _verdict(host, _not_empty(text), caller)
+
+
+def _not_empty(text: str) -> str:
+    text = answered(text).answer or ""
+    if not text.strip():
+        raise Refused("bad_args", "an answer is needed: yes, no or a text", exit=2)
+    return text
+
+
+def _verdict(host: Host, text: str, caller: Caller) -> Verdict:
     said = wording.read_answer(text)
-    now = host.clock.now()
-    if said.run_id not in ("", run.run_id):
-        raise Refused("bad_args", f"the answer names another run: {said.run_id}", exit=2)
     words = text if said.answer == "text" else said.text
     by = caller.user if caller.is_person else f"operator {caller.user}"
-    verdict = Verdict(answer=said.answer, at=now, by=by, text=words)
+    return Verdict(answer=said.answer, at=host.clock.now(), by=by, text=words)
+
+
+async def _decide(host: Host, run: Run, request: Request, text: str, caller: Caller) -> str:
+    if (named := wording.read_answer(text).run_id) not in ("", run.run_id):
+        raise Refused("bad_args", f"the answer names another run: {named}", exit=2)
+    verdict = _verdict(host, text, caller)
     await decide(host.runs, run, verdict)
     return wording.effect(request, verdict)
 

@@ -29,7 +29,7 @@ from crewlet.turns.context import conversation_in, node_context
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call, TurnHooks
 from crewlet.turns.pending import PendingTurn
-from crewlet.turns.runs.publication import MERGE, publication_of
+from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.state_machine import Run
 
 SWEEP_S: Final = 3.0
@@ -118,13 +118,9 @@ async def _sweep_often(host: Host) -> None:
 async def _sweep(host: Host, run: Run) -> None:
     if run.request is None or host.fleet.owner_of(run.handle) != host.node_id:
         return
-    # The node makes a merge itself, so no handler could decide against it.
-    if run.request.tool != MERGE and not _governs(host, run.handle):
+    if run.request.tool == MERGE or not _governs(host, run.handle):  # the lander ends those
         return
     from crewlet.features.board.board import Board
 
-    item = run.origin.work_item
-    own = [item.id] if item is not None and item.backend == TRACKER else []
-    asked = publication_of(run.request.tool, run.request.arguments)
-    for key in dict.fromkeys([*own, *(asked.items if asked else ())]):
-        await Board(host).withdraw_if_overruled(run, key)
+    if (item := run.origin.work_item) is not None and item.backend == TRACKER:
+        await Board(host).withdraw_if_overruled(run, item.id)

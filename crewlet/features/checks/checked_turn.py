@@ -1,4 +1,4 @@
-"""Runs a turn of a seat with a check: its handler, if one is needed, and a review of each answer.
+"""Runs a turn that has a checkout: records its branch, and with a check reviews each answer.
 
 The answer is a draft in the log until its verdict, so a turn that is run again pays for no model.
 """
@@ -6,85 +6,101 @@ The answer is a draft in the log until its verdict, so a turn that is run again 
 from __future__ import annotations
 
 from datetime import timedelta
-from functools import partial
 
+import structlog
 from msgspec import structs
 
-from crewlet.agents.job import job_of
 from crewlet.agents.log import ConversationLog
 from crewlet.agents.review import reviewed
 from crewlet.agents.session import agent_session
 from crewlet.agents.turn_steps import CHECK
 from crewlet.agents.workspaces.branch import Branch
+from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.checks.judge import Bases
-from crewlet.features.checks.requests import Answer, MergeRequests
-from crewlet.features.checks.review import Checking, Review
-from crewlet.features.checks.trial import Trials, named, require_sandbox
-from crewlet.features.checks.verdict import Progress
-from crewlet.features.feature import Host
+from crewlet.errors import CrewletError
+from crewlet.features.checks import inputs, upgrade
+from crewlet.features.checks.evidence import work_on
+from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.reading import note_reading
+from crewlet.features.checks.review import AnswerReview
+from crewlet.features.checks.row import Item, Landing
+from crewlet.features.checks.trial import require_sandbox, workspaces_of
+from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
-from crewlet.turns.contract.turn import Ack, Outcome, Turn
+from crewlet.turns.contract.turn import Outcome, Suspend, Turn, state_of
 from crewlet.turns.hooks import Call
 
-
-async def run_checked(
-    host: Host, bases: Bases, call: Call, turn: Turn, spec: WorkspaceSpec, *, may_retry: bool
-) -> Outcome | Stopped:
-    """`may_retry`: the handler can read a failure, as a model or a program does."""
-    require_sandbox(spec)  # before a model is paid
-    requests = MergeRequests(host, turn)
-    of = Checking(
-        host=host,
-        bases=bases,
-        turn=turn,
-        spec=spec,
-        retries=spec.check_retries if may_retry else 0,
-        trials=Trials(turn, spec),
-        requests=requests,
-        answer=await requests.answer(),
-    )
-    return await reviewed(partial(_call, of, call), turn, partial(_review, of), host.runs.programs)
+log = structlog.get_logger(__name__)
 
 
-async def _call(of: Checking, call: Call, turn: Turn) -> Outcome | Stopped:
-    if of.answer is not None and not await _needs_handler(of, of.answer):
-        return Ack(of.answer.text)
-    context = node_context(turn)
-    assert context is not None
-    # The check does not count towards `timeout_s`.
-    deadline = of.host.clock.now() + timedelta(seconds=turn.timeout_s)
-    return await call(structs.replace(turn, deadline=deadline).at(context))
+class CheckedTurn:
+    """One attempt. `call` runs the handler."""
 
+    def __init__(self, keeper: Keeper, call: Call, spec: WorkspaceSpec) -> None:
+        self._keeper = keeper
+        self._host = keeper.host
+        self._call = call
+        self._spec = spec
 
-async def _needs_handler(of: Checking, answer: Answer) -> bool:
-    """Turn a person's answer into claims. A yes and a plain no need no model."""
-    log = (await agent_session(of.turn)).log
-    progress = Progress.of(log)
-    if progress.found is None and not progress.claims and (answer.is_yes or answer.sends_back):
-        for key in answer.asked.items:
-            progress.claims[key] = "review"
-            if answer.sends_back:
-                await of.items(log).send_back(key, answer.verdict.by, answer.verdict.text)
-        await log.write(progress.row())
-    return answer.sends_back or bool(progress.sent_back) or len(of.turn.events) > 1
+    async def run(self, turn: Turn) -> Outcome | Stopped:
+        if not self._spec.check:
+            return await self._recorded(turn)
+        require_sandbox(self._spec)  # before a model is paid
+        return await reviewed(self._with_new_deadline, turn, self._review, self._host.runs.programs)
 
+    async def _with_new_deadline(self, turn: Turn) -> Outcome | Stopped:
+        """The check does not count towards `timeout_s`."""
+        context = node_context(turn)
+        assert context is not None
+        deadline = self._host.clock.now() + timedelta(seconds=turn.timeout_s)
+        return await self._recorded(structs.replace(turn, deadline=deadline).at(context))
 
-async def _review(of: Checking, turn: Turn, log: ConversationLog) -> str:
-    context = node_context(turn)
-    assert context is not None
-    if not isinstance(branch := context.state.branch, Branch):
-        if of.answer is None:
+    async def _recorded(self, turn: Turn) -> Outcome | Stopped:
+        """A failure to record must not run a finished handler again."""
+        state = state_of(turn)
+        state.branch = None
+        outcome = await self._call(turn)
+        try:
+            if isinstance(branch := state_of(turn).branch, Branch):
+                await self._record(turn, branch)
+            if isinstance(outcome, Suspend) and self._spec.check:
+                await note_reading(self._keeper, turn, (await agent_session(turn)).log)
+        except (CrewletError, GitFailed, OSError) as error:
+            log.warning("work_not_recorded", seat=turn.seat.handle, error=str(error))
+        return outcome
+
+    async def _record(self, turn: Turn, branch: Branch) -> None:
+        row = await self._row(turn, branch)
+        if not (branch.head or branch.unpushed or row.work.unpushed):
+            return
+        work = structs.replace(row.work, unpushed=branch.unpushed)
+        if branch.head != row.head:
+            repository = await workspaces_of(turn).repository(self._spec)
+            work = await work_on(branch, turn.seat.handle, repository)
+        key = item_of(turn)
+        item = await read_item(self._host.state_logs, key, stale=True) if key else None
+        await self._keeper.apply(row, inputs.Pushed(work, (Item(key, item.id),) if item else ()))
+
+    async def _row(self, turn: Turn, branch: Branch) -> Landing:
+        return await upgrade.row_of_branch(
+            self._keeper, branch.name, item_of(turn), self._spec.repo
+        )
+
+    async def _review(self, turn: Turn, log: ConversationLog) -> str:
+        context = node_context(turn)
+        assert context is not None
+        state = context.state
+        if not isinstance(branch := state.branch, Branch):
             # The retry prepares the checkout anew, and holds the seat if that is the cause.
-            raise Damaged(f"the work cannot be checked: {context.state.work}")
-        branch = Branch(name=of.answer.asked.branch)
-    trials = Trials(job_of(turn, is_trusted=log.state.insiders), of.spec)
-    of = structs.replace(of, trials=trials)
-    context.report(CHECK, f"runs the check {named(of.spec.check)}")
-    try:
-        tips = await of.trials.fetch(branch.name)
-        return await Review(of, log, tips, branch.unpushed).run()
-    finally:
-        context.report(CHECK, "")
+            raise Damaged(f"the work cannot be checked: {state.work}")
+        try:
+            await note_reading(self._keeper, turn, log)
+            review = AnswerReview(self._keeper, turn, log, await self._row(turn, branch))
+            return await review.run(branch)
+        except inputs.Stale as error:
+            state.work = f"No verdict: {error}.\n{state.work}"
+            return ""
+        finally:
+            context.report(CHECK, "")

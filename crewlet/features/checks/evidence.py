@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -22,8 +21,10 @@ class Work(Struct, frozen=True, kw_only=True):
     """One seat's branch for an item, after its last turn. The diff runs from `start` to `head`.
 
     `unpushed` describes what only the checkout has. `check` is the verdict on this head, if any.
-    Only a reader gets `merges`, which says that the seat's `workspace.merge` is on, and
-    `approved`, which says that a person's yes waits for its turn.
+
+    Only a reader gets the rest. `merges`: the seat's `workspace.merge` is on. `approved`: a
+    yes waits for its merge. `mergeable`: a yes would merge it. `state`, `base` and `waits_for` are
+    those of its landing.
     """
 
     seat: str
@@ -39,6 +40,16 @@ class Work(Struct, frozen=True, kw_only=True):
     sent_back: int = 0
     merges: bool = False
     approved: bool = False
+    mergeable: bool = False
+    state: str = ""
+    base: str = ""
+    waits_for: str = ""
+
+    def is_newer_than(self, known: Work | None) -> bool:
+        """Whether a node of 078e6b54, which writes no `state`, has recorded something else."""
+        if self.state:
+            return False
+        return known is None or (known.head, known.verdict) != (self.head, self.verdict)
 
     @property
     def verdict(self) -> str:
@@ -65,23 +76,8 @@ async def work_on(branch: Branch, handle: str, repository: Repository) -> Work:
     )
 
 
-def with_work(known: Sequence[Work], new: Work) -> list[Work]:
-    """Return an item's rows after a turn, the latest change first."""
-    old = next((one for one in known if one.seat == new.seat), None)
-    if old is not None and new.head in ("", old.head):
-        # A branch that was merged or deleted no longer differs from the base. Its diff stays.
-        judged = old if new.check is None or (old.files and new.verdict == "unchanged") else new
-        sent_back = max(old.sent_back, new.sent_back)
-        facts = {"unpushed": new.unpushed, "check": judged.check, "sent_back": sent_back}
-        new = structs.replace(new if new.files else old, **facts)
-    if new == old:
-        return list(known)
-    own = [new] if new.files or new.unpushed or new.check else []
-    return [*own, *(one for one in known if one is not old)][:MAX_SEATS]
-
-
 async def read_work(store: Store, key: str) -> list[Work]:
-    """Raises StoreUnavailable."""
+    """Read the item's `=work` row, which is all that 078e6b54 knows. Raises StoreUnavailable."""
     return _decoded(await store.get(CONVERSATIONS, _row_of(key)))
 
 
@@ -89,7 +85,11 @@ async def save_work(store: Store, key: str, work: Work) -> None:
     """Raises StoreUnavailable."""
 
     def change(entry: Entry | None) -> tuple[list[Work], bool]:
-        rows = with_work(_decoded(entry), work)
+        own = [work] if work.files or work.unpushed or work.check else []
+        others = (
+            one for one in _decoded(entry) if one.seat != work.seat and one.branch != work.branch
+        )
+        rows = [*own, *others][:MAX_SEATS]
         return rows, bool(rows or entry)  # an equal row is written too, which renews its age
 
     await update_row(store, CONVERSATIONS, _row_of(key), change, tries=5, what=f"the work on {key}")

@@ -5,15 +5,13 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from crewlet.agents.tools.limits import cut
 from crewlet.errors import StoreUnavailable
 from crewlet.features.tracker.lookup import read_item
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Command, Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
-from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.storage.statelog.service import StateLogService
-from crewlet.turns.contract.turn import Turn
 
 if TYPE_CHECKING:
     from crewlet.features.tracker.arguments import State
@@ -38,15 +36,21 @@ def is_work_of(item: Detail, handle: str) -> bool:
     return item.assignee in (handle, None)
 
 
-class Items:
-    """Writes for the node in a seat's turn. Methods raise LogRefusal and StoreUnavailable."""
+def may_reopen(item: Detail, handle: str) -> bool:
+    """Whether new work of the seat reopens the item. What a person has closed stays closed."""
+    closer = next((one.by for one in reversed(item.history) if one.field == "state"), "")
+    return item.state == "done" and closer == NODE and item.assignee in (handle, None)
 
-    def __init__(self, logs: StateLogService, turn: Turn, *, outsider: bool) -> None:
+
+class ItemWriter:
+    """Writes for the node, on a seat's behalf. Methods raise LogRefusal and StoreUnavailable."""
+
+    def __init__(self, logs: StateLogService, handle: str, turn_id: str, *, outsider: bool) -> None:
         self._logs = logs
-        self._handle = turn.seat.handle
+        self._handle = handle
         # With the seat as its author too, a change does not wake it, and an answer does.
         self._by = Author(
-            name=NODE, role=SYSTEM, seat=self._handle, turn=turn.turn_id, outsider=outsider
+            name=NODE, role=SYSTEM, seat=self._handle, turn=turn_id, outsider=outsider
         )
 
     async def own(self, key: str) -> Detail | None:
@@ -54,43 +58,44 @@ class Items:
         item = await read_item(self._logs, key) if key else None
         return item if item is not None and is_work_of(item, self._handle) else None
 
-    async def set_state(self, key: str, state: str, comment: str = "") -> None:
+    async def set_state(self, key: str, state: str) -> None:
         """The write is conditional, so that it never undoes what a person has just decided."""
         from crewlet.features.tracker.commands import UPDATE, UpdateItem
 
         for _ in range(TRIES):
             if (item := await self.own(key)) is None or item.state == state:
                 return
-            change = UpdateItem(
-                key=key, state=cast("State", state), comment=comment, if_match=item.version
-            )
+            change = UpdateItem(key=key, state=cast("State", state), if_match=item.version)
             with suppress(Rejected):
                 await self._write(UPDATE, change)
                 return
         raise StoreUnavailable(f"could not change {key}: too many concurrent changes")
 
-    async def send_back(self, key: str, person: str, reason: str) -> None:
-        """The state and the reason are one write, so a repeated turn does not comment twice."""
-        quoted = code_block(cut(reason, REASON_CHARS))
-        await self.set_state(key, "doing", f"{person} sent the work back:\n{quoted}")
+    async def reopen(self, key: str) -> None:
+        from crewlet.features.tracker.commands import UPDATE, UpdateItem
+
+        if (item := await read_item(self._logs, key)) and may_reopen(item, self._handle):
+            await self._write(UPDATE, UpdateItem(key=key, state="doing", if_match=item.version))
 
     async def ask(self, key: str, person: str | None, text: str, op_id: str) -> None:
         """A new question closes the node's earlier one, so that a person has one for each item."""
         if (item := await self.own(key)) is not None:
-            await self._comment(op_id, key=key, text=text, ask=person, answers=_question(item))
+            await self.comment(op_id, key=key, text=text, ask=person, answers=_question(item))
 
     async def close_question(self, key: str, text: str) -> None:
-        if (item := await self.own(key)) is not None and (number := _question(item)):
-            await self._comment("", key=key, text=text, answers=number)
+        item = await read_item(self._logs, key, stale=True)
+        if item is not None and (number := _question(item)):
+            await self.comment("", key=key, text=text, answers=number)
 
-    async def _comment(self, op_id: str, **fields: Any) -> None:
+    async def comment(self, op_id: str, **fields: Any) -> None:
         from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 
         try:
-            with suppress(Rejected):  # a person has just answered, or purged the item
+            # A person has just answered or purged the item, or the node was down for weeks.
+            with suppress(Rejected, BadParams):
                 await self._write(ADD_COMMENT, AddComment(**fields), op_id)
         except LogRefusal as refusal:
-            if refusal.code != "op_reused":  # else an earlier attempt has written it
+            if refusal.code not in ("op_reused", "deleted"):  # else it is written, or needless
                 raise
 
     async def _write(self, command: Command[Any], args: Any, op_id: str = "") -> None:

@@ -1,87 +1,111 @@
-"""Asks a person to merge a commit, and finds the answer that wakes a later turn."""
+"""The request that asks a person to merge, and the message that sends work back to its agent."""
 
 from __future__ import annotations
 
 from contextlib import suppress
+from datetime import timedelta
 
 import msgspec
-from msgspec import Struct
+from msgspec.structs import replace
 
-from crewlet.agents.models.reply import Call
-from crewlet.agents.session import agent_session
-from crewlet.events.ids import new_id
+from actors.fleet.lease import Fence
+from crewlet import topics
+from crewlet.agents.origins import Origin, save_origin
+from crewlet.events.ids import derived_id, new_id
+from crewlet.features.approvals.wording import canonical, outcome
+from crewlet.features.checks import sentences
+from crewlet.features.checks.row import Landing
 from crewlet.features.feature import Host
-from crewlet.turns.context import fence_of
-from crewlet.turns.contract.turn import Turn
 from crewlet.turns.runs.active import NoRun
-from crewlet.turns.runs.events import ENDS
+from crewlet.turns.runs.events import ended
+from crewlet.turns.runs.finish import PUBLISH_S
 from crewlet.turns.runs.publication import MERGE, Publication, publication_of
-from crewlet.turns.runs.request import Verdict
-from crewlet.turns.runs.state_machine import IllegalInput, Run, RunNotice, Withdrawn
+from crewlet.turns.runs.request import Request, Verdict
+from crewlet.turns.runs.state_machine import (
+    IllegalInput,
+    Run,
+    RunNotice,
+    RunState,
+    Used,
+    Withdrawn,
+)
 
 
-class Answer(Struct, frozen=True):
-    asked: Publication
-    verdict: Verdict
-
-    @property
-    def is_yes(self) -> bool:
-        return self.verdict.answer == "yes"
-
-    @property
-    def sends_back(self) -> bool:
-        return not self.is_yes and bool(self.verdict.text)
-
-    @property
-    def text(self) -> str:
-        """The answer of a turn that needs no handler."""
-        if self.is_yes:
-            return f"Approved by {self.verdict.by}."
-        why = f"{self.verdict.by} said no" if self.verdict.by else "no person answered in time"
-        return f"Not merged: {why}. The work stays on {self.asked.branch}."
-
-
-class MergeRequests:
-    """Those of one turn's seat. Methods raise StoreUnavailable and Fenced."""
-
-    def __init__(self, host: Host, turn: Turn) -> None:
-        self._host = host
-        self._turn = turn
-        self._handle = turn.seat.handle
-
-    async def answer(self) -> Answer | None:
-        """Return the last answer among the turn's events."""
-        for event in (one for one in reversed(self._turn.events) if one.type in ENDS):
-            run = await self._host.runs.find(self._handle, str(event.metadata.get("run_id")))
-            if run and run.request and run.request.verdict and (asked := _merge_of(run)):
-                return Answer(asked, run.request.verdict)
-        return None
-
-    def waiting(self, branch: str) -> list[tuple[Run, Publication]]:
-        found = ((run, _merge_of(run)) for run in self._host.runs.of(self._handle) if not run.over)
-        return [(run, asked) for run, asked in found if asked and asked.branch == branch]
-
-    async def withdraw(self, branch: str, *, but: str = "") -> None:
-        """End the requests for the branch, except one for the commit `but`."""
-        for run, asked in self.waiting(branch):
-            if asked.commit != but:
-                notice = RunNotice(new_id(), self._host.clock.now(), "its branch was judged anew")
-                with suppress(NoRun, IllegalInput):  # a person has just answered
-                    await self._host.runs.apply(run, Withdrawn(notice))
-
-    async def ask(self, asked: Publication) -> None:
-        """The turn goes on to its end. The answer starts another one in the same conversation."""
-        if any(other.items == asked.items for _, other in self.waiting(asked.branch)):
-            return
-        await self.withdraw(asked.branch)
-        turn = self._turn
-        await (await agent_session(turn)).expect(turn.turn_id)
-        call = Call(turn.turn_id, MERGE, msgspec.json.encode(asked).decode())
-        assert self._host.earlier.approver is not None
-        await self._host.earlier.approver.decide(turn, call, fence=fence_of(turn))
-
-
-def _merge_of(run: Run) -> Publication | None:
-    if run.request is None or run.request.tool != MERGE:
+def merge_of(run: Run | None) -> Publication | None:
+    if run is None or run.request is None or run.request.tool != MERGE:
         return None
     return publication_of(MERGE, run.request.arguments)
+
+
+async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
+    if await host.runs.find(row.seat, row.request) is not None:
+        return
+    company = host.company()
+    request = _request(row)
+    await _save_origin(host, row)
+    await host.runs.ask_person(
+        row.seat,
+        row.request,
+        replace(row.source.origin, node=host.node_id, epoch=fence.epoch if fence else 0),
+        f"{MERGE} {request.arguments}",
+        request,
+        of=company.approvers_of(row.seat),
+        within=timedelta(seconds=company.approvals.expire_s),
+    )
+
+
+def _request(row: Landing) -> Request:
+    asked = Publication(
+        branch=row.branch,
+        start=row.work.start,
+        commit=row.head,
+        files=(),
+        base=row.base,
+        check=row.check.text if row.check else "",
+        items=tuple(sorted(row.claims)),
+        earlier=max(row.requests - 1, 0),
+        landing=row.id,
+    ).with_files(row.work.files)
+    asked = replace(asked, more_files=row.work.file_count - len(asked.files))
+    arguments = canonical(msgspec.json.encode(asked).decode())
+    return Request(kind="approval", tool=MERGE, arguments=arguments)
+
+
+async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
+    """A request that a person has just answered stays until its verdict `is_taken`."""
+    if (run := await host.runs.find(seat, run_id)) is None:
+        return
+    if not run.over:
+        notice = RunNotice(new_id(), host.clock.now(), "its branch or its item has changed")
+        with suppress(NoRun, IllegalInput):
+            await host.runs.apply(run, Withdrawn(notice))
+    elif is_taken:
+        with suppress(NoRun, IllegalInput):
+            run = await host.runs.apply(run, Used(MERGE, "lander"))
+        await host.runs.finish(run)
+
+
+async def wake(host: Host, row: Landing, verdict: Verdict | None) -> None:
+    """The message has the form of a run's end, so it resumes the turn that did the work."""
+    request = replace(_request(row), verdict=verdict)
+    if verdict is not None:
+        text = outcome(request, verdict)
+    else:
+        assert row.check is not None
+        text = sentences.for_agent(row.check, row.base, in_turn=False)
+    run = Run(
+        handle=row.seat,
+        run_id=f"landing-{row.id[:10]}",
+        origin=row.source.origin,
+        opened_at=row.changed_at,
+        state=RunState.COMPLETED,
+        request=request,
+    )
+    notice = RunNotice(derived_id(row.id, row.changed_at.isoformat()), row.changed_at, text)
+    await _save_origin(host, row)
+    await host.queue.publish(topics.inbox(row.seat), ended(run, notice), within_s=PUBLISH_S)
+
+
+async def _save_origin(host: Host, row: Landing) -> None:
+    origin = Origin(row.source.conversation, row.source.is_trusted)
+    await save_origin(host.store, row.seat, row.source.origin.turn_id, origin)

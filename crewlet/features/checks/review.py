@@ -1,304 +1,223 @@
-"""From one answer to its verdict, and what follows from that. Each step may be repeated."""
+"""The node's look at one answer: it gives the row the turn's claims, and checks the work."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
-from msgspec import Struct, structs
+from msgspec.structs import replace
 
+from crewlet.agents.job import job_of
 from crewlet.agents.log import ConversationLog
+from crewlet.agents.posting import posts_answer
 from crewlet.agents.programs.output import call_rows, stored
-from crewlet.agents.prompt import fenced
+from crewlet.agents.tools.limits import cut
 from crewlet.agents.turn_steps import CHECK
-from crewlet.agents.workspaces.branch import Branch, changes_between, listed
-from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.events import Event, Trace
-from crewlet.events.bodies import WorkChecked
-from crewlet.events.ids import derived_id
-from crewlet.features.checks.evidence import Work, save_work, work_on
-from crewlet.features.checks.items import Items, code_block
-from crewlet.features.checks.judge import Bases, Judge, unchanged
-from crewlet.features.checks.requests import Answer, MergeRequests
-from crewlet.features.checks.trial import Ran, Tips, Trials, named
-from crewlet.features.checks.verdict import Finding, Progress
-from crewlet.features.feature import Host
+from crewlet.agents.workspaces.branch import Branch
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.features.approvals.approvals import origin_of_request
+from crewlet.features.checks import inputs, retries, sentences
+from crewlet.features.checks.claims import can_mend
+from crewlet.features.checks.holds import Holds
+from crewlet.features.checks.judge import unchanged
+from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.merge import Merger
+from crewlet.features.checks.reading import began, heard_by, item_for
+from crewlet.features.checks.row import Landing, Source
+from crewlet.features.checks.trial import Ran, Tips
+from crewlet.features.checks.verdict import CheckNote, Finding
 from crewlet.features.tracker.lookup import item_of
-from crewlet.sources.native import TRACKER
-from crewlet.storage.statelog.operation_id import derived_op_id
-from crewlet.turns.context import confirm
+from crewlet.redaction import redacted_for_storage
+from crewlet.turns.context import confirm, node_context
 from crewlet.turns.contract.turn import Turn, state_of
-from crewlet.turns.runs.publication import Publication
 from crewlet.wording import CHECK_FAILED, argument
 
-QUESTION_CHARS: Final = 1500
-"""Of the check's output, in the question to a person."""
-
-BACK: Final = (
-    "Your answer was not posted.\n{found}\n{how}, push, and answer again. Do not weaken the check. "
-    "If you cannot mend it, say why without a new commit; a person is then asked."
-)
+ANSWER_CHARS: Final = 4000
 
 
-class Checking(Struct, frozen=True, kw_only=True):
-    """What the reviews of one attempt share. `answer` is the person's that has woken the turn."""
+class AnswerReview:
+    """A crash may repeat each step. Methods raise as those of `Merger`."""
 
-    host: Host
-    bases: Bases
-    turn: Turn
-    spec: WorkspaceSpec
-    retries: int
-    trials: Trials
-    requests: MergeRequests
-    answer: Answer | None
-
-    def items(self, log: ConversationLog) -> Items:
-        return Items(self.host.state_logs, self.turn, outsider=not log.state.insiders)
-
-
-class Review:
-    """The node's look at one answer."""
-
-    def __init__(self, of: Checking, log: ConversationLog, tips: Tips, unpushed: str) -> None:
-        self._of = of
-        self._turn = of.turn
-        self._spec = of.spec
+    def __init__(self, keeper: Keeper, turn: Turn, log: ConversationLog, row: Landing) -> None:
+        context = node_context(turn)
+        assert context is not None
+        self._host = keeper.host
+        self._fence = keeper.fence
+        self._turn = turn
         self._log = log
-        self._tips = tips
-        self._unpushed = unpushed
-        self._items = of.items(log)
-        self._progress = Progress.of(log)
-        self._approved = of.answer.asked.commit if of.answer and of.answer.is_yes else ""
-        base = of.bases[of.spec.repo, tips.base_name]
-        self._judge = Judge(
-            of.trials, of.spec, base, self._record_step, is_approved=self._is_approved
+        self._note = CheckNote.of(log)
+        self._step = f"{log.id}:{log.start}"
+        self._can_mend = can_mend(self._host.company(), turn.seat.handle)
+        self._merger = Merger(
+            keeper,
+            job_of(turn, is_trusted=log.state.insiders),
+            row,
+            in_turn=True,
+            report=partial(context.report, CHECK),
+            on_ran=self._record_run,
+            confirm=partial(confirm, turn),
         )
 
     @property
-    def _is_approved(self) -> bool:
-        return bool(self._approved) and self._tips.head == self._approved
+    def _row(self) -> Landing:
+        return self._merger.row
 
-    @property
-    def _is_offered(self) -> bool:
-        """Whether the work is meant for the base. Outside the tracker, each answer says that."""
-        item = self._turn.work_item
-        needs_claim = item is not None and item.backend == TRACKER
-        return self._spec.merges and (bool(self._progress.claims) or not needs_claim)
-
-    @property
-    def _keys(self) -> tuple[str, ...]:
-        return tuple(sorted({*self._progress.claims, item_of(self._turn)} - {""}))
-
-    async def run(self) -> str:
+    async def run(self, branch: Branch) -> str:
         """Return what goes back to the agent, or ''."""
-        progress = self._progress
-        if not self._is_due():
+        tips = await self._merger.fetch("")
+        if tips.head != self._row.head:
+            work = await self._merger.work_at(tips, branch.unpushed)
+            own = await item_for(self._host, self._turn, self._log, item_of(self._turn))
+            await self._merger.apply(inputs.Pushed(work, own))
+        row = self._row
+        is_rerun = row.source.step == self._step
+        if is_rerun and row.state == "merged" and row.check is not None:
+            return await self._accept(row.check)
+        if not is_rerun and not self._is_due():
             return ""
-        repository = await self._of.trials.repository()
-        # A forge may delete a branch once it is merged, by the node or by a person.
-        known = progress.found.head if progress.found else self._approved
-        if known and not self._tips.head and await repository.has(known):
-            refs = {**self._tips.refs, f"refs/heads/{self._tips.branch}": known}
-            self._tips = structs.replace(self._tips, refs=refs)
-        branch = await self._branch()
-        work = await work_on(branch, self._turn.seat.handle, repository)
-        await self._save(work)  # now, because a merged branch no longer shows its diff
-        await self._take_over_request()
-        earlier = progress.found
-        found = progress.found = await self._find(branch)
-        await self._log.stage(progress.row())
-        can_mend = found.reason in ("check", "conflict") and found is not earlier
-        if can_mend and progress.sent_back < self._of.retries:
-            progress.sent_back += 1
-            await self._log.stage(progress.row())
-            merge = f"Run `git merge origin/{self._tips.base_name}`"
-            how = f"{merge}, resolve the conflict" if found.reason == "conflict" else "Mend it"
-            return BACK.format(found=fenced(f"{found.text}\n{found.output}".strip()), how=how)
-        await self._log.flush()
-        await self._conclude(found, branch, work)
-        return ""
+        told = self._note.found or (None if is_rerun else row.check)
+        await self._merger.apply(await self._answered(tips))
+        if await self._must_remind():
+            return await self._remind()
+        found = await self._find(tips, branch.unpushed and branch.unpushed_and_why)
+        if found.verdict == "failed":
+            return await self._after_failure(found, told)
+        return await self._accept(found)
 
     def _is_due(self) -> bool:
-        progress = self._progress
-        answer = self._of.answer
-        if progress.claims or progress.found or (answer and (answer.is_yes or answer.sends_back)):
+        """A turn that only talks about judged work needs no verdict."""
+        row = self._row
+        if self._note.claims or (row.claims.keys() & self._note.taken_back):
             return True
-        return self._tips.head not in ("", progress.judged)
+        is_unjudged = row.check is None or row.state in ("pushed", "failed", "held") or row.in_turn
+        return bool(row.head) and is_unjudged
 
-    async def _branch(self) -> Branch:
-        tips = self._tips
-        clone = (await self._of.trials.repository()).clone
-        files = await changes_between(clone.path, tips.base, tips.head)
-        return Branch(
-            name=tips.branch, head=tips.head, base=tips.base, files=files, unpushed=self._unpushed
+    # -- the claims ---------------------------------------------------------------------
+
+    async def _answered(self, tips: Tips) -> inputs.Answered:
+        turn = self._turn
+        log = self._log
+        company = self._host.company()
+        claims = dict.fromkeys(self._note.taken_back & self._row.claims.keys(), "")
+        items = [
+            replace(item, claim=claim)
+            for key, claim in (claims | self._note.claims).items()
+            for item in await item_for(self._host, turn, log, key)
+        ]
+        source = Source(
+            origin=origin_of_request(turn, company, self._host.node_id, self._fence),
+            conversation=conversation_of(turn),
+            step=self._step,
+            began=began(log),
+            is_trusted=log.state.insiders,
+            posts=posts_answer(company, turn),
+        )
+        return inputs.Answered(
+            source=source,
+            base=tips.base_name,
+            answer=cut(redacted_for_storage(log.answer or ""), ANSWER_CHARS),
+            items=tuple(items),
+            must_claim=await self._must_claim(),
+            needs_person=await self._needs_person(tips),
+            sent_back=self._note.sent_back,
         )
 
-    async def _take_over_request(self) -> None:
-        """A new commit voids a waiting merge, and is offered for the same items."""
-        for _, asked in self._of.requests.waiting(self._tips.branch):
-            self._progress.claims = dict.fromkeys(asked.items, "review") | self._progress.claims
-            await self._log.write(self._progress.row())
-        await self._of.requests.withdraw(self._tips.branch, but=self._tips.head)
+    async def _must_claim(self) -> bool:
+        """Work without an item is claimed by a new commit."""
+        row = self._row
+        if not self._note.claims:
+            return row.must_claim and (bool(row.claims) or row.check is not None)
+        for key, heard in self._note.heard.items():
+            if heard != await heard_by(self._host, self._turn, self._log, key):
+                return True
+        return False
+
+    async def _needs_person(self, tips: Tips) -> str:
+        if not self._row.work.files or self._row.state == "merged":
+            return ""
+        if self._note.needs_person and not self._note.has_row:
+            return self._note.needs_person
+        if not self._log.state.insiders:
+            return sentences.OUTSIDER
+        repository = await self._merger.trials.repository()
+        for blocker in state_of(self._turn).blockers:
+            head = blocker.tip_in(tips.refs)[1]
+            is_included = head and await repository.contains(tips.head, head)
+            if is_included and not await repository.contains(tips.base, head):
+                return f"It contains the unmerged work of {blocker.key}, so a person decides."
+        return ""
+
+    async def _must_remind(self) -> bool:
+        """Whether only news after this turn's claim keeps `auto` from landing the work."""
+        row = self._row
+        if not (row.must_claim and self._note.claims and self._can_mend) or self._note.reminded:
+            return False
+        if self._merger.trials.spec.merge != "auto" or row.needs_person:
+            return False
+        return await Holds(self._host, row.seat, exact=False).first(row) is None
+
+    async def _remind(self) -> str:
+        self._note.reminded = True
+        await self._stage_note()
+        return f"{sentences.NOT_POSTED} {sentences.claim_again(self._row)} Then answer again."
 
     # -- the verdict --------------------------------------------------------------------
 
-    async def _find(self, branch: Branch) -> Finding:
-        tips = self._tips
-        earlier = self._progress.found
-        if earlier is not None and earlier.head == tips.head:
-            if earlier.verdict == "merged" or earlier.reason not in ("", "unpushed"):
-                return earlier  # the agent has given up, or the turn is run again
-            if earlier.verdict == "passed" and (done := await self._judge.if_merged(earlier, tips)):
-                return done
-        if self._unpushed and not self._is_approved and (self._progress.claims or self._is_offered):
-            text = f"{CHECK_FAILED}: the checkout has work that is not pushed ({self._unpushed})."
-            return Finding(verdict="failed", head=tips.head, text=text, reason="unpushed")
-        if self._is_approved:
-            by_hand = Finding(verdict="passed", head=self._approved, text="")
-            if not branch.files and (done := await self._judge.if_merged(by_hand, tips)):
-                return done
-        if not branch.files:
-            return unchanged(tips)
-        await self._note_doubts()
-        if self._is_offered and (self._is_approved or self._is_automatic()):
-            found = await self._judge.check_and_land(tips, await self._message(), self._obstacle)
-            if found.verdict == "unchanged" and self._is_approved:  # as after a squash by hand
-                text = f"Merged elsewhere: {tips.base_name} has all changes of {tips.head[:7]}."
-                return Finding(verdict="merged", head=tips.head, text=text)
+    async def _find(self, tips: Tips, unpushed: str) -> Finding:
+        row = self._row
+        spec = self._merger.trials.spec
+        is_meant = bool(row.claims) or (spec.merges and row.is_offered)
+        if unpushed and is_meant and not (row.state == "approved" and row.approved_by):
+            text = f"{CHECK_FAILED}: the checkout has work that is not pushed ({unpushed})."
+            return Finding(verdict="failed", head=row.head, text=text, reason="unpushed")
+        if row.state == "merged" or not row.work.files or tips.head != row.head:
+            found = replace(unchanged(tips), head=row.head)
+            await self._merger.apply(inputs.Unchanged(found, spec.merge))
             return found
-        found = await self._judge.check(tips)
-        if found.verdict != "passed" or not self._spec.merges:
-            return found
-        if not self._is_offered:
-            return found.held_by("Not merged: the agent has not set its item to review or done.")
-        return found.held_by(self._progress.needs_person) if self._spec.merge == "auto" else found
+        earlier = self._note.found
+        if earlier is not None and earlier.timed_out and earlier.head == tips.head:
+            return earlier
+        return await self._merger.attempt(tips, row.check)
 
-    async def _note_doubts(self) -> None:
-        """They stay with the branch, so that a later turn does not land what this one may not."""
-        repository = await self._of.trials.repository()
-        if not self._log.state.insiders:
-            self._progress.needs_person = "An outsider woke the agent, so a person decides."
-        for blocker in state_of(self._turn).blockers:
-            head = blocker.tip_in(self._tips.refs)[1]
-            is_included = head and await repository.contains(self._tips.head, head)
-            if is_included and not await repository.contains(self._tips.base, head):
-                why = f"It contains the unmerged work of {blocker.key}, so a person decides."
-                self._progress.needs_person = why
-
-    def _is_automatic(self) -> bool:
-        wants_review = "review" in self._progress.claims.values()
-        return self._spec.merge == "auto" and not wants_review and not self._progress.needs_person
-
-    async def _message(self) -> str:
-        items = filter(None, [await self._items.own(key) for key in self._progress.claims])
-        subject = "; ".join(f"{one.key}: {one.title}" for one in items) or self._tips.branch
-        lines = [f"Branch: {self._tips.branch}", f"Check: {named(self._spec.check).strip('`')}"]
-        if self._is_approved and self._of.answer is not None:
-            lines.append(f"Approved-by: {self._of.answer.verdict.by}")
-        return "\n".join([f"Merge {subject}", "", *lines])
-
-    async def _obstacle(self, passed: Finding, changes: Mapping[str, str]) -> str:
-        now = self._of.host.company().workspaces.get(self._turn.seat.handle)
-        if now is None or (now.check, now.merge) != (self._spec.check, self._spec.merge):
-            return "Not merged: the seat's `workspace` was changed during the check."
-        self._progress.found = passed
-        await self._log.write(self._progress.row())  # fenced, so a former owner lands nothing
-        await confirm(self._turn)
-        lost = await self._lost()
-        return f"Not merged: {listed(lost)} was closed or reassigned." if lost else ""
-
-    async def _lost(self) -> list[str]:
-        return [key for key in self._progress.claims if await self._items.own(key) is None]
-
-    async def _record_step(self, ran: Ran) -> None:
-        for row in call_rows(CHECK, self._spec.check, ran.output, failed=bool(ran.failure)):
-            await self._log.stage(stored(row))
-
-    # -- what follows from it -----------------------------------------------------------
-
-    async def _conclude(self, found: Finding, branch: Branch, work: Work) -> None:
-        await self._save(structs.replace(work, check=found, sent_back=self._progress.sent_back))
+    async def _after_failure(self, found: Finding, told: Finding | None) -> str:
+        """`told` is the verdict that the agent has had last."""
+        note = self._note
+        limit = self._merger.trials.spec.check_retries
+        if self._can_mend and retries.goes_back(found, told, note, limit):
+            await self._merger.apply(inputs.Failed(found, "agent", in_turn=True))
+            if retries.is_new_conflict(found, note):
+                note.conflicts.append(found.base)
+            note.sent_back += 1
+            note.found = found
+            await self._stage_note()
+            return sentences.for_agent(found, self._row.base, in_turn=True)
+        if retries.needs_second_try(found, told):
+            found = await self._merger.attempt(await self._merger.on_current_base(), found)
         if found.verdict == "failed":
-            await self._ask_for_help(found)
-        else:
-            await self._apply_claims(found)
-        if found.verdict != "passed":
-            await self._of.requests.withdraw(branch.name)
-        elif self._is_offered and not await self._lost():
-            await self._ask_to_merge(found, branch, work.start)
-        await self._publish(found)
+            mender = retries.mender_of(found, rechecks=0)
+            await self._merger.apply(inputs.Failed(found, mender, in_turn=True))
+        return await self._accept(found)
+
+    async def _accept(self, found: Finding) -> str:
+        """Put the verdict beside the answer."""
+        row = self._row
+        self._note.found = found
+        await self._stage_note()
         state = state_of(self._turn)
-        waiting = self._of.requests.waiting(branch.name)
-        how = [f"To merge it: crewlet approve {argument(run.run_id)}" for run, _ in waiting]
-        state.work = "\n".join(filter(None, [found.text, state.work, *how]))
+        lines = [found.text, state.work]
+        if row.state == "waiting":
+            lines.append(f"To merge it: crewlet approve {argument(row.request)}")
+        if row.state == "failed" and row.waits_for:
+            lines.append(f"The node checks it again. It waits for {row.waits_for}.")
+        state.work = "\n".join(filter(None, lines))
+        return ""
 
-    async def _save(self, work: Work) -> None:
-        for key in self._keys:
-            await save_work(self._of.host.store, key, work)
+    async def _stage_note(self) -> None:
+        self._note.needs_person = self._row.needs_person
+        self._note.has_row = True
+        await self._log.stage(self._note.row())
 
-    async def _apply_claims(self, found: Finding) -> None:
-        merging = "done" if found.verdict == "merged" else "review"
-        settled = f"No answer is needed now.\n{code_block(found.text)}"
-        for key, claimed in self._progress.claims.items():
-            await self._items.close_question(key, settled)
-            await self._items.set_state(key, merging if self._spec.merges else claimed)
-
-    async def _ask_to_merge(self, found: Finding, branch: Branch, start: str) -> None:
-        progress = self._progress
-        if progress.asked == found.head:
-            return
-        progress.needs_person = "A person was asked about this branch before, and decides again."
-        await self._log.write(progress.row())
-        asked = Publication(
-            branch=branch.name,
-            start=start,
-            commit=found.head,
-            files=(),
-            base=self._tips.base_name,
-            check=found.text,
-            items=tuple(sorted(progress.claims)),
-            earlier=progress.requests,
-        )
-        await self._of.requests.ask(asked.with_files(branch.files))
-        progress.asked = found.head
-        progress.requests += 1
-        await self._log.write(progress.row())
-
-    async def _ask_for_help(self, found: Finding) -> None:
-        handle = self._turn.seat.handle
-        person = next(iter(self._of.host.company().approvers_of(handle)), None)
-        output = found.output
-        if len(output) > QUESTION_CHARS:
-            output = f"[cut; `crewlet work show` has more]\n{output[-QUESTION_CHARS:]}"
-        facts = code_block(f"{found.text}\n\n{output}".strip())
-        text = f"The work did not pass its check. What should {handle} do?\n{facts}"
-        start = self._log.state.start
-        assert start is not None
-        for key in self._keys:
-            op_id = derived_op_id(start.at, f"{self._step} {key}", step=CHECK)
-            await self._items.ask(key, person, text, op_id)
-
-    async def _publish(self, found: Finding) -> None:
-        turn = self._turn
-        host = self._of.host
-        body = WorkChecked(
-            agent_role=turn.seat.handle,
-            turn_id=turn.turn_id,
-            conversation_key=turn.conversation.conversation_identity,
-            verdict=found.verdict,
-            commit=found.merge or found.head,
-            items=self._keys,
-            sent_back=self._progress.sent_back,
-            head=found.head,
-            reason=found.reason,
-            text=found.text,
-        )
-        id = derived_id(self._step, found.verdict, found.head)
-        trace = Trace.joined(turn.traceparent)
-        event = Event.new(body.TYPE, id=id, at=host.clock.now(), trace=trace, body=body)
-        await host.queue.record(event)
-
-    @property
-    def _step(self) -> str:
-        """Equal in all attempts of this turn. A turn that an answer resumes has another."""
-        return f"{self._log.id}:{self._log.start}"
+    async def _record_run(self, ran: Ran) -> None:
+        check = self._merger.trials.spec.check
+        for row in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
+            await self._log.stage(stored(row))

@@ -1,23 +1,29 @@
-"""What a person reads before a decision: an item's branches, and the diff of one."""
+"""For a person: an item's branches, the diff of one, and a decision that no request waits for."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from actors.admin import Caller, Refused
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.errors import SeatBlocked
+from crewlet.features.approvals.feature import verdict_of_approver
+from crewlet.features.approvals.wording import effect
 from crewlet.features.checks.diff import Diff, diff_of
-from crewlet.features.checks.evidence import Work, read_work
+from crewlet.features.checks.evidence import Work
+from crewlet.features.checks.inputs import Decided, Stale
+from crewlet.features.checks.keeper import Keepers
+from crewlet.features.checks.store import LandingStore
+from crewlet.features.checks.views import view_of, work_of
 from crewlet.features.domains.verbs import refused
 from crewlet.features.feature import Host
-from crewlet.features.operation import SHOWN, Rows, Verbs, agent_of
+from crewlet.features.operation import ACT, SEAT_ACT, SHOWN, Done, Rows, Verbs, agent_of
 from crewlet.features.tracker.lookup import read_item
 from crewlet.storage.statelog.refusals import LogRefusal
-from crewlet.turns.runs.events import ended
 from crewlet.turns.runs.publication import MERGE, publication_of
+from crewlet.turns.runs.request import Request
 
 VERBS: Final = Verbs[Host]()
 
@@ -34,6 +40,17 @@ class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
     binary: bool = False
 
 
+class Decision(Struct, frozen=True, forbid_unknown_fields=True):
+    """`of` is the key of an item, or the id of an earlier request to merge `commit`.
+
+    `text` is `yes`, `no`, or what must change."""
+
+    handle: str
+    of: str
+    commit: str
+    text: str
+
+
 @VERBS.add(
     "workspace.branches",
     OfItem,
@@ -44,20 +61,38 @@ class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
 )
 async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
     for work in await _work_on(host, args.key):
-        spec = host.company().workspaces.get(work.seat)
-        merges = spec is not None and spec.merges
-        approved = merges and work.verdict == "passed" and await _has_open_yes(host, work)
-        yield structs.replace(work, merges=merges, approved=approved)
+        yield work
 
 
-async def _has_open_yes(host: Host, work: Work) -> bool:
-    for run in reversed(await host.runs.all(work.seat)):
-        request = run.request
-        if request and request.tool == MERGE and work.head in request.arguments:
-            if run.end is None or not request.is_approved_merge:
-                return False
-            return not await host.ledger.worked(work.seat, [ended(run, run.end).id])
-    return False
+@VERBS.add(
+    "workspace.decide",
+    Decision,
+    people_only=True,
+    route=ACT,
+    about="Merge passed work for which no request waits, or send it back",
+    **SEAT_ACT,
+)
+async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
+    from crewlet.features.checks import upgrade  # it imports the tracker
+
+    agent_of(host.company(), args.handle)
+    verdict = verdict_of_approver(host, args.handle, args.text, caller)
+    found = await _work_on(host, args.of)
+    work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
+    if work is None or not (work.mergeable or work.approved):
+        what = f"{args.commit[:7]!r} of {args.of[:SHOWN]!r}"
+        raise Refused("not_so", f"{what} is not ready to be merged; see `crewlet work show`")
+    keepers = host.find(Keepers)
+    if keepers is None or (keeper := keepers.latest(args.handle)) is None:
+        raise Refused("not_so", f"{args.handle} is just starting; try again")
+    repo = host.company().workspaces[args.handle].repo
+    try:
+        row = await upgrade.row_of_branch(keeper, work.branch, args.of.upper(), repo)
+        await keeper.apply(row, Decided(args.commit, row.base, verdict))
+    except Stale as error:
+        raise Refused("not_so", str(error)) from None
+    note = effect(Request(kind="approval", tool=MERGE), verdict)
+    yield Done(target=args.handle, node=host.node_id, changed=True, note=note)
 
 
 @VERBS.add(
@@ -100,15 +135,14 @@ async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
 
 
 async def _work_on(host: Host, key: str) -> list[Work]:
-    """A purged item shows nothing. One that has moved shows the work under its earlier keys."""
+    """`key` may also be the id of a request to merge. A purged item shows nothing."""
+    if key.startswith("approval-"):
+        rows = await LandingStore(host.store).open()
+        return [view_of(host, row) for row in rows if row.request == key]
     try:
         item = await read_item(host.state_logs, key, stale=True)
     except LogRefusal as error:
         raise refused(error) from None
     if item is None:
         raise Refused("not_found", f"there is no item {key[:SHOWN]!r}")
-    earlier = (one.old for one in reversed(item.history) if one.field == "key" and one.old)
-    for name in (item.key, *earlier):
-        if found := await read_work(host.store, name):
-            return found
-    return []
+    return await work_of(host, item)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Final, Literal
 
 import msgspec
@@ -19,7 +20,10 @@ class Finding(Struct, frozen=True, kw_only=True):
 
     `merge` is the commit with which the base got the work. `reason` is that of `WorkChecked`.
     `obstacle` is the part of `text` that says why a pass was not merged, and `doubt` the part
-    that says why it needs a person. A pass is `skipped` if its command is known not to have run."""
+    that says why it needs a person. A pass is `skipped` if its command is known not to have run.
+
+    The check ended `at` that time, after `seconds`. It ran on the merge commit `tested` of `head`
+    and `base`, with a `workspace` whose digest is `settings`."""
 
     verdict: Literal["unchanged", "failed", "passed", "merged"]
     head: str
@@ -30,45 +34,59 @@ class Finding(Struct, frozen=True, kw_only=True):
     obstacle: str = ""
     doubt: str = ""
     skipped: bool = False
+    base: str = ""
+    tested: str = ""
+    settings: str = ""
+    at: datetime | None = None
+    seconds: float = 0.0
+    timed_out: bool = False
+    in_setup: bool = False
 
     def held_by(self, obstacle: str) -> Finding:
-        return structs.replace(self.adding(obstacle), obstacle=obstacle)
+        """It takes the place of an earlier obstacle."""
+        bare = structs.replace(self, text=self.text.removesuffix(self.obstacle).strip())
+        return structs.replace(bare.adding(obstacle), obstacle=obstacle)
+
+    def merged(self, base_name: str, commit: str) -> Finding:
+        text = " ".join(self.held_by("").text.replace(self.doubt, "").split())
+        text = f"{text} Merged into {base_name} as {commit[:7]}."
+        return structs.replace(
+            self, verdict="merged", merge=commit, text=text, obstacle="", doubt=""
+        )
 
     def adding(self, sentence: str) -> Finding:
         return structs.replace(self, text=f"{self.text} {sentence}".strip())
 
 
-class Progress(Struct, kw_only=True, omit_defaults=True):
-    """A note of the conversation's log.
+class CheckNote(Struct, kw_only=True, omit_defaults=True):
+    """A note of the conversation's log, about the turn that began at the row `start`.
 
-    Of the turn that began at the row `start`: its `claims` by item, how often it was `sent_back`,
-    what was `found` last, and the head that a person was `asked` about.
+    It has the turn's `claims` by item, what it had `heard` at each, and those `taken_back`.
+    `sent_back` counts its failures, `found` is the last, and `conflicts` has the base's commits
+    with which it had one. It was `reminded` to claim again.
 
-    Of the conversation: the head that an earlier turn has `judged`, the number of its `requests`,
-    and why its branch `needs_person` until it is merged.
+    `needs_person` outlasts the turn, for nodes of 078e6b54. They drop `has_row` when they write.
     """
 
     start: int = 0
     claims: dict[str, str] = field(default_factory=dict)
+    heard: dict[str, tuple[int, ...]] = field(default_factory=dict)
+    taken_back: set[str] = field(default_factory=set)
     sent_back: int = 0
     found: Finding | None = None
-    asked: str = ""
-    judged: str = ""
-    requests: int = 0
+    conflicts: list[str] = field(default_factory=list)
+    reminded: bool = False
     needs_person: str = ""
+    has_row: bool = False
 
     @classmethod
-    def of(cls, log: ConversationLog) -> Progress:
+    def of(cls, log: ConversationLog) -> CheckNote:
         noted = msgspec.json.decode(log.note(NOTE) or "{}", type=cls)
         if noted.start == log.start:
             return noted
         was_merged = noted.found is not None and noted.found.verdict == "merged"
-        return cls(
-            start=log.start,
-            judged=noted.judged if noted.found is None else noted.found.head,
-            requests=noted.requests,
-            needs_person="" if was_merged else noted.needs_person,
-        )
+        needs_person = "" if was_merged else noted.needs_person
+        return cls(start=log.start, needs_person=needs_person, has_row=noted.has_row)
 
     def row(self) -> Note:
         return Note(key=NOTE, text=msgspec.json.encode(self).decode())

@@ -38,7 +38,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     """`pending` has the open runs, asks and dead letters, by conversation.
 
     Only an item that has changed from `chased_from` on is chased. `merging` has the seat for each
-    item whose approved merge has not had its turn."""
+    item whose approved merge is under way."""
 
     company: Company
     now: datetime
@@ -72,9 +72,6 @@ def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
         yield facts.pending[conversation]
     if item.questions:
         yield Wait("question", f"waits for an answer from {item.questions[0].ask}")
-    if merger := facts.seats.get(facts.merging.get(item.key, "")):
-        code = "queued" if merger.state in ("idle", *BUSY) else "held"
-        yield Wait(code, f"its merge waits for {merger.handle} ({word('state', merger.state)})")
     if item.state == "review":
         yield Wait("review", "waits for a review")
     if item.waits_for:

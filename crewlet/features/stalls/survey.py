@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from datetime import datetime
 from typing import Final, TypeVar
 
@@ -15,6 +15,8 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.errors import CrewletError
 from crewlet.features.a2a.store import ChannelStore
+from crewlet.features.checks.row import Landing
+from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.stalls.rules import Facts, Wait
 from crewlet.features.stalls.seats import states_of
@@ -24,8 +26,6 @@ from crewlet.features.tracker.progress import OPEN, OpenItem, OpenItems
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question
-from crewlet.turns.runs.events import ended
-from crewlet.turns.runs.publication import publication_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 
 UNREADABLE: Final = (BrokerError, CrewletError, Refused, TimeoutError)
@@ -68,6 +68,9 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
     wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:IDLE_SEATS]}
     start = await host.store.get(CONFIG, CHASED_FROM)
     runs = await host.runs.all() if items else ()
+    pending = await _pending(host, runs, letters) if items else {}
+    rows = await LandingStore(host.store).open() if items and company.workspaces else []
+    landings = [row for row in rows if not row.in_turn]
     now = host.clock.now()
     return Facts(
         company=company,
@@ -75,19 +78,19 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
         chased_from=now if start is None else msgspec.json.decode(start.value, type=datetime),
         seats=await states_of(host, (handle for handle in agents if handle in wanted)),
         with_mail=with_mail,
-        pending=await _pending(host, runs, letters) if items else {},
-        merging=await _merging(host, [run for run in runs if run.handle in with_mail]),
+        pending=_of_landings(landings, with_mail) | pending,
+        merging={key: row.seat for row in landings if row.state == "approved" for key in row.keys},
     )
 
 
-async def _merging(host: Host, runs: Sequence[Run]) -> dict[str, str]:
-    found: dict[str, str] = {}
-    for run in runs:
-        if run.end is None or run.request is None or not run.request.is_approved_merge:
-            continue
-        asked = publication_of(run.request.tool, run.request.arguments)
-        if asked and not await host.ledger.worked(run.handle, [ended(run, run.end).id]):
-            found |= dict.fromkeys(asked.items, run.handle)
+def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait]:
+    """Words that no message carries stay unread, so their item must be chased."""
+    found: dict[str, Wait] = {}
+    for row in rows:
+        code = row.hold.code if row.hold else "queued"
+        if row.waits_for and (code != "unread" or row.seat in with_mail):
+            wait = Wait(code, f"its work waits for {row.waits_for}")
+            found |= {f"{TRACKER}:{key}": wait for key in row.keys}
     return found
 
 

@@ -21,6 +21,11 @@ def item_of(turn: Turn) -> str:
     return key if kind == TRACKER else ""
 
 
+def note_id(position: int) -> str:
+    """The id of the note about a change. It is in the ledger once a turn has read that note."""
+    return f"change-{position}"
+
+
 async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> Detail | None:
     """The read includes every confirmed write, or with `stale` those that this node knows of.
 

@@ -19,14 +19,10 @@ from crewlet.events.ids import derived_id
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import ActiveRuns
-from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.state_machine import HandedBack, Run, RunReply, Told
 from crewlet.turns.runs.store import RunStore, StoredRun
 
 PUBLISH_S: Final = 10.0
-
-MERGE_KEPT: Final = timedelta(days=32)
-"""For an answer to a merge that waits for its turn. A budget may hold a seat for a month."""
 
 log = structlog.get_logger(__name__)
 
@@ -55,7 +51,7 @@ class RunFinisher:
     async def tell(self, stored: StoredRun) -> StoredRun:
         """Publish the end of a run that is over, and mark its row as `told`."""
         run = stored.run
-        if run.told:
+        if run.told or (run.request is not None and run.request.waits_for_lander):
             return stored
         assert run.end is not None, "a run that is over has an end"
         await self.worked(run)
@@ -120,8 +116,8 @@ class RunFinisher:
         run = stored.run
         if not run.told or run.end is None or self._clock.now() - run.end.at <= self._kept:
             return
-        is_merge = run.request is not None and run.request.tool == MERGE
-        may_wait = is_merge and self._clock.now() - run.end.at <= MERGE_KEPT
+        # An earlier version has put such an answer into the mailbox of a seat that may be held.
+        may_wait = run.request is not None and run.request.waits_for_lander
         if not may_wait or await self._ledger.worked(run.handle, [notices.ended(run, run.end).id]):
             await self._store.delete(stored)
 

@@ -30,7 +30,7 @@ class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `files` has a line for each file, and `more_files` counts those beyond the limit. A merge has a
     `base`, the verdict of its `check`, and the `items` that it finishes. `earlier` counts the
-    requests before it, so that a commit that was refused can be offered again.
+    requests before it, and `landing` is the id of its row.
     """
 
     branch: str
@@ -45,6 +45,7 @@ class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
     check: str = ""
     items: tuple[str, ...] = ()
     earlier: int = 0
+    landing: str = ""
 
     def with_files(self, files: Sequence[object]) -> Publication:
         lines = [str(one) for one in files[:MAX_FILES]]

@@ -47,12 +47,15 @@ class Request(Struct, frozen=True, kw_only=True):
     held: tuple[str, ...] = ()
 
     @property
-    def is_approved_merge(self) -> bool:
-        return self.tool == MERGE and self.verdict is not None and self.verdict.answer == "yes"
+    def waits_for_lander(self) -> bool:
+        """The answer to a merge stays unpublished until its landing has used it."""
+        return self.tool == MERGE and self.verdict is not None and not self.used_in
 
     @property
     def wakes(self) -> bool:
         """Whether the end of its run starts a turn. The loop guard has no turn to resume."""
+        if self.tool == MERGE:
+            return False
         return self.kind != "loop" or (self.verdict is not None and self.verdict.answer == "text")
 
     @property

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from typing import Final
@@ -47,6 +47,7 @@ from crewlet.turns.runs.state_machine import (
     Suspended,
     Taken,
     Told,
+    Used,
     Withdrawn,
     opened,
     step,
@@ -96,6 +97,7 @@ class Runs:
         self._node_id = node_id
         self._active = ActiveRuns(self._store, holds)
         self._finisher = RunFinisher(self._store, self._active, queue, ledger, clock, node_id, kept)
+        self.on_verdict: Callable[[Run], Awaitable[None]] | None = None
         self.programs = ProgramRuns(
             store, self._active, self._finisher, queue, ledger, clock, node_id
         )
@@ -247,6 +249,8 @@ class Runs:
                     derived_id(handle, run.run_id, reason), self._clock.now(), reason
                 )
                 stored = await self._active.change(handle, run.run_id, Ended(notice, failed=True))
+            elif run.request is not None and run.request.waits_for_lander:
+                stored = await self._active.change(handle, run.run_id, Used(reason, reason))
             try:
                 await self._finisher.tell(stored)
             except NoMailbox:  # the inbox is already deleted
@@ -358,7 +362,9 @@ class Runs:
         a later one raises IllegalInput."""
         assert run.question is not None, "a request has a question"
         notice = RunNotice(derived_id(run.question.id, "verdict"), verdict.at, text)
-        await self.apply(run, Decided(run.question.id, verdict, notice))
+        run = await self.apply(run, Decided(run.question.id, verdict, notice))
+        if self.on_verdict is not None:
+            await self.on_verdict(run)
         try:
             await self.finish(run)
         except _UNKNOWN as error:  # crewlet.features.approvals.reminders tries again
@@ -366,6 +372,8 @@ class Runs:
 
     async def finish(self, run: Run) -> None:
         """Publish the end of a run if it is over and that has not been done."""
+        if run.request is not None and run.request.waits_for_lander:
+            return
         stored = await self._store.get(run.handle, run.run_id)
         if stored is not None and self._active.remember(stored).run.over:
             await self._finisher.tell(stored)

@@ -1,0 +1,47 @@
+"""What a node keeps of each base branch: the queue of its merges, and its last green commit."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
+from typing import Final, TypeAlias
+
+from msgspec import Struct, field
+
+from crewlet.company.sections.workspace import WorkspaceSpec
+
+SLOWER: Final = 3
+GRACE_S: Final = 30.0
+
+
+class Base(Struct):
+    """`green` is the last commit that passed, and where. `lands` is the branch whose turn it is.
+
+    A failure is not kept, because its cause may be a passing one, such as a registry's outage."""
+
+    landing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    green: tuple[str, WorkspaceSpec] | None = None
+    pushing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    lands: str = ""
+
+    @asynccontextmanager
+    async def turn(self, branch: str, usual_s: float) -> AsyncIterator[None]:
+        """One branch at a time, or each merge would void the checks of all others.
+
+        A check that takes far longer than `usual_s` goes on, but no longer holds up the next."""
+        await self.landing.acquire()
+        self.lands = branch
+        with ExitStack() as place:
+            place.callback(self._leave)
+            late = asyncio.get_running_loop().call_later(SLOWER * usual_s + GRACE_S, place.close)
+            place.callback(late.cancel)
+            yield
+
+    def _leave(self) -> None:
+        self.lands = ""
+        self.landing.release()
+
+
+Bases: TypeAlias = defaultdict[tuple[str, str], Base]

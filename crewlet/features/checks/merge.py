@@ -1,0 +1,256 @@
+"""Checks the head of a landing, and pushes its merge once the row is approved."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from actors.failpoints import reached
+from crewlet.agents.job import Job
+from crewlet.agents.workspaces.branch import Branch, changes_between
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed, git
+from crewlet.agents.workspaces.service import origin_of
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.checks import inputs, retries
+from crewlet.features.checks.evidence import Work, work_on
+from crewlet.features.checks.holds import Holds
+from crewlet.features.checks.judge import Judge
+from crewlet.features.checks.keeper import Apply, Keeper
+from crewlet.features.checks.landing import land
+from crewlet.features.checks.row import Landing
+from crewlet.features.checks.trial import Ran, Tips, Trials, named
+from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.features.tracker.lookup import read_item
+
+LANDINGS: Final = 3
+"""The most checks of one head in the queue, if the base moves during each."""
+
+
+async def _ignore(*_: object) -> None:
+    pass
+
+
+class Merger:
+    """Works on one `row`, in a turn or for the lander.
+
+    `report` gets what it does now, and `on_ran` each run of the check. `confirm` raises if the job
+    was stopped. Methods raise as those of `Keeper` and `Trials`."""
+
+    def __init__(
+        self,
+        keeper: Keeper,
+        job: Job,
+        row: Landing,
+        *,
+        in_turn: bool,
+        report: Callable[[str], None],
+        on_ran: Callable[[Ran], Awaitable[None]] = _ignore,
+        confirm: Callable[[], Awaitable[None]] = _ignore,
+    ) -> None:
+        self.row = row
+        self._keeper = keeper
+        self._host = keeper.host
+        self._job = job
+        self._in_turn = in_turn
+        self._report = report
+        self._on_ran = on_ran
+        self._confirm = confirm
+        self._trials = Trials(job, job.spec)
+        self._tested = ""
+
+    @property
+    def trials(self) -> Trials:
+        """A revision of the company may change the `workspace` between two checks."""
+        spec = self._job.spec
+        if spec.repo != self.row.repo or not spec.check:
+            raise inputs.Stale("the seat's `workspace` was changed")
+        if spec != self._trials.spec:
+            self._trials = Trials(self._job, spec)
+        return self._trials
+
+    async def apply(self, given: inputs.Input) -> None:
+        self.row = await self._keeper.apply(self.row, given)
+
+    async def fetch(self, base: str) -> Tips:
+        """Without a `base`, that of the `workspace` counts."""
+        tips = await self.trials.fetch(self.row.branch, base)
+        # A forge may delete a branch once it is merged, by the node or by a person.
+        is_deleted = self.row.head and not tips.head
+        if is_deleted and await (await self.trials.repository()).has(self.row.head):
+            return self._at_head(tips)
+        return tips
+
+    async def work_at(self, tips: Tips, unpushed: str = "") -> Work:
+        repository = await self.trials.repository()
+        files = await changes_between(repository.clone.path, tips.base, tips.head)
+        branch = Branch(
+            name=tips.branch, head=tips.head, base=tips.base, files=files, unpushed=unpushed
+        )
+        return await work_on(branch, self.row.seat, repository)
+
+    async def attempt(self, tips: Tips, earlier: Finding | None) -> Finding:
+        """Take the head as far as the rules let it go. The row lacks only a failure."""
+        is_queued = self.row.state == "approved" and not self._in_turn
+        if not is_queued:  # outside the queue, so that a check that hangs holds up no other
+            found = await self.check(tips, earlier)
+            async with self._keeper.alone(self.row) as apply:
+                found = await self._conclude(found, apply)
+            if not self._may_land(found):
+                return found
+        base = self._keeper.bases[self.row.repo, tips.base_name]
+        if base.lands:
+            self._report(f"waits for the merge of {base.lands} into {tips.base_name}")
+        async with base.turn(self.row.branch, self.row.check.seconds if self.row.check else 0.0):
+            return await self._land()
+
+    async def check(self, tips: Tips, earlier: Finding | None) -> Finding:
+        """Return the verdict on the tips. An `earlier` pass is reused while it holds."""
+        trials = self.trials
+        settings = _settings_of(trials.spec)
+        now = self._host.clock.now()
+        holds = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
+        if earlier and holds and await self._has(earlier):
+            return earlier.held_by("")
+        if merged := await self._if_merged(tips):
+            return merged
+        self._report(f"runs the check {named(trials.spec.check)}")
+        base = self._keeper.bases[self.row.repo, tips.base_name]
+        is_approved = bool(self.row.approved_by)
+        judge = Judge(trials, trials.spec, base, self._on_ran, is_approved=is_approved)
+        found = await judge.check(tips, await self._message())
+        self._tested = found.tested
+        end = self._host.clock.now()
+        seconds = (end - now).total_seconds()
+        found = replace(found, base=tips.base, settings=settings, at=end, seconds=seconds)
+        if found.verdict == "unchanged" and is_approved:  # as after a squash by hand
+            text = f"Merged elsewhere: {tips.base_name} has all changes of {tips.head[:7]}."
+            return replace(found, verdict="merged", text=text)
+        return found.adding("It needed two tries.") if _is_flaky(found, earlier) else found
+
+    async def _has(self, passed: Finding) -> bool:
+        """Another node may have made the commit that passed."""
+        if passed.tested == self._tested:
+            return True
+        return await (await self.trials.repository()).has(passed.tested)
+
+    async def _conclude(self, found: Finding, apply: Apply) -> Finding:
+        """Give the row a verdict, together with what people have decided until now."""
+        if found.verdict == "failed":
+            return found
+        if found.verdict == "merged":
+            self.row = await apply(inputs.Merged(found, self._in_turn))
+            return found
+        await self._confirm()
+        spec = self.trials.spec
+        if found.verdict == "unchanged":
+            self.row = await apply(inputs.Unchanged(found, spec.merge))
+            return found
+        holds = Holds(self._host, self.row.seat, exact=True)
+        if lost := await holds.lost(self.row):
+            self.row = await apply(inputs.Withdrawn(lost))
+        hold = await holds.first(self.row) if spec.merges else None
+        self.row = await apply(inputs.Passed(found, spec.merge, self._in_turn, hold))
+        return self.row.check or found
+
+    def _may_land(self, found: Finding) -> bool:
+        is_mine = self.row.in_turn == self._in_turn
+        return found.verdict == "passed" and self.row.state == "approved" and is_mine
+
+    async def _land(self) -> Finding:
+        refusal = f"Not merged: {self.row.base} moved during each of {LANDINGS} checks."
+        tips = await self.on_current_base()
+        for _ in range(LANDINGS):
+            found = await self.check(tips, self.row.check)
+            try:
+                async with self._keeper.alone(self.row) as apply:
+                    found = await self._conclude(found, apply)
+                    if not self._may_land(found):
+                        return found
+                    if found.settings == _settings_of(self.trials.spec):
+                        return await self._conclude(await self._push(found, tips), apply)
+            except GitFailed as error:
+                tips = await self.on_current_base()
+                if merged := await self._if_merged(tips):  # only the answer was lost
+                    await self.apply(inputs.Merged(merged, self._in_turn))
+                    return merged
+                if tips.base == found.base:
+                    refusal = _refused(tips, error)
+                    break
+        await self.apply(inputs.Refused(self.row.head, refusal))
+        return self.row.check or found
+
+    async def _push(self, passed: Finding, tips: Tips) -> Finding:
+        commit = await self._with_approval(passed) if self.row.approved_by else passed.tested
+        base = self._keeper.bases[self.row.repo, tips.base_name]
+        async with base.pushing:
+            await self._keeper.check_fence()
+            reached("before_merge_pushed")
+            notice = await land(await self.trials.repository(), tips, commit)
+            reached("after_merge_pushed")
+        base.green = (commit, self.trials.spec)
+        said = notice and f"The repository said: {one_line(notice, SAID_CHARS)}"
+        return passed.merged(tips.base_name, commit).adding(said)
+
+    async def _with_approval(self, passed: Finding) -> str:
+        """Return a commit with the tree and the parents that passed, which names the person."""
+        repository = await self.trials.repository()
+        author = origin_of(self._job.seat, repository.url, self.row.branch)
+        facts = {"NAME": author.name, "EMAIL": author.email}
+        env = {f"GIT_{who}_{key}": facts[key] for who in ("AUTHOR", "COMMITTER") for key in facts}
+        parents = [word for one in (passed.base, passed.head) if one for word in ("-p", one)]
+        content = ("-m", await self._message(), f"{passed.tested}^{{tree}}")
+        return await git(repository.clone.path, "commit-tree", *parents, *content, env=env)
+
+    async def _if_merged(self, tips: Tips) -> Finding | None:
+        """Return the verdict on offered work that the base has by now, as after a crash."""
+        row = self.row
+        if row.state not in ("held", "waiting", "declined", "approved") or row.check is None:
+            return None
+        repository = await self.trials.repository()
+        if not await repository.contains(tips.base, row.head):
+            return None
+        return row.check.merged(tips.base_name, await repository.merge_of(tips.base, row.head))
+
+    async def on_current_base(self) -> Tips:
+        return self._at_head(await self.fetch(self.row.base))
+
+    def _at_head(self, tips: Tips) -> Tips:
+        """A commit that another has pushed since was neither claimed nor shown."""
+        return replace(tips, refs={**tips.refs, HEADS + tips.branch: self.row.head})
+
+    async def _message(self) -> str:
+        row = self.row
+        keys = row.claims or row.keys
+        items = [await read_item(self._host.state_logs, key, stale=True) for key in keys]
+        subject = "; ".join(f"{one.key}: {one.title}" for one in items if one) or row.branch
+        lines = [f"Branch: {row.branch}", f"Check: {named(self.trials.spec.check).strip('`')}"]
+        if row.approved_by:
+            lines.append(f"Approved-by: {row.approved_by}")
+        return "\n".join([f"Merge {subject}", "", *lines])
+
+
+def _settings_of(spec: WorkspaceSpec) -> str:
+    return hashlib.sha256(repr(spec).encode(errors="replace")).hexdigest()[:16]
+
+
+def _is_flaky(found: Finding, earlier: Finding | None) -> bool:
+    if earlier is None or found.verdict != "passed" or earlier.reason not in ("check", "base"):
+        return False
+    is_mended = earlier.reason == "base" and earlier.base != found.base
+    return (earlier.head, earlier.settings) == (found.head, found.settings) and not is_mended
+
+
+def _refused(tips: Tips, error: GitFailed) -> str:
+    """The server's own words come first. If there are none, git's are kept."""
+    said = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
+    reason = one_line(said, SAID_CHARS)
+    return (
+        f"Not merged: the repository refused ({reason}). Remove the cause, or "
+        f"merge {tips.branch} yourself, and then say yes. A protected branch needs `merge: off` "
+        "and pull requests."
+    )

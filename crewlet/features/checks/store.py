@@ -1,0 +1,130 @@
+"""Reads and conditionally writes the rows of landings.
+
+| Key | Value |
+|---|---|
+| `branch.ID` | the row |
+| `open.HANDLE.ID` | nothing; it lists the row for the seat's lander |
+| `item.ITEM.ID` | the row as the item last had it, because a branch may go on for other items |
+| `merged.DAY.ID.HEAD` | the row at a merge, without its files |
+
+A key that lists a row is written before it, so a crash leaves at most a needless key.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from crewlet.agents.log_store import digest_of
+from crewlet.broker.coordination.store import LANDINGS, MERGES, Entry, Store
+from crewlet.errors import StoreUnavailable
+from crewlet.features.checks.row import ENDED, Landing
+
+KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
+
+_WITHOUT_ITEM: Final = replace(LANDINGS, age_s=MERGES.age_s)
+
+
+class LandingStore:
+    """Any node may read. Methods raise StoreUnavailable."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    async def read(self, id: str) -> tuple[Landing | None, int]:
+        """Also return the revision for `write`."""
+        entry = await self._store.get(LANDINGS, f"branch.{id}")
+        return (None, 0) if entry is None else (_decoded(entry), entry.revision)
+
+    async def get(self, id: str) -> Landing | None:
+        return (await self.read(id))[0]
+
+    async def listed(self, seat: str = "") -> list[str]:
+        """The ids of the rows that may be open."""
+        entries = await self._store.list(LANDINGS, f"open.{seat}." if seat else "open.")
+        return list(dict.fromkeys(entry.key.rpartition(".")[2] for entry in entries))
+
+    async def open(self, seat: str = "") -> list[Landing]:
+        """The open rows of one seat, or of all."""
+        rows = await asyncio.gather(*map(self.get, await self.listed(seat)))
+        return [row for row in rows if row and row.is_open and seat in ("", row.seat)]
+
+    async def of_item(self, item_id: str) -> list[Landing]:
+        """An item's rows, open or ended. The latest change comes first."""
+        rows = []
+        for copy in map(_decoded, await self._store.list(LANDINGS, _item_prefix(item_id))):
+            row = await self.get(copy.id)
+            rows.append(row if row and item_id in _ids(row) else copy)
+        return sorted(rows, key=lambda row: row.changed_at, reverse=True)
+
+    async def merged_since(self, since: datetime, until: datetime) -> list[Landing]:
+        """The merges of that time, oldest first. `changed_at` is the time of each."""
+        since = max(since, until - KEPT)
+        moments = (since + timedelta(days=days) for days in range((until - since).days + 1))
+        days = sorted({*map(_day_prefix, moments), _day_prefix(until)})
+        rows = [_decoded(one) for day in days for one in await self._store.list(MERGES, day)]
+        within = (row for row in rows if since <= row.changed_at <= until)
+        return sorted(within, key=lambda row: row.changed_at)
+
+    async def write(self, old: Landing | None, new: Landing, revision: int) -> int:
+        """Return the new revision. Raises Conflict if the row has changed since `revision`."""
+        if new.is_open and not (old and old.is_open and old.seat == new.seat):
+            await self._store.put(LANDINGS, f"open.{new.seat}.{new.id}", b"{}")
+        await self._copy_for_items(old, new)
+        key = f"branch.{new.id}"
+        value = msgspec.json.encode(new)
+        may_expire = not new.items and new.state not in ("waiting", "approved")
+        bucket = _WITHOUT_ITEM if may_expire else LANDINGS
+        if old is None:
+            return await self._store.create(bucket, key, value)
+        return await self._store.update(bucket, key, value, revision)
+
+    async def _copy_for_items(self, old: Landing | None, new: Landing) -> None:
+        before = set() if old is None else _ids(old)
+        for item_id in before ^ _ids(new):
+            copy = new
+            if old is not None and item_id in before:
+                copy = old if old.state in ENDED else replace(old, state="withdrawn")
+            key = _item_prefix(item_id) + new.id
+            await self._store.put(LANDINGS, key, msgspec.json.encode(copy))
+
+    async def unlist(self, seat: str, id: str) -> None:
+        await self._store.delete(LANDINGS, f"open.{seat}.{id}")
+
+    async def purge(self, item_id: str) -> None:
+        """A branch that is also for other items keeps its row."""
+        for entry in await self._store.list(LANDINGS, _item_prefix(item_id)):
+            row = await self.get(_decoded(entry).id)
+            if row is not None and _ids(row) == {item_id}:
+                await self._store.delete(LANDINGS, f"branch.{row.id}")
+            await self._store.delete(LANDINGS, entry.key)
+
+    async def add_merge(self, row: Landing) -> None:
+        check = row.check and replace(row.check, output="")
+        work = replace(row.work, commits=(), files=(), check=check)
+        value = msgspec.json.encode(replace(row, work=work, answer="", effects=()))
+        await self._store.put(MERGES, f"{_day_prefix(row.changed_at)}{row.id}.{row.head}", value)
+
+
+def _ids(row: Landing) -> set[str]:
+    return {item.id for item in row.items}
+
+
+def _item_prefix(item_id: str) -> str:
+    return f"item.{digest_of(item_id.encode())}."
+
+
+def _day_prefix(moment: datetime) -> str:
+    return f"merged.{moment.astimezone(UTC):%Y%m%d}."
+
+
+def _decoded(entry: Entry) -> Landing:
+    try:
+        return msgspec.json.decode(entry.value, type=Landing)
+    except msgspec.MsgspecError as error:
+        why = f"cannot read the landing {entry.key} ({error}); a later version may have written it"
+        raise StoreUnavailable(why) from None

@@ -1,0 +1,86 @@
+"""The changes of a landing from which its rules are built. No I/O."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from crewlet.features.approvals.approvals import run_id_of
+from crewlet.features.checks import sentences
+from crewlet.features.checks.row import (
+    Ask,
+    Comment,
+    Effect,
+    EndRequest,
+    Hold,
+    Landing,
+    Post,
+    Record,
+    SetState,
+    State,
+)
+from crewlet.features.checks.verdict import Finding
+from crewlet.sources.native import TRACKER
+
+
+def owing(row: Landing, *effects: Effect) -> Landing:
+    return replace(row, effects=(*row.effects, *effects))
+
+
+def entered(row: Landing, state: State) -> Landing:
+    """Change the state, and end the request of the state before."""
+    if row.request and row.state in ("waiting", "approved"):
+        row = owing(row, EndRequest(row.request))
+    return replace(row, state=state, hold=None, in_turn=False)
+
+
+def with_check(row: Landing, found: Finding) -> Landing:
+    return replace(row, work=replace(row.work, check=found))
+
+
+def judged(row: Landing, found: Finding) -> Landing:
+    return owing(with_check(row, found), Record(replace(found, output="")))
+
+
+def unclaimed(row: Landing) -> Landing:
+    return replace(row, items=tuple(replace(item, claim="") for item in row.items))
+
+
+def settled(row: Landing, state: str = "") -> Landing:
+    """Give each claimed item this state, or else the one that was claimed."""
+    changes = (SetState(key, state or claim) for key, claim in row.claims.items())
+    return unclaimed(owing(row, *changes))
+
+
+def posted(row: Landing, text: str) -> Landing:
+    """Say it where the turn's answer went."""
+    kind, _, key = row.source.conversation.partition(":")
+    if kind == TRACKER:
+        return owing(row, Comment(key, text.strip()))
+    return owing(row, Post(text.strip())) if row.source.posts else row
+
+
+def held(row: Landing, hold: Hold) -> Landing:
+    if row.check is not None:
+        row = with_check(row, row.check.held_by(f"Not merged: it waits for {hold.text}."))
+    return replace(entered(row, "held"), hold=hold, must_claim=True, approved_by="")
+
+
+def offered(row: Landing, found: Finding) -> Landing:
+    """Ask a person to merge. From now on, only a yes lands this branch."""
+    request = run_id_of("approval", row.id, row.source.step, row.head, str(row.requests))
+    row = replace(
+        entered(row, "waiting"),
+        request=request,
+        requests=row.requests + 1,
+        approved_by="",
+        needs_person=row.needs_person or sentences.ASKED_BEFORE,
+    )
+    reviews = (SetState(key, "review") for key in row.claims)
+    return judged(owing(row, *reviews, Ask()), found)
+
+
+def approved(row: Landing, *, in_turn: bool) -> Landing:
+    """A request with a yes stays until the merge, so that an earlier version could make it."""
+    if row.request != row.answered:
+        row = entered(row, "approved")
+    return replace(row, state="approved", hold=None, in_turn=in_turn)

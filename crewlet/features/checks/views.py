@@ -1,0 +1,45 @@
+"""An item's work as readers get it, from its rows or from the records of an earlier version."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.evidence import Work, read_work
+from crewlet.features.checks.row import Landing
+from crewlet.features.checks.store import LandingStore
+from crewlet.features.feature import Host
+
+if TYPE_CHECKING:
+    from crewlet.features.tracker.results import Detail
+
+
+async def work_of(host: Host, item: Detail) -> list[Work]:
+    """Return the item's branches, the latest change first. Raises StoreUnavailable."""
+    rows = await LandingStore(host.store).of_item(item.id)
+    found = {row.branch: view_of(host, row) for row in rows}
+    earlier = (one.old for one in reversed(item.history) if one.field == "key" and one.old)
+    for key in (item.key, *earlier):
+        for work in await read_work(host.store, key):
+            if work.is_newer_than(found.get(work.branch)):
+                is_mergeable = work.verdict == "passed" and item.state == "review"
+                found[work.branch] = _with_choices(host, work, is_mergeable=is_mergeable)
+    return [work for work in found.values() if work.files or work.unpushed or work.check]
+
+
+def view_of(host: Host, row: Landing) -> Work:
+    work = replace(
+        row.work,
+        state=row.state,
+        base=row.base,
+        waits_for=row.waits_for,
+        approved=row.state == "approved" and bool(row.approved_by),
+    )
+    return _with_choices(host, work, is_mergeable=row.is_mergeable)
+
+
+def _with_choices(host: Host, work: Work, *, is_mergeable: bool) -> Work:
+    spec = host.company().workspaces.get(work.seat)
+    merges = spec is not None and spec.merges
+    return replace(work, merges=merges, mergeable=merges and is_mergeable)

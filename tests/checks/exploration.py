@@ -1,0 +1,205 @@
+"""Walks through all rows that the inputs of a landing can reach, and prints their table.
+
+python -m tests.checks.exploration > docs/internals/landing.md
+"""
+
+from collections import defaultdict
+from functools import cache
+from typing import NamedTuple, get_args
+
+from msgspec.structs import replace
+
+from crewlet.agents.workspaces.branch import FileChange
+from crewlet.events.bodies import WorkItem
+from crewlet.features.checks import inputs, rules
+from crewlet.features.checks.evidence import Work
+from crewlet.features.checks.row import NEVER, Hold, Item, Landing, Source, State, new_landing
+from crewlet.features.checks.verdict import Finding
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Origin
+
+ITEM = Item("ENG-1", "id-1")
+SOURCE = Source(
+    origin=Origin(turn_id="t", work_item=WorkItem(backend="tracker", id=ITEM.key)),
+    conversation="tracker:ENG-1",
+)
+HOLD = Hold("unread", "dev to read the news on ENG-1")
+START = replace(new_landing("app", "dev", "crewlet/dev/eng-1"), source=SOURCE, base="main")
+
+HEAD = """\
+# The states of a landing
+
+A landing is one branch on its way to the base ([ADR 32](adr/0032-landing.md)).
+`python -m tests.checks.exploration` prints this page, by giving each input to each row that
+[rules.py](../../crewlet/features/checks/rules.py) can reach.
+The table lists the inputs that change the state.
+An effect in brackets depends on other fields of the row.
+
+| Input | From | To | Effects |
+|---|---|---|---|
+"""
+
+
+def work(head):
+    return replace(START.work, head=head, files=(FileChange("a.txt", 1, 0),))
+
+
+def finding(verdict, head, **more):
+    return Finding(verdict=verdict, head=head, text="Checked.", **more)
+
+
+def answered(claim=None, base="main", **more):
+    items = () if claim is None else (replace(ITEM, claim=claim),)
+    return inputs.Answered(source=SOURCE, base=base, items=items, **more)
+
+
+def decided(row, answer, text="", **other):
+    verdict = Verdict(answer=answer, at=NEVER, by="ada", text=text)
+    run_id = row.request if row.state == "waiting" else ""
+    return replace(inputs.Decided(row.head, row.base, verdict, run_id), **other)
+
+
+def inputs_for(row):
+    """Yield each input with its name in the table."""
+    yield "a new commit", inputs.Pushed(work("new"), (ITEM,))
+    if not row.head:
+        return
+    yield "another's commit", inputs.Pushed(work("new"), in_turn=False)
+    yield "a replay", inputs.Replayed(row.head, work("new"), ())
+    yield "words are read", inputs.Read(ITEM.key, 0, had_words=True)
+    yield "an answer", answered(must_claim=row.must_claim)
+    for claim in ("done", "review", ""):
+        yield "an answer", answered(claim)
+    yield "another base", answered("done", base="other")
+    yield from _checks(row)
+    yield "a hold", inputs.Held(HOLD)
+    yield "yes", decided(row, "yes")
+    yield "an outdated yes", decided(row, "yes", head="other")
+    yield "an outdated yes", decided(row, "yes", base="other")
+    yield "no, or expiry", decided(row, "no")
+    yield "a reason", decided(row, "no", "Add VAT")
+    yield "the item is closed or taken away", inputs.Withdrawn((ITEM.key,))
+    yield "a new assignee", inputs.Moved("other")
+    yield "the repository refuses", inputs.Refused(row.head, "Refused.")
+    if row.state in ("held", "waiting", "declined", "approved"):
+        yield "the base has it", inputs.Merged(finding("merged", row.head), row.in_turn)
+
+
+def _checks(row):
+    passed = finding("passed", row.head)
+    for in_turn in (True, False):
+        for merge in ("off", "ask", "auto"):
+            yield f"a pass, `{merge}`", inputs.Passed(passed, merge, in_turn)
+        yield "a pass with a hold", inputs.Passed(passed, "auto", in_turn, HOLD)
+        yield "a pass with a doubt", inputs.Passed(replace(passed, doubt="Odd."), "auto", in_turn)
+        yield "an outdated pass", inputs.Passed(finding("passed", "other"), "auto", in_turn)
+        for mender in ("agent", "node", "person"):
+            failed = finding("failed", row.head, reason="check" if mender == "agent" else "base")
+            yield f"a failure, for the {mender}", inputs.Failed(failed, mender, in_turn)
+    yield "no change", inputs.Unchanged(finding("unchanged", row.head), "auto")
+
+
+class Past(NamedTuple):
+    """What has happened, as the inputs and effects alone say it."""
+
+    has_yes: bool = False
+    was_asked: bool = False
+    has_news: bool = False
+
+
+class Step(NamedTuple):
+    name: str
+    old: Landing
+    given: inputs.Input
+    new: Landing
+    past: Past
+
+    @property
+    def effects(self):
+        return [type(effect).__name__ for effect in self.new.effects]
+
+
+_ENDS_YES = {"a new commit", "another's commit", "another base", "no, or expiry", "a reason"}
+_ENDS_YES |= {"the item is closed or taken away", "a new assignee", "the repository refuses"}
+
+
+def _after(past, name, given, new):
+    if new.state == "merged":
+        return Past()
+    is_claim = isinstance(given, inputs.Answered) and bool(given.items)
+    has_news = past.has_news or name == "words are read" or (new.state == "held" and "hold" in name)
+    return Past(
+        has_yes=name == "yes" or (past.has_yes and name not in _ENDS_YES),
+        was_asked=past.was_asked or new.state == "waiting" or isinstance(given, inputs.Decided),
+        has_news=has_news and not is_claim and name != "yes",
+    )
+
+
+def _plain(row):
+    """Rules only compare names and texts, so one of each stands for all."""
+    check = row.check and finding(row.check.verdict, "head" if row.check.head == row.head else "")
+    return replace(
+        row,
+        work=Work(seat="dev", branch=row.branch, head="head", files=row.work.files, check=check),
+        base="main",
+        starts=(),
+        hold=row.hold and HOLD,
+        needs_person=row.needs_person and "Asked.",
+        request=row.request and "request",
+        answered="request" if row.request and row.answered == row.request else "",
+        requests=int(bool(row.needs_person)),
+        mender=row.mender if row.state == "failed" else "agent",
+        send_backs=0,
+        rechecks=0,
+        effects=(),
+    )
+
+
+@cache
+def steps():
+    found = []
+    seen = set()
+    waiting = [(START, Past())]
+    while waiting:
+        row, past = waiting.pop()
+        for name, given in inputs_for(row):
+            try:
+                new = rules.step(row, given)
+            except inputs.Stale:
+                continue
+            found.append(Step(name, row, given, new, _after(past, name, given, new)))
+            if (reached := (_plain(new), found[-1].past)) not in seen:
+                seen.add(reached)
+                waiting.append(reached)
+    return found
+
+
+def _label(one):
+    if not isinstance(one.given, inputs.Passed) or one.given.merge == "off":
+        return one.name
+    if not one.old.claims:
+        return "a pass without a claim"
+    if one.new.state == "approved" and one.old.approved_by:
+        return "a pass after a yes"
+    asks = one.given.merge == "auto" and one.new.state == "waiting"
+    return "a pass, `auto`, that needs a person" if asks else one.name
+
+
+def page():
+    groups = defaultdict(list)
+    for one in steps():
+        if one.old.state != one.new.state:
+            groups[_label(one), one.new.state].append(one)
+    lines = []
+    for (name, state), group in sorted(groups.items()):
+        olds = {one.old.state for one in group}
+        before = ", ".join(f"`{one}`" for one in get_args(State) if one in olds)
+        sets = [set(one.effects) for one in group]
+        always = set.intersection(*sets)
+        effects = [*sorted(always), *(f"({one})" for one in sorted(set.union(*sets) - always))]
+        lines.append(f"| {name} | {before} | `{state}` | {', '.join(effects)} |\n")
+    return HEAD + "".join(lines)
+
+
+if __name__ == "__main__":
+    print(page(), end="")

@@ -1,0 +1,70 @@
+"""When a check runs again, and how long it may hold up others. No git."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+from msgspec.structs import replace
+
+from actors.system import run_virtual
+from crewlet.features.checks import retries
+from crewlet.features.checks.bases import Base
+from crewlet.features.checks.row import NEVER
+from crewlet.features.checks.verdict import CheckNote, Finding
+
+PASSED = Finding(verdict="passed", head="h", text="", base="b", settings="s", at=NEVER)
+
+
+@pytest.mark.certifies(954)
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"head": "other"},
+        {"base": "other"},
+        {"settings": "other"},
+        {"verdict": "failed"},
+        {"at": NEVER - timedelta(hours=2)},
+        {"at": None},
+    ],
+    ids=["head", "base", "settings", "verdict", "age", "release"],
+)
+def test_a_pass_holds_for_a_day_while_nothing_has_changed(change):
+    now = NEVER + timedelta(hours=23)
+    assert retries.still_holds(PASSED, "h", "b", "s", now)
+    assert not retries.still_holds(replace(PASSED, **change), "h", "b", "s", now)
+
+
+@pytest.mark.certifies(841)
+@pytest.mark.parametrize(
+    ("earlier", "base", "goes_back"), [(9, "new", True), (10, "new", False), (1, "0", False)]
+)
+def test_ten_new_conflicts_use_no_retry(earlier, base, goes_back):
+    note = CheckNote(sent_back=earlier + 2, conflicts=[*map(str, range(earlier))])
+    conflict = replace(PASSED, verdict="failed", reason="conflict", base=base)
+    assert retries.goes_back(conflict, None, note, retries=2) is goes_back
+
+
+@pytest.mark.certifies(955)
+def test_only_a_failure_that_may_pass_gets_a_second_try():
+    failed = replace(PASSED, verdict="failed", reason="check")
+    assert retries.needs_second_try(failed, None)
+    assert not retries.needs_second_try(failed, failed)
+    assert not retries.needs_second_try(replace(failed, timed_out=True), None)
+    assert not retries.needs_second_try(replace(failed, reason="conflict"), None)
+
+
+@pytest.mark.certifies(956)
+def test_a_check_that_hangs_in_the_queue_lets_the_next_go_first():
+    base = Base()
+
+    async def began(takes_s):
+        start = asyncio.get_running_loop().time()
+        async with base.turn("branch", usual_s=10):
+            waited_s = asyncio.get_running_loop().time() - start
+            await asyncio.sleep(takes_s)
+        return round(waited_s)
+
+    async def main():
+        assert await asyncio.gather(began(1800), began(10), began(10)) == [0, 60, 70]
+
+    run_virtual(main)
