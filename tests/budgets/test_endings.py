@@ -218,3 +218,23 @@ def test_a_dead_node_is_charged_at_most_a_lease_and_its_rounds_are_published_onc
             assert [one["output_tokens"] for one in await books(n1)] == [2000, 140]
 
     on_nodes(test, turn=handler, company=COMPANY)
+
+
+@pytest.mark.parametrize("caller", [model_loop, gateway])
+def test_the_books_have_the_price_of_the_model_that_answered(monkeypatch, caller):
+    answer = completed(input_tokens=1000)
+    answer["response"]["model"] = "dear"
+    serve(monkeypatch, lambda _: [DELTA, answer])
+    dear = {"openai": "dear", "base_url": URL, "context_tokens": 200_000}
+    dear["price"] = {"input": 9, "output": 9}
+
+    async def handler(turn):
+        async with turn.phase("execute") as phase:
+            await caller(turn, phase)
+
+    async def test(n1):
+        await n1.node.send("dev", "work")
+        await asyncio.sleep(5)
+        assert [one["cost_usd"] for one in await books(n1)] == [0.009]
+
+    on_nodes(test, turn=handler, company=f"{COMPANY}  dear: {json.dumps(dear)}")

@@ -203,3 +203,23 @@ def usage_in(counts: object) -> Usage:
         count_at(counts, "cache_creation", "ephemeral_1h_input_tokens"),
         count_at(counts, "server_tool_use", "web_search_requests"),
     )
+
+
+def side_work_in(counts: Json) -> Iterator[tuple[str, Usage]]:
+    """Yield the model, if named, and the usage of each step that `usage_in` leaves out.
+
+    Such steps are a compaction and a question to an advisor."""
+    for step in _iterations(counts):
+        if step.get("type") not in ("message", "fallback_message"):
+            yield str(step.get("model") or ""), usage_in(step)
+
+
+def fallback_in(counts: Json) -> str:
+    """The model that took over from the one that a stream's first event has named, if any."""
+    steps = (one for one in _iterations(counts) if one.get("type") == "fallback_message")
+    return str(next(steps, {}).get("model") or "")
+
+
+def _iterations(counts: Json) -> list[Json]:
+    steps = counts.get("iterations")
+    return [one for one in steps if isinstance(one, dict)] if isinstance(steps, list) else []

@@ -203,6 +203,8 @@ class BaseClient(ABC):
             settings = self._settings(fields)
             async with asyncio.timeout(within_s) as silence:
                 found = await self._send(fields, endpoint.stream, heard)
+            if isinstance(found, dict) and arrival is not None:
+                arrival.add_counts(found)
             if found is not None or assembly.is_complete or not events:
                 return self._read(assembly.whole() if found is None else found, settings)
             error = ModelError("outage", "the endpoint's stream ended before the answer")

@@ -28,6 +28,8 @@ class Ending(Struct, frozen=True, kw_only=True):
     `usage` and `cost_usd` are what the provider stated, and `output_bytes` is the text that
     arrived. `is_cut`: the provider may have worked on it, but no whole answer came. A request with
     an `error_kind` that was not cut was refused, or never sent.
+
+    `model` is the one that the answer names. `side_work` is billed beside `usage`, by its model.
     """
 
     usage: Usage = Usage()
@@ -36,6 +38,8 @@ class Ending(Struct, frozen=True, kw_only=True):
     is_cut: bool = False
     stop_reason: str = ""
     error_kind: str = ""
+    model: str = ""
+    side_work: tuple[tuple[str, Usage], ...] = ()
 
     @property
     def is_estimated(self) -> bool:
@@ -58,14 +62,21 @@ class Arrival:
 
     def __init__(self) -> None:
         self._counts: Json = {}
+        self._model = ""
         self._output_bytes = 0
 
-    def add(self, event: Json) -> None:
-        """Take an event of a stream, or an answer in one piece."""
+    def add_counts(self, event: Json) -> None:
+        """Take only what an answer says about its bill."""
         inner = event.get("message") or event.get("response")
         holder = inner if isinstance(inner, dict) else event
         if isinstance(counts := holder.get("usage") or holder.get("usageMetadata"), dict):
             self._counts |= {name: value for name, value in counts.items() if value}
+        if isinstance(model := holder.get("model") or holder.get("modelVersion"), str):
+            self._model = model
+
+    def add(self, event: Json) -> None:
+        """Take an event of a stream, or an answer in one piece."""
+        self.add_counts(event)
         left = [event[name] for name in _OUTPUT_FIELDS if name in event]
         while left:
             if isinstance(found := left.pop(), str):
@@ -96,6 +107,8 @@ class Arrival:
             cost_usd=reported_cost(self._counts),
             output_bytes=self._output_bytes,
             stop_reason=stop_reason,
+            model=anthropic_wire.fallback_in(self._counts) or self._model,
+            side_work=tuple(anthropic_wire.side_work_in(self._counts)),
         )
 
     def cut(self, error_kind: str) -> Ending:
