@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -117,3 +118,14 @@ def test_skills_are_found_as_installers_leave_them(tmp_path):
     assert found(".claude/skills") == [("one", False), ("two", False)]
     assert found("") == [("gone", True), ("one", False), ("three", True), ("two", False)]
     assert found("x") == [("three", False)]
+
+
+@pytest.mark.parametrize("prose", ["Posts to the #releases channel", "#1 for logs", "C# and F#"])
+def test_a_description_keeps_its_hash_signs(prose):
+    text = front("name: a  # a comment", f"description: {prose}")
+    assert parse(text).description == prose
+    assert yaml.safe_load(portable(text).split("---")[1]) == {"name": "a", "description": prose}
+
+
+def test_a_comment_after_a_quoted_description_is_a_comment():
+    assert parse(front("name: a", 'description: "B #1"  # short')).description == "B #1"

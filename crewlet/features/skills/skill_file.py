@@ -6,7 +6,6 @@ import json
 import re
 import unicodedata
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Final
 
 import yaml
@@ -28,6 +27,7 @@ _STANDARD: Final = ("name", "description", "license", "compatibility", "allowed-
 _PROSE: Final = re.compile(
     r"^((?:description|compatibility|license|argument-hint|when_to_use):) (.+)$(?!\n[ \t])", re.M
 )
+_CUT_AT_HASH: Final = re.compile(r"""\s*+(?:[^"'|>&*!].*\s)?#""")
 _NOT_STRICT: Final = (
     yaml.FlowMappingStartToken,
     yaml.FlowSequenceStartToken,
@@ -107,22 +107,28 @@ def parse(text: str) -> SkillFile:
 
 
 def _with_quotes(text: str) -> str:
-    """Quote each value of one line that YAML refuses, such as `Use it for: a, b`.
+    """Quote each value of one line that YAML refuses or cuts: `Use it for: a`, `Posts to #news`.
 
     Other programs read such a value as text, so published skills have them."""
+    is_valid = _is_yaml(text)
 
     def quoted(entry: re.Match[str]) -> str:
-        try:
-            front_matter(f"---\n{entry[0]}\n---\n")
-        except BadFile:
-            return f"{entry[1]} {_scalar(entry[2].strip())}"
-        return entry[0]
+        is_whole = is_valid or _is_yaml(f"---\n{entry[0]}\n---\n")
+        is_cut = entry[1] != "license:" and _CUT_AT_HASH.match(entry[2])  # there it is a comment
+        if is_whole and not is_cut:
+            return entry[0]
+        return f"{entry[1]} {_scalar(entry[2].strip())}"
 
-    with suppress(BadFile):
-        front_matter(text)
-        return text
     end = text.find("\n---", text.find("---"))
     return _PROSE.sub(quoted, text[:end], count=10) + text[end:]
+
+
+def _is_yaml(text: str) -> bool:
+    try:
+        front_matter(text)
+    except BadFile:
+        return False
+    return True
 
 
 def portable(text: str) -> str:
