@@ -74,6 +74,19 @@ def test_only_a_persons_own_new_words_to_the_seat_teach_it():
     attend(test)
 
 
+def test_the_word_may_have_emphasis_or_another_colon():
+    words = ("**Remember:**", "remember\uff1a", "*remember*:", "__Remember:__", "remember :")
+
+    async def test(school):
+        for number, word in enumerate(words):
+            await school.send(f"{word} rule {number}")
+        await asyncio.sleep(10)
+        lessons = {text for _, text in await school.lessons(seat="dev")}
+        assert lessons == {f"rule {number}" for number in range(len(words))}
+
+    attend(test)
+
+
 def test_a_person_teaches_in_every_place_where_they_can_write():
     async def test(school):
         await school.hear(slack(user="UADA", text="<@UDEV> Remember: in chat"))

@@ -21,6 +21,7 @@ from crewlet.features.board.board import Board, note_id
 from crewlet.features.board.rules import Cause, Rules, sentence_of
 from crewlet.features.domains.calls import operator
 from crewlet.features.feature import Host
+from crewlet.features.learning.teaching import may_teach
 from crewlet.features.tracker.commands import UPDATE, UpdateItem
 from crewlet.features.tracker.standing import STOPPED, Act
 from crewlet.sources.native import TRACKER, UNBLOCKED, UNCLAIMED
@@ -201,7 +202,7 @@ class Watch:
             if note.id not in read:
                 if not self._notes().add(note):
                     return  # it is passed when the turn has read the earlier ones
-                if "remember:" not in text.lower():  # only its own turn makes it a lesson
+                if not may_teach(text):  # only its own turn makes it a lesson
                     self._unread.append(note)
             self._passed = position
 

@@ -21,9 +21,15 @@ MAX_LINES: Final = 10
 _MENTION: Final = r"<@[^>\s]{1,80}>|\[~[^\]\s]{1,160}\]|@[\w./-]{1,80}(?:\[bot\])?"
 _ITEM: Final = r"(?:[-*+\u2022]|\d{1,3}[.)]) "
 _SIGN_OFF: Final = r"(?:bye|thanks|thank you|cheers|(?:best |kind )?regards)[ .,!\r]*$"
-_NEXT_LINE: Final = rf"(?!remember:|{_MENTION}|{_SIGN_OFF})\S.*"
+_COLON: Final = r"[ \u00a0\u202f]?[:\uff1a]"
+_REMEMBER: Final = (
+    rf"(?:[*_]{{1,3}}remember(?:[*_]{{1,3}}{_COLON}|{_COLON}[*_]{{0,3}})|remember{_COLON})"
+)
+"""Also in bold or italics, with a French space, or with the colon of a Chinese keyboard."""
+
+_NEXT_LINE: Final = rf"(?!{_REMEMBER}|{_MENTION}|{_SIGN_OFF})\S.*"
 _LINE: Final = re.compile(
-    rf"^ {{0,3}}(?P<to>(?:(?:{_MENTION})[ ,:]{{1,4}}){{0,10}})remember:"
+    rf"^ {{0,3}}(?P<to>(?:(?:{_MENTION})[ ,:]{{1,4}}){{0,10}}){_REMEMBER}"
     # A list belongs to the paragraph before it, also after an empty line.
     rf"(?P<text>.*(?:\n[ \t]*+{_NEXT_LINE}|\n[ \r]*\n[ \t]*{_ITEM}.*)*+)",
     re.IGNORECASE | re.MULTILINE,
@@ -38,9 +44,13 @@ class Teaching(Struct, frozen=True):
     """False if a part of it cannot be told from the text of others. Its author is then told."""
 
 
+def may_teach(text: str) -> bool:
+    return re.search(f"remember[*_]{{0,3}}{_COLON}", text.lower()) is not None
+
+
 def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
     for event in turn.events:
-        if "remember:" not in event.body.lower():
+        if not may_teach(event.body):
             continue
         own = words_in(event, company)
         if (words := own or _long_comment(event)) is None:
