@@ -8,39 +8,91 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final
 
 import structlog
 
 from actors.ports import BrokerError, Unavailable
 from actors.tasks import cancel_and_wait
+from crewlet.broker.coordination.store import CONFIG, Store
 from crewlet.errors import CrewletError
 
 MAX_BYTES: Final = 16 * 2**20
 AGAIN_S: Final = 0.2
 
+LOST_UNTIL: Final = "events.lost"
+"""The row with the time up to which a node has last lost events."""
+
 log = structlog.get_logger(__name__)
+
+
+async def has_lost_since(store: Store, since: datetime) -> bool:
+    row = await store.get(CONFIG, LOST_UNTIL)
+    return row is not None and datetime.fromisoformat(row.value.decode()) >= since
+
+
+class LossRecord:
+    """Remembers that events wait, by an empty file: a full disk still takes that."""
+
+    def __init__(self, file: Path, store: Callable[[], Store]) -> None:
+        self._file = file
+        self._store = store
+
+    def is_open(self) -> bool:
+        return self._file.exists()
+
+    def open(self) -> None:
+        with suppress(OSError):
+            self._file.touch()
+
+    async def note_loss(self) -> bool:
+        """False if it must be tried again."""
+        try:
+            await self._store().put(CONFIG, LOST_UNTIL, datetime.now(UTC).isoformat().encode())
+        except (BrokerError, CrewletError):
+            return False
+        return True
+
+    def close(self) -> None:
+        with suppress(OSError):
+            self._file.unlink()
 
 
 class DelayedEvents:
     """`publish` is that of the broker. Events beyond `MAX_BYTES` are lost, and counted."""
 
     def __init__(
-        self, publish: Callable[..., Awaitable[object]], has_room: Callable[[], bool]
+        self,
+        publish: Callable[..., Awaitable[object]],
+        has_room: Callable[[], bool],
+        record: LossRecord | None = None,
     ) -> None:
         self._publish = publish
         self._has_room = has_room
         self._waiting: deque[tuple[str, bytes, str]] = deque()
         self._bytes = 0
         self._lost = 0
+        self._record = record
+        self._has_unnoted_loss = False
         self._storing: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        """Note the loss if the last process has ended while events waited."""
+        if self._storing is None and self._record is not None and self._record.is_open():
+            self._has_unnoted_loss = True
+            self._storing = asyncio.create_task(self._store_all())
 
     def add(self, topic: str, body: bytes, message_id: str) -> None:
         if self._storing is None:
             log.error("event_history_suspended", note="the broker's disk is almost full")
+            if self._record is not None:
+                self._record.open()
             self._storing = asyncio.create_task(self._store_all())
         if self._bytes + len(body) > MAX_BYTES:
-            self._lost += 1
+            self._lose_one()
             return
         self._waiting.append((topic, body, message_id))
         self._bytes += len(body)
@@ -62,23 +114,33 @@ class DelayedEvents:
             self._waiting.clear()
             self._lost = 0
 
+    def _lose_one(self) -> None:
+        self._lost += 1
+        self._has_unnoted_loss = True
+
     async def _store_all(self) -> None:
-        while self._waiting or not self._has_room():
+        while self._waiting or self._has_unnoted_loss or not self._has_room():
             if not self._has_room() or not await self._store_first():
                 await asyncio.sleep(AGAIN_S)
+        if self._record is not None:
+            self._record.close()
         log.warning("event_history_resumed", events_lost=self._lost)
         self._lost = 0
         self._storing = None
 
     async def _store_first(self) -> bool:
         """False if it must be tried again: a server whose disk was full is restarted."""
+        if not self._waiting:
+            is_noted = self._record is None or await self._record.note_loss()
+            self._has_unnoted_loss = not is_noted
+            return is_noted
         topic, body, message_id = self._waiting[0]
         try:
             await self._publish(topic, body, message_id=message_id)
         except Unavailable:
             return False
         except (BrokerError, CrewletError, ValueError):  # it would be refused again
-            self._lost += 1
+            self._lose_one()
         self._waiting.popleft()
         self._bytes -= len(body)
         return True

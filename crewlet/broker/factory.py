@@ -15,7 +15,7 @@ from actors.delivery import Mailbox
 from actors.ports import PUBLISH_S, NoMailbox, NotLive, Receipt, Unavailable
 from crewlet import topics
 from crewlet.broker.coordination.protocol import DEFAULT_TTL_S
-from crewlet.broker.delayed_events import DelayedEvents
+from crewlet.broker.delayed_events import DelayedEvents, LossRecord
 from crewlet.broker.health import Trouble
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
@@ -76,7 +76,8 @@ class EmbeddedBroker(JetStreamBroker):
         self.linger_s = 0.0
         server.on_failure = lambda reason: self.on_failure(reason)  # noqa: PLW0108 - set later
         self.logs.check_space = self._check_log_space
-        self._delayed = DelayedEvents(super().publish, lambda: not server.space.scarce)
+        losses = LossRecord(server.log.with_name("events.waiting"), lambda: self.store)
+        self._delayed = DelayedEvents(super().publish, lambda: not server.space.scarce, losses)
         self._ensured: dict[Mailbox, None] = {}
         self._restoring: asyncio.Task[None] | None = None
         if settings.alone and not settings.folder:
@@ -122,6 +123,10 @@ class EmbeddedBroker(JetStreamBroker):
     async def delete(self, mailbox: Mailbox) -> bool:
         self._ensured.pop(mailbox, None)
         return await super().delete(mailbox)
+
+    async def start(self) -> None:
+        await super().start()
+        self._delayed.start()
 
     async def stop(self) -> None:
         """Stop the client first, so that it can requeue its messages, and then the server."""

@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker import open_broker
+from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.server import space
 from crewlet.broker.settings import StreamSettings
 from tests.broker.test_state_logs import GIB, MIB, until
@@ -97,3 +98,27 @@ def test_those_that_wait_at_a_stop_are_counted_as_lost(tmp_path, monkeypatch):
     with capture_logs() as logs:
         asyncio.run(play())
     assert [one["events_lost"] for one in logs if "events_lost" in one] == [3]
+
+
+@pytest.mark.parametrize("loss", ["", "the limit", "a stop"])
+def test_a_loss_is_on_record_after_a_restart(tmp_path, monkeypatch, loss):
+    async def play():
+        broker = await started(tmp_path)
+        try:
+            await publish_without_room(
+                broker, monkeypatch, [b"aaaaa" if loss == "the limit" else b"a"]
+            )
+            if loss == "a stop":
+                monkeypatch.setattr(space, "disk_usage", lambda _: (GIB, 0, 100 * MIB))
+                await until(lambda: broker._server.space.scarce)
+                await publish(broker, b"b")
+            await broker.stop()
+            monkeypatch.undo()
+            broker = await started(tmp_path)
+            await stored(broker)
+            return await broker.store.get(CONFIG, "events.lost") is not None
+        finally:
+            await broker.stop()
+
+    monkeypatch.setattr("crewlet.broker.delayed_events.MAX_BYTES", 4)
+    assert asyncio.run(play()) == bool(loss)

@@ -200,7 +200,12 @@ class Backups:
             raise Refused("not_written", f"{folder} cannot be written: {error.strerror}") from None
         finally:
             into = args.into if isinstance(args, Collect) else ""
-            body = BackupRequested(dir=into or str(folder), finished=finished, streams=len(streams))
+            body = BackupRequested(
+                dir=into or str(folder),
+                finished=finished,
+                streams=len(streams),
+                missing=tuple(missing),
+            )
             host.queue.record_soon(
                 Event.new(
                     body.TYPE, at=host.clock.now(), trace=Trace.root(), source="operator", body=body

@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import asdict, replace
 
+from crewlet.broker.delayed_events import has_lost_since
 from crewlet.company.sections.budget import MICRO
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import BackupRequested, WorkChecked
@@ -167,14 +168,19 @@ class Reader:
         self.report.cost_usd = spend.total.cost_usd
         self.report.unpriced_requests = spend.total.unpriced_rounds
         self._check("cost", spend.coverage)
+        if await has_lost_since(self._host.store, self.report.since):
+            self._miss("cost", "a full disk has lost events; `crewlet budget ls` has all costs")
 
     async def _backup(self) -> None:
         """The logs' own rows also know of a backup whose event is no longer kept."""
         since = self.report.until - BACKUP_EVERY
+        events = await self._events("", BackupRequested.TYPE, since)
+        backups = [event.read(BackupRequested) for event in events]
+        if finished := [one for one in backups if one.finished]:
+            self.report.backup_overdue = all(one.missing for one in finished)
+            return
         noted = await self._host.use(NodeRetention).rows.backed_up_at()
-        if noted is None or noted < since:
-            events = await self._events("", BackupRequested.TYPE, since)
-            self.report.backup_overdue = not any(e.read(BackupRequested).finished for e in events)
+        self.report.backup_overdue = noted is None or noted < since
 
     async def _crashes(self) -> None:
         running = set()
