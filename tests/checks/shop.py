@@ -19,7 +19,7 @@ from collections import defaultdict
 from functools import partial
 from pathlib import Path
 
-from tests.dashboard.site import Site
+from tests.dashboard.site import ROOT, Site
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import until
 from tests.workspaces.conftest import sh
@@ -185,6 +185,10 @@ class Shop(Site):
         finally:
             (self.folder / "hold").unlink()
 
+    def use(self, code):
+        """From its next start on, the node runs the release in this folder, or today's code."""
+        self._environment["PYTHONPATH"] = str(code or ROOT)
+
     def restart(self, failpoint=""):
         self.process.kill()
         self.process.wait()
@@ -193,11 +197,13 @@ class Shop(Site):
 
 
 @contextlib.contextmanager
-def running(seats, node="", **top):
+def running(seats, node="", code=None, **top):
+    """`code` is the folder of a release, which the node runs in place of today's."""
     vendor = Vendor(thoughts=0)
     # A short folder, because the path of a socket is limited in length.
     with tempfile.TemporaryDirectory(prefix="cr-", dir="/tmp") as folder, vendor.serving():
         shop = Shop(Path(folder), vendor, seats, node, **top)
+        shop.use(code)
         try:
             shop.start()
             yield shop

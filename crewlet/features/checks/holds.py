@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 from msgspec import Struct
 
 from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.approvals.wording import is_like_an_answer
+from crewlet.features.approvals.wording import read_answer
 from crewlet.features.checks.items import is_work_of
 from crewlet.features.checks.row import Hold, Item, Landing
 from crewlet.features.feature import Host
@@ -23,6 +23,7 @@ from crewlet.sources.native import NODE, POSITION, TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.runs.state_machine import Run
 
 A = TypeVar("A", bound=Struct)
 R = TypeVar("R", bound=Struct)
@@ -58,7 +59,7 @@ class Holds:
             item = await self._read(SHOW, Show(key=known.key))
             if hold := next(_open_on(item, self._seat), None):
                 return hold
-            words = await self.words(known.key, known.read, is_asking=row.state == "waiting")
+            words = await self.words(known.key, known.read)
             if await self._unread(words):
                 return Hold("unread", f"{self._seat} to read the news on {item.key}")
         return None
@@ -90,26 +91,33 @@ class Holds:
         earlier = [one for one in await self._changes(key, 0) if _time(one) <= moment]
         return start_of(earlier[-1].position) if earlier else 0
 
-    async def words(self, key: str, after: int, *, is_asking: bool = False) -> list[int]:
-        """Return the positions of the later changes that are meant for the agent.
-
-        While a request `is_asking`, a yes or no is for the node."""
+    async def words(self, key: str, after: int) -> list[int]:
+        """Return the positions of the later changes that are meant for the agent."""
         changes = await self._changes(key, after)
         changes = [one for one in changes if one.by not in (self._seat, NODE)]
         if not changes:
             return []
         comments = (await self._read(SHOW, Show(key=key))).comments
+        numbers = {one.new for one in changes if one.field == "comment"}
         aside = {
             str(one.number)
             for one in comments
-            if _is_for_another(one, comments, self._seat)
-            or (is_asking and not one.turn and is_like_an_answer(one.text))
+            if str(one.number) in numbers
+            if _is_for_another(one, comments, self._seat) or await self._is_verdict(key, one)
         }
         return [
             start_of(one.position)
             for one in changes
             if one.field in _TASK or (one.field == "comment" and one.new not in aside)
         ]
+
+    async def _is_verdict(self, key: str, comment: CommentView) -> bool:
+        """A yes or no to a request is for the node, and reaches no turn as a comment."""
+        if comment.turn or read_answer(comment.text).answer == "text":
+            return False
+        runs = await self._host.runs.all(self._seat)
+        here = (run for run in runs if run.origin.conversation_identity == f"{TRACKER}:{key}")
+        return any(_answers(comment, run) for run in here)
 
     async def _unread(self, words: Sequence[int]) -> list[int]:
         """A running turn gets a person's words as notes."""
@@ -148,5 +156,15 @@ def _is_for_another(comment: CommentView, comments: Sequence[CommentView], seat:
     return bool(comment.turn and addressed) and seat not in addressed
 
 
-def _time(entry: Entry) -> datetime:
+def _answers(comment: CommentView, run: Run) -> bool:
+    """A comment's time is cut to the second."""
+    if run.request is None or comment.by not in run.of:
+        return False
+    if _time(comment) < run.opened_at.replace(microsecond=0):
+        return False
+    verdict = run.request.verdict
+    return not run.over or bool(verdict and verdict.event_id and _time(comment) <= verdict.at)
+
+
+def _time(entry: Entry | CommentView) -> datetime:
     return datetime.fromisoformat(entry.at)

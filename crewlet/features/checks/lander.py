@@ -189,7 +189,11 @@ class Lander:
         tips = await merger.fetch(merger.row.base)
         row = merger.row
         if not tips.head or not tips.base:
-            raise GitFailed(f"the branch {tips.base_name if tips.head else row.branch} is gone")
+            missing = tips.base_name if tips.head else row.branch
+            await merger.apply(
+                inputs.Refused(row.head, f"Not merged: there is no branch {missing}.")
+            )
+            return
         if tips.head != row.head:
             await merger.apply(inputs.Pushed(await merger.work_at(tips), in_turn=False))
             return

@@ -95,6 +95,11 @@ class LandingStore:
     async def unlist(self, seat: str, id: str) -> None:
         await self._store.delete(LANDINGS, f"open.{seat}.{id}")
 
+    async def unlist_all(self, seat: str) -> None:
+        """For a retired seat. Its rows stay, for the next assignee of each item."""
+        for id in await self.listed(seat):
+            await self.unlist(seat, id)
+
     async def purge(self, item_id: str) -> None:
         """A branch that is also for other items keeps its row."""
         for entry in await self._store.list(LANDINGS, _item_prefix(item_id)):

@@ -70,7 +70,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
     runs = await host.runs.all() if items else ()
     pending = await _pending(host, runs, letters) if items else {}
     rows = await LandingStore(host.store).open() if items and company.workspaces else []
-    landings = [row for row in rows if not row.in_turn]
+    landings = [row for row in rows if row.seat in company.workspaces and not row.in_turn]
     now = host.clock.now()
     return Facts(
         company=company,
