@@ -18,6 +18,7 @@ import tempfile
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from tests.night import morning
@@ -47,6 +48,18 @@ def kill(company, endpoint, tool="workspace_run"):
 
 def kill_under_claude_code(company, endpoint):
     kill(company, endpoint, "Bash")
+
+
+def power_loss(company, endpoint):
+    """It leaves the newest object of the node's clone empty."""
+    objects = partial(company.data.glob, "workspaces/clones/*.git/objects/??/[0-9a-f]*")
+    company.until(lambda: any(objects()), "the clone has a loose object")
+    endpoint.interrupt = ("workspace_run", company.kill)
+    company.process.wait(900)
+    newest = max(objects(), key=os.path.getmtime)
+    newest.unlink()
+    newest.touch()
+    company.start()
 
 
 def expired_key(company, endpoint):
@@ -96,7 +109,7 @@ def play(company, endpoint):
         new["body"] = f"It goes into parts/{key}."
         new["blocked_by"] = item.blocker.split()
         assert company.ask("state.write", verb="work.new", args=new)
-    for fault in (sleep, kill, expired_key, full_disk, kill_under_claude_code):
+    for fault in (sleep, kill, power_loss, expired_key, full_disk, kill_under_claude_code):
         count = len(endpoint.served) + REQUESTS_BETWEEN_FAULTS
         company.until(lambda count=count: len(endpoint.served) >= count, "the work goes on")
         say(f"after {len(endpoint.served)} requests: {fault.__name__.replace('_', ' ')}")
