@@ -28,6 +28,7 @@ _PATH: Final = re.compile(
 _MAX_PATH: Final = 1000
 _REPORT: Final = b"application/x-git-receive-pack-result"
 
+MayPush: TypeAlias = Callable[[str], bool | Awaitable[bool]]
 OnPush: TypeAlias = Callable[[Mapping[str, str]], Awaitable[None]]
 """Is told each ref of a push with the reason for its refusal, or ''."""
 
@@ -43,7 +44,7 @@ class GitRoute:
         url: str,
         base: str,
         token: Callable[[], Awaitable[str]],
-        may_push: Callable[[str], bool] | None,
+        may_push: MayPush | None,
         refusals: Refusals,
         on_push: OnPush | None = None,
     ) -> None:
@@ -78,7 +79,7 @@ class GitRoute:
             await self._forward(exchange, url, body_of(exchange), None)
             return
         push, start = await _commands(exchange, must_read=self._may_push is not None)
-        if push and self._may_push and (reasons := self._reasons(push, self._may_push)):
+        if push and self._may_push and (reasons := await self._refused(push, self._may_push)):
             await self._tell(push, report := refusal_of(push, reasons))
             await exchange.answer(200, report, _REPORT)
             return
@@ -128,6 +129,13 @@ class GitRoute:
         if exchange.method not in ("GET", "POST"):
             raise Refusal(405, "git needs only GET and POST")
         return service
+
+    async def _refused(self, push: Push, may_push: MayPush) -> dict[str, str]:
+        allowed = {}
+        for ref in push.refs:
+            answer = may_push(ref)
+            allowed[ref] = answer if isinstance(answer, bool) else await answer
+        return self._reasons(push, lambda ref: allowed[ref])
 
     def _reasons(self, push: Push, may_push: Callable[[str], bool]) -> dict[str, str]:
         if b"push-options" in push.capabilities:  # on GitLab, one of them merges the branch

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import AsyncIterable, AsyncIterator, Callable
+from collections.abc import AsyncIterable, AsyncIterator
 from contextlib import suppress
 from typing import Final
 
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Exchange, Refusal
-from crewlet.agents.gateway.git import GitRoute, OnPush
+from crewlet.agents.gateway.git import GitRoute, MayPush, OnPush
 from crewlet.agents.gateway.pushes import Push
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.processes.environment import absolute_path, child_environment
@@ -27,7 +27,7 @@ class LocalGitRoute(GitRoute):
         self,
         url: str,
         base: str,
-        may_push: Callable[[str], bool],
+        may_push: MayPush,
         refusals: Refusals,
         on_push: OnPush | None = None,
     ) -> None:

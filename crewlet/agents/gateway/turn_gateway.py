@@ -16,10 +16,10 @@ from crewlet.agents.gateway.server import Gateway, open_gateway
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.job import Job, job_of
 from crewlet.agents.services import agents_of
+from crewlet.agents.workspaces.push_rule import allows_push
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LEASES, lease_key
 from crewlet.company.hosts import Hosts
-from crewlet.company.sections.confinement import may_push
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked, StoreUnavailable
 from crewlet.events import Event, Trace
@@ -74,7 +74,7 @@ def serve_git(
     gateway: Gateway, turn: Turn, spec: WorkspaceSpec, on_push: OnPush | None = None
 ) -> Mapping[str, str]:
     """Add `/git`, and return the variables that make git use it."""
-    allowed = None if spec.pushes is None else partial(may_push, spec.pushes, turn.seat.handle)
+    allowed = None if spec.pushes is None else partial(allows_push, turn, spec)
     base = f"{gateway.url}/git"
     refusals = refusals_of(turn)
     on_push = partial(_pushed, turn, on_push)

@@ -25,12 +25,13 @@ def kept_base(clone: BareClone) -> str:
     return ""
 
 
-async def keep_base(url: str, clone: BareClone) -> str:
+async def keep_base(url: str, clone: BareClone, known: str = "") -> str:
     """Return the branch that the node first found, or ''. Raises SeatBlocked and OSError."""
-    if not kept_base(clone) and (found := await find_base(url, clone)) and not kept_base(clone):
+    found = known or kept_base(clone) or await find_base(url, clone)
+    if found != kept_base(clone):
         _file_of(clone).parent.mkdir(exist_ok=True)
         _file_of(clone).write_bytes(os.fsencode(found))
-    return kept_base(clone)
+    return found
 
 
 async def find_base(url: str, clone: BareClone) -> str:

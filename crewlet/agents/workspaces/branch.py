@@ -34,7 +34,7 @@ class Branch(Struct, frozen=True, kw_only=True):
 
     `unpushed` describes the work that only the checkout has. `others` are further branches that
     were pushed from the checkout. `from_elsewhere`: another has pushed `head`. `refusal` says
-    why the last push has failed.
+    why the last push has failed. `starts` are the commits of the base that the checkout was given.
     """
 
     name: str
@@ -45,6 +45,7 @@ class Branch(Struct, frozen=True, kw_only=True):
     others: tuple[str, ...] = ()
     from_elsewhere: bool = False
     refusal: str = ""
+    starts: tuple[str, ...] = ()
 
     @property
     def unpushed_and_why(self) -> str:

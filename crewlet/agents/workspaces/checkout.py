@@ -22,7 +22,9 @@ from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
 from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.locks import remove_stale_locks
+from crewlet.agents.workspaces.lost import Split
 from crewlet.agents.workspaces.markers import added_markers
+from crewlet.agents.workspaces.replay import replay
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
     PUSHED,
@@ -109,6 +111,8 @@ class Checkout:
         self._base = base
         self.fetched_head = ""
         """The branch's commit in the repository at the last `create` or `update`."""
+        self.starts: tuple[str, ...] = ()
+        """The commit of the base at that time, and those that the turn before it had."""
 
     async def create(self, fetched: Fetched) -> list[str]:
         """Like `update`. The folder appears when it is complete."""
@@ -124,6 +128,7 @@ class Checkout:
         new.path.rename(self.path)
         self._base = fetched.base
         self.fetched_head = new.fetched_head
+        self.starts = new.starts
         self.unfilled = new.unfilled
         return notes
 
@@ -150,6 +155,8 @@ class Checkout:
         branch = self.origin.branch
         upstream = await self._upstream(fetched)
         self.fetched_head = upstream.pushed
+        earlier = await asyncio.to_thread(refs.tips, tree.git_dir, fetched.base)
+        self.starts = tuple(filter(None, (*earlier, upstream.base)))
         names = {"branch": branch, "base": fetched.base, "default": fetched.default}
         await asyncio.to_thread(refs.lend, tree.git_dir, _lent(fetched, upstream), **names)
         found = Found(head="", on=branch) if is_empty else await self._found(upstream, seen)
@@ -263,6 +270,7 @@ class Checkout:
             files=files,
             unpushed=unpushed,
             refusal=self._refusal() if unpushed else "",
+            starts=await asyncio.to_thread(refs.tips, self._tree.git_dir, self._base),
             others=others,
             from_elsewhere=not is_own,
         )
@@ -341,6 +349,15 @@ class Checkout:
         await self._fill_submodules(tree)
         for name in self.unfilled:  # their old files must make nothing pass
             await asyncio.to_thread(remove_tree, self.path / name)
+        return await self._copy_to_clone()
+
+    async def replay(self, base: str, head: str, commits: Split) -> tuple[str, str]:
+        """Like `merge`, for `replay.replay`. Return the new commit, and what it leaves out."""
+        left_out = await replay(self._tree, base, head, commits)
+        return await self._copy_to_clone(), left_out
+
+    async def _copy_to_clone(self) -> str:
+        tree = self._tree
         quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
         async with self.clone.lock:
             await git(self.clone.path, "fetch", *quietly, "--", str(tree.git_dir), "HEAD")

@@ -74,6 +74,15 @@ def pushes(git_dir: Path) -> dict[str, str]:
     return found
 
 
+def tips(git_dir: Path, branch: str) -> tuple[str, ...]:
+    """Return the commits that a remote branch has had since `lend`. Reclaim the folder first."""
+    found = [_read(git_dir / "packed-refs").get(ORIGIN + branch, "")]
+    if (path := git_dir / "logs" / ORIGIN / branch).is_file():
+        with path.open("rb") as file:
+            found += re.findall(r"(?m)^\w+ (\w+) ", os.fsdecode(file.read(_MAX_LOG_BYTES)))
+    return tuple(one for one in found if re.fullmatch("[0-9a-f]{40}|[0-9a-f]{64}", one))
+
+
 def _rewrite(git_dir: Path, change: Callable[[dict[str, str]], dict[str, str]]) -> None:
     """Change the file under git's own lock. Without a header, git sorts and peels by itself."""
     lock = git_dir / "packed-refs.lock"

@@ -21,6 +21,7 @@ from crewlet.agents.workspaces.git import (
     message_of,
     run_git,
 )
+from crewlet.agents.workspaces.lost import NODE_EMAIL
 from crewlet.agents.workspaces.tree import quoted
 from crewlet.errors import SeatBlocked
 
@@ -73,12 +74,12 @@ class Repository(Struct, frozen=True):
 
     async def existing(self, branches: Sequence[str]) -> list[str]:
         """Ask the repository which of these it has."""
-        refs = [HEADS + name for name in branches]
         try:
-            said = await git(None, "ls-remote", "--heads", "--", self.url, *refs, env=self.env)
+            said = await git(None, "ls-remote", "--heads", "--", self.url, env=self.env)
         except GitFailed as error:
             raise fetch_failed(self.url, error) from None
-        return [name for name in branches if HEADS + name in said.split()]
+        listed = set(said.split())
+        return [name for name in branches if HEADS + name in listed]
 
     async def default_branch(self, *, ask: bool = False, keep: bool = True) -> str:
         """Return the base of a `workspace` that names none, or ''. `ask` asks a server again.
@@ -132,7 +133,7 @@ class Repository(Struct, frozen=True):
         if tree == await self.git("rev-parse", f"{start}^{{tree}}"):  # as after a squash merge
             return start
         date = await self.git("log", "-1", "--no-show-signature", "--format=%cI", head)
-        facts = {"NAME": "crewlet", "EMAIL": "node@crewlet.invalid", "DATE": date}
+        facts = {"NAME": "crewlet", "EMAIL": NODE_EMAIL, "DATE": date}
         env = {f"GIT_{who}_{key}": facts[key] for who in ("AUTHOR", "COMMITTER") for key in facts}
         options = ("-p", start, "-p", head, "-m", f"Merge {head[:12]}")
         return await git(self.clone.path, "commit-tree", *options, tree, env=env)

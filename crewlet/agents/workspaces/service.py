@@ -141,12 +141,12 @@ class Workspaces:
         env = credentials(url, await self.token_of(spec))
         repository = Repository(url, self._clone(url), env)
         if spec.per != "seat":
-            record = await self._with_branch_in_use(record, repository)
+            record = await self._on_its_branch(turn, record, repository)
             record = await self._following_pull_request(turn, record, env)
         branch = record.origin.branch
         path = self.path_of(record.seat, branch, url)
         if is_adopted := adopted_by(turn) is not None:
-            record = self.records(record.seat).get(path, record)
+            record = self.records(record.seat, path.name).get(path, record)
         one_host = spec.network is not None
         checkout = Checkout(path, self._clone(url), record.origin, env, one_host, record.base)
         notes: list[str] = []
@@ -206,7 +206,8 @@ class Workspaces:
                     await asyncio.to_thread(remove_tree, path)
 
     def path_of(self, handle: str, branch: str, url: str) -> Path:
-        return self._root / "seats" / handle / f"{branch.rpartition('/')[2]}-{_digest(url)}"
+        name = branch.removeprefix("crewlet/").removeprefix(f"{handle}/").replace("/", "_")
+        return self._root / "seats" / handle / f"{name}-{_digest(url)}"
 
     def note_refusal(self, workspace: Workspace, said: str) -> None:
         """See `Checkout.note_refusal`. A program may push after its workspace was closed."""
@@ -250,10 +251,10 @@ class Workspaces:
         """It is asked for before each turn and each push, because it may have been renewed."""
         return "" if spec.token is None else await self._reveal(spec.token)
 
-    def records(self, handle: str = "*") -> dict[Path, Record]:
+    def records(self, handle: str = "*", name: str = "*") -> dict[Path, Record]:
         """Return the record of each checkout, by the checkout's folder."""
         found = {}
-        for file in sorted(self._root.glob(f"seats/{handle}/*.json")):
+        for file in sorted(self._root.glob(f"seats/{handle}/{name}.json")):
             try:
                 found[file.with_suffix("")] = msgspec.json.decode(file.read_bytes(), type=Record)
             except (OSError, msgspec.DecodeError) as error:
@@ -293,7 +294,10 @@ class Workspaces:
             if used & {"", record.conversation, *record.pull_requests}:
                 return
             # A turn may have used it since the caller read the record.
-            if self._has_runner(record.seat) or self.records(record.seat).get(path) != record:
+            if (
+                self._has_runner(record.seat)
+                or self.records(record.seat, path.name).get(path) != record
+            ):
                 return
             checkout = self._checkout(path, record)
             if work := await self._unpushed(path, record):
@@ -411,29 +415,42 @@ class Workspaces:
         log.info("workspace_created", seat=path.parent.name, branch=branch, path=str(path))
         return [NEW, *notes]
 
-    async def _with_branch_in_use(self, record: Record, repository: Repository) -> Record:
-        """A conversation keeps the name under which this node or the repository has its work."""
-        names = branches_of(record.seat, record.conversation)
-        if len(names) == 1:
-            return record
-        paths = {name: self.path_of(record.seat, name, repository.url) for name in names}
-        used = [name for name, at in paths.items() if at.exists() or at.with_suffix(SAVED).exists()]
-        used = used or await repository.existing(names)
-        new = names[0] if self._may_shorten() else names[-1]
-        origin = structs.replace(record.origin, branch=used[0] if used else new)
+    async def _on_its_branch(self, turn: Turn, record: Record, repository: Repository) -> Record:
+        branch = state_of(turn).item_branch
+        if not branch and len(branches_of(record.seat, record.conversation)) > 1:
+            branch, _ = await self.usual_branch(record.seat, record.conversation, repository)
+        origin = structs.replace(record.origin, branch=branch or record.origin.branch)
         return structs.replace(record, origin=origin)
+
+    async def usual_branch(
+        self, handle: str, conversation: str, repository: Repository
+    ) -> tuple[str, bool]:
+        """Return one of `branches_of`, and whether this node or the repository has work on it."""
+        names = branches_of(handle, conversation)
+        paths = {name: self.path_of(handle, name, repository.url) for name in names}
+        used = [name for name, at in paths.items() if at.exists() or at.with_suffix(SAVED).exists()]
+        if used := used or await repository.existing(names):
+            return used[0], True
+        return names[0] if self._may_shorten() else names[-1], False
 
     async def _following_pull_request(self, turn: Turn, own: Record, env: dict[str, str]) -> Record:
         """A pull request is a new conversation, but its changes belong on the branch it has."""
         url = own.origin.url
-        records = await asyncio.to_thread(self.records, own.seat)
+        # An item is no pull request, so it needs only its own record, of the many.
+        name = (
+            self.path_of(own.seat, own.origin.branch, url).name
+            if state_of(turn).item_branch
+            else "*"
+        )
+        records = await asyncio.to_thread(self.records, own.seat, name)
         known = {one.origin.branch: one for one in records.values() if one.origin.url == url}
         branch = next((b for b, one in known.items() if own.conversation in one.pull_requests), "")
         if not branch and (pull := own_pull_request(turn)) is not None:
             branch = pull.head or await self._clone(url).branch_at(
                 pull.ref, f"crewlet/{own.seat}/", url, env
             )
-        if not is_branch_of(own.seat, branch):
+        was_taken_over = branch in known and not branch.startswith(f"crewlet/{own.seat}/")
+        if not is_branch_of(own.seat, branch) and not was_taken_over:
             branch = own.origin.branch
         earlier = known.get(branch, own)
         added = () if branch == own.origin.branch else (own.conversation,)

@@ -17,9 +17,9 @@ from crewlet.agents.turn_workspace import spec_of
 from crewlet.agents.workspaces.branch import Branch, shown
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.push_rule import allows_push
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.agents.workspaces.tree import Damaged
-from crewlet.company.sections.confinement import may_push
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked, TurnStopped
 from crewlet.features.coding import offer
@@ -104,8 +104,8 @@ async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
     is_refused = "push" in spec.approve and _has_unmade_push(log.state)
     seen.refused = bool(branch.unpushed) and (seen.refused or is_refused)
     seen.others = branch.others
-    can_push = spec.pushes is None or may_push(spec.pushes, turn.seat.handle, HEADS + branch.name)
-    goes_back = can_push and _goes_back(branch, seen, log.state)
+    goes_back = _goes_back(branch, seen, log.state)
+    goes_back = goes_back and await allows_push(turn, spec, HEADS + branch.name)
     seen.sent_back = seen.sent_back or goes_back
     await _save(log, seen)
     if not goes_back:

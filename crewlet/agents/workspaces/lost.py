@@ -1,0 +1,91 @@
+"""Tells a branch's own commits from those that came from its base, which has lost them. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from msgspec import Struct
+
+NODE_EMAIL: Final = "node@crewlet.invalid"
+LEFT_OUT: Final = "Left-out"
+"""The trailer of the node's commit that lacks a part of the work, because that had a conflict."""
+
+LOG_OPTIONS: Final = (
+    *("--topo-order", "--reverse", "--raw", "--no-abbrev", "--no-renames", "--ignore-missing"),
+    f"--format=%x00%H %P%n%ae %at %s%n%ce %(trailers:key={LEFT_OUT},valueonly,separator=%x20)",
+)
+
+
+class Logged(Struct, frozen=True, kw_only=True):
+    """A rebase keeps a commit's `authorship`. `files` has the new object of each changed path."""
+
+    parents: tuple[str, ...]
+    authorship: str
+    files: Mapping[str, str]
+    left_out: str = ""
+
+
+class Split(Struct, frozen=True, kw_only=True):
+    """The commits of a branch that its base lacks, oldest first.
+
+    `ends` are the `lost` ones that the `own` ones build on. `returned` are the files to which the
+    own commits give a content that the base has lost."""
+
+    own: tuple[str, ...] = ()
+    lost: tuple[str, ...] = ()
+    ends: tuple[str, ...] = ()
+    returned: tuple[str, ...] = ()
+    left_out: str = ""
+
+
+def read_log(text: str) -> dict[str, Logged]:
+    """Read the output of `git log` with LOG_OPTIONS."""
+    log = {}
+    for entry in text.split("\0")[1:]:
+        ids, authorship, signed, *lines = f"{entry}\n\n".split("\n")
+        commit, *parents = ids.split()
+        committer, _, trailer = signed.partition(" ")
+        changes = (line.partition("\t") for line in lines if line.startswith(":"))
+        log[commit] = Logged(
+            parents=tuple(parents),
+            authorship=authorship,
+            files={path: facts.split()[3] for facts, _, path in changes},
+            left_out=trailer if committer == NODE_EMAIL else "",
+        )
+    return log
+
+
+def split(log: Mapping[str, Logged], head: str, starts: Collection[str]) -> Split:
+    """`log` has what the base lacks of `head`, and of the `starts` that it once had."""
+    taken_off = _ancestors(log, starts)
+    originals: dict[str, set[str]] = {}
+    for one in taken_off.values():
+        originals.setdefault(one.authorship, set()).update(one.files)
+    own: dict[str, Logged] = {}
+    lost = []
+    for commit, one in _ancestors(log, [head]).items():
+        # A rebase onto the new base copies the lost commits to the bottom of the branch.
+        is_copy = one.files and one.files.keys() <= originals.get(one.authorship, set())
+        if commit in taken_off or (is_copy and own.keys().isdisjoint(one.parents)):
+            lost.append(commit)
+        else:
+            own[commit] = one
+    parents = {parent for one in own.values() for parent in one.parents}
+    gone = {change for one in taken_off.values() for change in one.files.items()}
+    returned = {path for one in own.values() for path, _ in gone & one.files.items()}
+    return Split(
+        own=tuple(own),
+        lost=tuple(lost),
+        ends=tuple(commit for commit in lost if commit in parents),
+        returned=tuple(sorted(returned)),
+        left_out=log[head].left_out if head in log else "",
+    )
+
+
+def _ancestors(log: Mapping[str, Logged], tips: Collection[str]) -> dict[str, Logged]:
+    found = set(tips)
+    for commit in reversed(list(log)):
+        if commit in found:
+            found.update(log[commit].parents)
+    return {commit: one for commit, one in log.items() if commit in found}
