@@ -24,7 +24,8 @@ from urllib.parse import urlsplit
 _OF_LIBRARIES: Final = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
 _OF_PROGRAMS: Final = (*_OF_LIBRARIES, "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "NODE_EXTRA_CA_CERTS")
 
-TRUST_VARIABLES: Final = (*_OF_PROGRAMS, "PIP_CERT", "SSL_CERT_DIR", "GIT_SSL_CAPATH")
+TRUST_FILES: Final = (*_OF_PROGRAMS, "PIP_CERT")
+TRUST_VARIABLES: Final = (*TRUST_FILES, "SSL_CERT_DIR", "GIT_SSL_CAPATH")
 """Each names a file or a folder of certificates."""
 
 VARIABLES: Final = (
@@ -182,6 +183,11 @@ def trust_in_libraries() -> None:
 def trust_paths() -> list[Path]:
     """Return the files and folders of certificates that a sandbox must show."""
     return list(dict.fromkeys(_paths({**os.environ, **trust_for_programs(os.environ)})))
+
+
+def authorities() -> bytes:
+    """Return the certificates of the public and the private authorities, in PEM form."""
+    return _merged(_named(os.environ) or tuple(_default_stores()))
 
 
 def certificates_in(path: Path) -> list[bytes]:

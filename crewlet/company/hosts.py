@@ -19,6 +19,9 @@ from msgspec import Struct
 
 OPEN: Final = "open"
 REGISTRIES: Final = "registries"
+MIRRORS: Final = "mirrors"
+"""The package mirrors of the node's user, which only that node knows."""
+
 LOOPBACK: Final = "loopback"
 """Lets a command on macOS listen and connect there. Elsewhere it has a loopback of its own."""
 
@@ -26,9 +29,11 @@ WEB_PORTS: Final = (80, 443)
 
 _REGISTRIES: Final = (
     *("pypi.org", "files.pythonhosted.org", "conda.anaconda.org"),
-    *("registry.npmjs.org", "registry.yarnpkg.com"),
+    *("registry.npmjs.org", "registry.yarnpkg.com", "repo.yarnpkg.com"),
     *("index.crates.io", "static.crates.io", "proxy.golang.org", "sum.golang.org"),
     *("rubygems.org", "index.rubygems.org", "repo.maven.apache.org", "repo1.maven.org"),
+    *("services.gradle.org", "downloads.gradle.org"),
+    *("plugins.gradle.org", "plugins-artifacts.gradle.org"),
     "api.nuget.org",
 )
 _NAME: Final = re.compile(r"([a-z0-9_-]{1,63}\.){0,30}[a-z0-9_-]{1,63}")
@@ -60,7 +65,7 @@ def rules_of(entry: str) -> list[Rule]:
     """Return what one entry allows. Raises ValueError."""
     if entry == OPEN:
         return [Rule("*", ())]
-    if entry == LOOPBACK:
+    if entry in (LOOPBACK, MIRRORS):
         return []
     if entry == REGISTRIES:
         return [Rule(host) for host in _REGISTRIES]
@@ -97,6 +102,8 @@ class Hosts:
     """A whole list. Raises ValueError."""
 
     def __init__(self, entries: Iterable[str]) -> None:
+        entries = list(entries)
+        self.has_mirrors = MIRRORS in entries
         self._rules = [rule for entry in entries for rule in rules_of(entry)]
 
     def lists(self, host: str, port: int) -> bool:

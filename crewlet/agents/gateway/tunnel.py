@@ -15,7 +15,9 @@ import h11
 from actors.tasks import cancel_and_wait
 from crewlet import network
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Exchange, Refusal
+from crewlet.agents.gateway.mirror import relay
 from crewlet.agents.gateway.refusals import Refusals
+from crewlet.agents.workspaces.mirrors import Address, Mirror, UserMirrors
 from crewlet.company.hosts import Hosts, is_host, split_port
 
 CONNECT_S: Final = 20.0
@@ -31,6 +33,9 @@ class Tunnels:
     def __init__(self, hosts: Hosts, refusals: Refusals) -> None:
         self._hosts = hosts
         self._refusals = refusals
+        self._mirrors: dict[Address, list[Mirror]] = {}
+        for one in UserMirrors().mirrors if hosts.has_mirrors else ():
+            self._mirrors.setdefault(one.address, []).append(one)
 
     async def __call__(self, exchange: Exchange) -> None:
         is_tunnel = exchange.method == "CONNECT"
@@ -43,7 +48,11 @@ class Tunnels:
         if not is_host(host) or is_tunnel == exchange.target.startswith("http://"):
             raise Refusal(400, "a proxy request names `host:port`, or a URL with http://")
         port = port or (443 if is_tunnel else 80)
-        if not self._hosts.lists(host, port):
+        mirrors = self._mirrors.get((host, port), [])
+        if any(one.is_relayed for one in mirrors):
+            await relay(exchange, mirrors)
+            return
+        if not mirrors and not self._hosts.lists(host, port):
             raise Refusal(403, self._refusals.host(host, port))
         try:
             async with asyncio.timeout(CONNECT_S):
@@ -74,7 +83,8 @@ class Tunnels:
             if proxy is None:
                 raise
             addresses = []  # behind a proxy, often only the proxy can resolve names
-        admitted = [one for one in addresses if self._hosts.admits(one, port)]
+        is_mirror = (host, port) in self._mirrors
+        admitted = [one for one in addresses if is_mirror or self._hosts.admits(one, port)]
         if admitted != addresses and (proxy is not None or not admitted):
             address = next(one for one in addresses if one not in admitted)
             raise Refusal(403, self._refusals.address(host, address, port))

@@ -16,7 +16,10 @@ from pathlib import Path
 from typing import Final
 
 from actors import syscalls
+from crewlet.agents.workspaces import mirrors
 from crewlet.agents.workspaces.caches import cache_variables
+from crewlet.agents.workspaces.mirror_settings import use_mirrors
+from crewlet.company.hosts import MIRRORS
 from crewlet.company.sections.workspace import WorkspaceSpec
 
 PROJECT_BIN: Final = ".venv/bin"
@@ -39,7 +42,7 @@ _ROOTS: Final = {
 
 _CHOICES: Final = ("RUSTUP_TOOLCHAIN", "PYENV_VERSION", "RBENV_VERSION", "NODENV_VERSION")
 
-VARIABLES: Final = (*_ROOTS, *_CHOICES)
+VARIABLES: Final = (*_ROOTS, *_CHOICES, *mirrors.VARIABLES)
 """The node's variables that choose its tools. `crewlet service` passes them on."""
 
 _SIGNS: Final = ("conda-meta", "include/node", "lib/jvm.cfg", "pkg/tool", "bin/m2.conf")
@@ -59,8 +62,10 @@ _ALWAYS_SHOWN: Final = ("/usr/", "/bin/", "/sbin/", "/opt/", "/nix/")
 
 
 def tool_variables(spec: WorkspaceSpec, home: Path, cache: Path | None) -> dict[str, str]:
-    """Return the variables with which tools find their installation and their cache."""
+    """Return the variables with which tools find their installation, their cache and mirrors."""
     variables = {} if cache is None else cache_variables(cache)
+    if MIRRORS in (spec.network or ()):
+        variables |= use_mirrors(home)
     if spec.wrapper:  # an image has its own tools
         return variables
     variables |= {name: str(path) for name, path in _roots().items()}

@@ -1,0 +1,40 @@
+"""Tells the tools in a sandbox about the user's package mirrors."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+from crewlet import network
+from crewlet.agents.workspaces.mirrors import UserMirrors
+
+
+def use_mirrors(home: Path) -> dict[str, str]:
+    """Write the files that belong in the sandbox's home, and return the variables."""
+    found = UserMirrors()
+    variables = dict(found.variables)
+    npmrc = list(found.npmrc)
+    plain = [one for one in found.mirrors if one.url.startswith("http:")]
+    if plain:
+        variables["PIP_TRUSTED_HOST"] = " ".join(one.inner_url.split("/")[2] for one in plain)
+    if any(one.is_relayed for one in found.mirrors if one not in plain):
+        from crewlet.agents.workspaces.authority import certificate  # it imports cryptography
+
+        file = home / ".crewlet-authorities.pem"
+        _replace(file, network.authorities() + certificate())
+        variables |= dict.fromkeys(network.TRUST_FILES, str(file))
+        npmrc.append(f"cafile={file}")  # one in the installation's file would replace all others
+    if npmrc:  # variables would outrank the repository's own file
+        _replace(home / ".npmrc", "\n".join([*npmrc, ""]).encode())
+    return variables
+
+
+def _replace(path: Path, content: bytes) -> None:
+    """A turn may have left a link there, which this does not follow, or a folder, which stays."""
+    descriptor, draft = tempfile.mkstemp(dir=path.parent)
+    with os.fdopen(descriptor, "wb") as file:
+        file.write(content)
+    with suppress(IsADirectoryError):
+        Path(draft).replace(path)
