@@ -147,9 +147,11 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     repo = ask(options.repo, "Which repository? A path, a URL, `new` or `none`", usual)
     token = here.GIT_TOKEN if repo.startswith(("https://", "http://")) else ""
     if token:
-        keys[token] = variables.get(token) or ("" if ask.silent else here.ask_for_key(token))
+        keys[token] = variables.get(token) or ("" if ask.silent else here.ask_for_token())
     in_file = here.repo_in_file(repo, folder)
-    found = init_workspace.NEW if repo == here.NEW else init_workspace.examine(in_file, folder)
+    found = init_workspace.NEW
+    if repo != here.NEW:
+        found = init_workspace.examine(in_file, folder, keys.get(token, ""))
     if setup := found.proposal.setup:
         setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
     if check := found.proposal.check:
@@ -174,6 +176,9 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         check="" if check == here.NONE else check,
         base=found.base,
         tests=found.proposal.tests,
+        hosts=init_workspace.hosts_for(found),
+        forge=found.address.vendor if found.address and check not in ("", here.NONE) else "",
+        account=found.account,
         token=token,
         timezone=local_zone(),
         notifies=bool(url),
@@ -185,6 +190,7 @@ def _write_team(team: Team, folder: Path, keys: dict[str, str], found: Found, ou
     from crewlet.cli import init_team as here
     from crewlet.cli import init_workspace
     from crewlet.company import env_file
+    from crewlet.company.templates import LABEL
 
     is_new = found is init_workspace.NEW
     company = _parsed(team.text(), keys)
@@ -197,7 +203,11 @@ def _write_team(team: Team, folder: Path, keys: dict[str, str], found: Found, ou
     steps = [f"crewlet secret set {name}" for name in keys if not stored.get(name)]
     task = f"work new {argument(team.template.first_task)} --assignee {company.seats[2].handle}"
     steps += ["crewlet doctor    # tries the model and a turn in the sandbox", "crewlet up"]
-    steps += [f"crewlet {task}    # in a second terminal"]
+    if team.forge:
+        notes += init_workspace.add_label(found, keys[team.token])
+        steps.append(f"# then give an issue the label `{LABEL}`")
+    else:
+        steps.append(f"crewlet {task}    # in a second terminal")
     about = [f"{name} is in .env" for name in keys if stored.get(name)]
     summary = list(init_workspace.summary(team, found))
     _report(out, company, written, steps, about + summary)

@@ -27,6 +27,11 @@ NEW_REPO: Final = "./app"
 NEW_BASE: Final = "main"
 GIT_TOKEN: Final = "GIT_TOKEN"  # noqa: S105 - the variable's name
 
+_RIGHTS: Final = """\
+The node needs one token for this repository.
+  GitHub: write Contents, Issues and Pull requests; read Actions and Commit statuses
+  Gitea:  write:repository, write:issue and read:user"""
+
 
 def workers_found(variables: Mapping[str, str]) -> dict[str, str]:
     """Return each handler or provider that could work here, the readiest first, with the reason."""
@@ -103,6 +108,11 @@ def ask_for_key(name: str) -> str:
     return str(
         click.prompt(text, default="", show_default=False, hide_input=True, err=True)
     ).strip()
+
+
+def ask_for_token() -> str:
+    click.echo(_RIGHTS, err=True)
+    return ask_for_key(GIT_TOKEN)
 
 
 def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool) -> Iterator[str]:

@@ -1,34 +1,125 @@
-"""What `crewlet init` learns from the repository, and how it tells the user."""
+"""What `crewlet init` learns from the repository and its forge, and how it tells the user."""
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from crewlet.cli.init_team import NEW_BASE, files_of
+from actors.system import SystemClock
+from crewlet import redaction
+from crewlet.agents.workspaces.credentials import credentials
+from crewlet.agents.workspaces.git import GitFailed, git
+from crewlet.agents.workspaces.mirrors import UserMirrors
+from crewlet.cli.init_team import GIT_TOKEN, NEW_BASE, files_of
 from crewlet.cli.local_repository import base_of
+from crewlet.cli.output import note
+from crewlet.cli.terminal import visible
+from crewlet.company import FileRefused, parse_company
+from crewlet.company.hosts import MIRRORS
 from crewlet.company.proposals import FIRST_CHECK, FOR_NEW, Proposal, propose
-from crewlet.company.templates import Team
+from crewlet.company.sections.forge import Address
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.company.starter import scalar
+from crewlet.company.templates import LABEL, Team
+from crewlet.errors import SeatBlocked
+from crewlet.features.forge.connection import connect
+from crewlet.features.forge.detection import detect
+from crewlet.features.outbound.failure import PostFailed
+
+_CI_WARNING: Final = (
+    "Agents' code will run in your CI, with its secrets and outside the sandbox.",
+    "Give secrets only to protected branches, and use a token that cannot change workflows.",
+)
 
 
 class Found(Struct, frozen=True):
+    """`account` is the token's login. `problem` says why the server could not be read."""
+
     base: str = ""
     proposal: Proposal = Proposal()
+    address: Address | None = None
+    account: str = ""
+    problem: str = ""
 
 
 NEW: Final = Found(NEW_BASE, FOR_NEW)
 
 
-def examine(repo: str, folder: Path) -> Found:
+def examine(repo: str, folder: Path, token: str) -> Found:
     """`repo` is as the company file in `folder` has it."""
-    if not repo:
+    if not repo or not _is_valid("repo", repo):
         return Found()
-    path = (folder / repo).resolve()
-    return Found(base_of(path), propose(files_of(path)))
+    spec = WorkspaceSpec(repo=repo)
+    if spec.is_local:
+        return _in_folder((folder / repo.removeprefix("file://")).resolve())
+    if spec.is_http and not token:
+        return Found(problem=f"{GIT_TOKEN} is not set")
+    redaction.register([token])
+    note(visible(f"reading {repo}"))
+    with TemporaryDirectory(prefix="crewlet-init-") as clone:
+        words = ("clone", "--quiet", "--bare", "--depth=1", "--template=", "--", repo, clone)
+        try:
+            asyncio.run(git(None, *words, env=credentials(repo, token)))
+        except (GitFailed, SeatBlocked) as error:
+            return Found(problem=" ".join(str(error).split()))
+        found = _in_folder(Path(clone))
+    try:
+        return asyncio.run(_with_forge(found, repo, token))
+    except PostFailed as failure:
+        return replace(found, problem=_with_fix(failure))
+
+
+def _in_folder(repo: Path) -> Found:
+    base = base_of(repo)
+    return Found(base if _is_valid("base", base) else "", propose(files_of(repo)))
+
+
+def _is_valid(key: str, value: str) -> bool:
+    try:
+        parse_company(f"name: A\nroles: [name: A]\nworkspace:\n  {key}: {scalar(value)}")
+    except FileRefused:
+        return False
+    return True
+
+
+async def _with_forge(found: Found, repo: str, token: str) -> Found:
+    if (address := await detect(repo, token, SystemClock())) is None:
+        return found
+    async with connect(address, token, SystemClock()) as forge:
+        account = await forge.me()
+    proposal = found.proposal
+    if not proposal.check and "make" not in proposal.tools:  # `forge` needs a check
+        proposal = replace(proposal, check=FIRST_CHECK)
+    return Found(found.base, proposal, address, account)
+
+
+def hosts_for(found: Found) -> tuple[str, ...]:
+    return found.proposal.hosts + ((MIRRORS,) if UserMirrors().mirrors else ())
+
+
+def add_label(found: Found, token: str) -> Iterator[str]:
+    """Create the route's label on the forge. Yield what the user has to do if that fails."""
+
+    async def add(address: Address) -> None:
+        async with connect(address, token, SystemClock()) as forge:
+            await forge.ensure_label(LABEL)
+
+    assert found.address is not None
+    try:
+        asyncio.run(add(found.address))
+    except PostFailed as failure:
+        yield f"create the label `{LABEL}` yourself, because {_with_fix(failure)}"
+
+
+def _with_fix(failure: PostFailed) -> str:
+    return redaction.redacted("; ".join(filter(None, (str(failure), failure.fix))))
 
 
 def summary(team: Team, found: Found) -> Iterator[str]:
@@ -37,12 +128,33 @@ def summary(team: Team, found: Found) -> Iterator[str]:
         return
     yield ""
     yield f"The workspace for {team.repo}:"
+    yield f"  network: {team.network}"
     yield from (f"  {key}: {value}" for key, value in team.proposed().items())
     yield from (f"Left out: {line}" for line in found.proposal.left_out)
+    if MIRRORS in team.hosts:
+        urls = ", ".join(dict.fromkeys(one.url for one in UserMirrors().mirrors))
+        yield f"Agents download from your mirrors, and see no password: {urls}"
     if not team.check:
         yield "There is no check, so no work will be tested or merged."
+    if not team.check and not found.problem:
         yield "Add `check: COMMAND` and `merge: ask` to `workspace` in company.yaml."
     if team.check == FIRST_CHECK:
         yield 'Until the repository has a Makefile with the target `test`, work is "not checked".'
     if missing := [name for name in found.proposal.tools if not shutil.which(name)]:
         yield f"The repository needs programs that are not on the PATH: {', '.join(missing)}"
+    yield from _about_the_server(team, found)
+
+
+def _about_the_server(team: Team, found: Found) -> Iterator[str]:
+    if found.problem:
+        yield f"The server could not be read: {found.problem}"
+        how = f" (`crewlet secret set {GIT_TOKEN}`)" if team.token else ""
+        yield f"Correct that{how}, delete company.yaml, and run `crewlet init` again."
+    elif team.forge:
+        if team.account:
+            yield f"Your login is {team.account}. If the token is not yours, correct `contact`."
+        yield from _CI_WARNING
+    elif found.address is not None:
+        yield f"For pull requests, also add `forge: {found.address.vendor}`: docs/guide/github.md"
+    elif not WorkspaceSpec(repo=team.repo).is_local:
+        yield "The node opens no pull requests: that needs an https:// URL of GitHub or Gitea."

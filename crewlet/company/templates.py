@@ -17,6 +17,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import handles_for, scalar
 
 BUDGET: Final = "5 USD"
+LABEL: Final = "crewlet"
 NOTIFY_URL: Final = "NOTIFY_URL"
 LOCAL: Final = {
     "price": "{input: 0, output: 0}  # set it if this server passes requests to a paid model",
@@ -81,6 +82,15 @@ class Team(Struct, frozen=True, kw_only=True):
     check: str = ""
     base: str = ""
     tests: tuple[str, ...] = ()
+    hosts: tuple[str, ...] = ()
+    """The entries of `network` beside `registries`."""
+    forge: str = ""
+    account: str = ""
+    """The person's login on the forge."""
+
+    @property
+    def network(self) -> str:
+        return _list(["registries", *self.hosts])
 
     def text(self) -> str:
         lines = [
@@ -97,6 +107,7 @@ class Team(Struct, frozen=True, kw_only=True):
             *self._notices(),
             *self._handler(),
             *(self._workspace() if self.repo else []),
+            *self._routes(),
             "roles:",
             *self._roles(),
         ]
@@ -110,7 +121,15 @@ class Team(Struct, frozen=True, kw_only=True):
             keys["tests"] = _list(self.tests)
         if self.check:
             keys["merge"] = "ask"
+        if self.forge:
+            keys["forge"] = self.forge
         return keys
+
+    def _routes(self) -> Iterator[str]:
+        if self.forge:
+            route = {"event": f"{self.forge}/issues.labeled", "where": _table({"label": LABEL})}
+            yield "routes:                       # an issue with this label becomes an item"
+            yield f"  - {_table(route | {'to': _inline(self._handles()[0])})}"
 
     def _notices(self) -> Iterator[str]:
         if self.timezone:
@@ -141,6 +160,8 @@ class Team(Struct, frozen=True, kw_only=True):
     def _roles(self) -> Iterator[str]:
         *workers, lead, person = self._handles()
         human = {"kind": "human", "manages": f"[{_inline(lead)}]"}
+        if self.forge and self.account:
+            human["contact"] = _table({f"{self.forge}_login": _inline(self.account)})
         yield f"  - {_table(_named(self.person, person) | human)}"
         manages = _list(workers)
         leads = {"goal": "Split work into items and assign them", "manages": manages}
@@ -153,7 +174,7 @@ class Team(Struct, frozen=True, kw_only=True):
             yield from _block(keys)
 
     def _workspace(self) -> Iterator[str]:
-        keys = {"repo": _inline(self.repo), "network": "[registries]", "read": "[]"}
+        keys = {"repo": _inline(self.repo), "network": self.network, "read": "[]"}
         keys |= {"token": f'"${{{self.token}}}"'} if self.token else {}
         spec = WorkspaceSpec(repo=self.repo)
         if self.handler != "agent" and not (spec.is_http or spec.is_local):

@@ -31,7 +31,7 @@ from crewlet.company.problems import Report
 from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
-from crewlet.node import doctor_connections
+from crewlet.node import doctor_connections, doctor_forge
 from crewlet.wording import argument
 
 WAIT_S: Final = 60.0
@@ -74,6 +74,8 @@ async def findings(
     ]
     for task in [asyncio.create_task(one) for one in tries]:
         yield await task
+    async for line in doctor_forge.forges(company, offline=offline):
+        yield Finding(*line)
     for line in doctor_connections.network_settings(folder):
         yield Finding(*line)
 

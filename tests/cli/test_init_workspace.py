@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from crewlet.company.hosts import Hosts
 from tests.cli.test_start import KEY, company, crewlet, git, plain_machine  # noqa: F401 - fixtures
 from tests.doubles import Vendor
 from tests.workspaces.conftest import needs_bwrap
@@ -98,3 +99,26 @@ def test_doctor_warns_of_a_check_that_tests_nothing(crewlet):
     row = examined(crewlet, ("init", "--handler=agent", "--repo=new"))["check of dev"]
     assert row["state"] == "warning"
     assert row["detail"].endswith("tests nothing on main: there is no Makefile")
+
+
+@pytest.mark.parametrize(
+    ("file", "host"),
+    [
+        ("go.mod", "storage.googleapis.com"),
+        ("gradlew", "services.gradle.org"),
+        ("gradlew", "plugins-artifacts.gradle.org"),
+        ("api/gradlew", "release-assets.githubusercontent.com"),
+        (".yarnrc.yml", "repo.yarnpkg.com"),
+    ],
+)
+def test_the_network_has_the_hosts_of_the_proposed_commands(crewlet, file, host):
+    commit({file: ""})
+    crewlet(*INIT)
+    assert Hosts(company().workspaces["dev"].network).lists(host, 443)
+
+
+def test_init_lets_the_sandbox_use_the_users_mirror(crewlet):
+    commit({"package.json": "{}"})
+    (Path.home() / ".npmrc").write_text("registry=https://ada:sesame@npm.test/")
+    assert "see no password: https://npm.test/\n" in crewlet(*INIT)[1]
+    assert company().workspaces["dev"].network == ("registries", "mirrors")

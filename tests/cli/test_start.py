@@ -16,6 +16,7 @@ from crewlet.features.team.changes import Change, changed
 from crewlet.features.team.rules import violations
 from tests.cli.test_check import crewlet  # noqa: F401 - a fixture
 from tests.doubles import Failure, Vendor
+from tests.workspaces.conftest import site  # noqa: F401 - a fixture
 
 # ruff: noqa: F811
 
@@ -63,11 +64,11 @@ def test_init_writes_a_person_a_tracker_pages_a_budget_and_a_closed_sandbox(
 
 @pytest.mark.real
 @pytest.mark.parametrize("handler", ["agent", "claude"])
-@pytest.mark.parametrize("repo", ["new", "https://example.org/app"])
-def test_a_hire_gets_the_repository_in_the_same_sandbox(crewlet, monkeypatch, handler, repo):
+@pytest.mark.parametrize("repo", ["new", "{site}/origin.git"])
+def test_a_hire_gets_the_repository_in_the_same_sandbox(crewlet, monkeypatch, site, handler, repo):
     for name in ("ANTHROPIC_API_KEY", "GIT_TOKEN"):
         monkeypatch.setenv(name, KEY)
-    assert crewlet("init", "--handler", handler, "--repo", repo)[0] == 0
+    assert crewlet("init", "--handler", handler, "--repo", repo.format(site=site))[0] == 0
     old = company()
     new = parse_company(changed(old.source_text, Change(op="hire", set={"name": "Qa"})))
     assert violations(old, new) == []

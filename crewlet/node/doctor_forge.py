@@ -1,0 +1,94 @@
+"""The lines of `crewlet doctor` about a repository on GitHub or Gitea."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import suppress
+
+from actors.system import SystemClock
+from crewlet.company import Company
+from crewlet.company.environment import APP_REFERENCE
+from crewlet.company.sections.forge import address_of
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.forge.client import Forge
+from crewlet.features.forge.connection import connect
+from crewlet.features.forge.detection import detect
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.node.doctor_connections import Line
+from crewlet.redaction import redacted
+from crewlet.wording import counted
+
+
+async def forges(company: Company, *, offline: bool) -> AsyncIterator[Line]:
+    merging = (one for one in company.workspaces.values() if one.merges and one.is_http)
+    for spec in {(one.repo, one.token, one.base, one.forge): one for one in merging}.values():
+        check = f"forge {spec.repo}"
+        token = spec.token.reveal() if spec.token else ""
+        if offline or not token or APP_REFERENCE.search(token):
+            if spec.forge:
+                yield "skipped", check, "the node reads it when it starts", ""
+        elif spec.forge:
+            for line in await _with_forge(company, spec, token, check):
+                yield line
+        elif vendor := await _protecting_vendor(spec, token):
+            why = f"{spec.base or 'the base'} is closed to pushes, so `merge` cannot land work"
+            yield "failed", check, why, f"for pull requests, add to `workspace`: forge: {vendor}"
+
+
+async def _protecting_vendor(spec: WorkspaceSpec, token: str) -> str:
+    """Return '' unless a forge says that the base is closed. A token for git may lack the API."""
+    with suppress(PostFailed):
+        if address := await detect(spec.repo, token, SystemClock()):
+            async with connect(address, token, SystemClock()) as forge:
+                base = spec.base or (await forge.repository()).default_branch
+                if (await forge.protection(base)).closed_to_pushes:
+                    return address.vendor
+    return ""
+
+
+async def _with_forge(company: Company, spec: WorkspaceSpec, token: str, check: str) -> list[Line]:
+    address = address_of(spec.forge, spec.repo, company.posting.urls.get(spec.forge, ""))
+    try:
+        async with connect(address, token, SystemClock()) as forge:
+            lines = [line async for line in _reads(company, forge, spec.base, check)]
+            owner = company.by_contact(f"{spec.forge}_login", await forge.me())
+    except PostFailed as failure:
+        return [("failed", check, redacted(str(failure)), failure.fix or "try again later")]
+    if owner is None or not owner.is_agent:
+        lines += _shared_token(company, token, check)
+    return lines
+
+
+async def _reads(company: Company, forge: Forge, base: str, check: str) -> AsyncIterator[Line]:
+    repository = await forge.repository()
+    base = base or repository.default_branch
+    await forge.try_reads(base)
+    login = await forge.me() or "the token's account"
+    if not repository.can_push:
+        yield "failed", check, f"{login} may not push", "give that account write access"
+        return
+    yield "ok", check, f"{login} can read its pull requests and the CI of {base}", ""
+    if not repository.has_issues:
+        yield "warning", check, "its issues are turned off", "file work with `crewlet work new`"
+    if approvals := (await forge.protection(base)).required_approvals:
+        needed = counted(approvals, "approval")
+        why = f"{base} needs {needed}, which {login} as the author cannot give"
+        yield "warning", check, why, "let another person review, or use another account's token"
+    people = [seat for seat in company.seats if not seat.is_agent]
+    key = f"{forge.address.vendor}_login"
+    if not any(getattr(seat.contact, key) for seat in people):
+        fix = f"add to your role: contact: {{{key}: LOGIN}}"
+        yield "warning", check, "no person of the company has a login there", fix
+
+
+def _shared_token(company: Company, token: str, check: str) -> Iterator[Line]:
+    """Only a hidden marker tells the node's posts from those of a person with the same account."""
+    servers = (server for seat in company.agents() for server in seat.tools)
+    sharing = (
+        server.name
+        for server in servers
+        if any(token in value.reveal() for _, value in server.address.env + server.address.headers)
+    )
+    for name in dict.fromkeys(sharing):
+        why = f"the tool server {name} has the same token, so its posts would count as a person's"
+        yield "failed", check, why, "give that server the token of another account, or remove it"

@@ -1,0 +1,121 @@
+"""`init --repo URL` and `doctor`, on the real Gitea and on GitHub's double."""
+
+import json
+from pathlib import Path
+
+import httpx
+import pytest
+import yaml
+
+from crewlet.cli import init as init_module
+from crewlet.cli import init_team
+from crewlet.company import env_file
+from tests.cli.test_start import KEY, company, crewlet, plain_machine  # noqa: F401 - fixtures
+from tests.doubles import Vendor
+from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
+
+# ruff: noqa: F811
+
+MAKEFILE = r"printf '.PHONY: test\ntest:\n\t@echo 7 tests ran\n' > Makefile"
+
+
+@pytest.fixture
+def init(forge, crewlet, plain_machine, monkeypatch):
+    def run(token=forge.tokens["ada"], **options):
+        monkeypatch.setenv("GIT_TOKEN", token)
+        words = ("--repo", forge.clone_url, "--person=Ada", "--base-url", vendor.url)
+        code, out, err = crewlet("init", *words, **options)
+        assert code == 0, err
+        return out + err
+
+    monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
+    forge.push("main", MAKEFILE)
+    with Vendor("OK").serving() as vendor:
+        yield run
+
+
+def findings(crewlet, state):
+    rows = json.loads(crewlet("doctor", "-o", "json")[1])
+    wanted = (row for row in rows if row["state"] == state and row["check"].startswith("forge"))
+    return "\n".join(f"{row['detail']}; {row['fix']}" for row in wanted)
+
+
+def edit(change):
+    keys = yaml.safe_load(Path("company.yaml").read_text())
+    change(keys)
+    Path("company.yaml").write_text(yaml.safe_dump(keys))
+
+
+def test_init_asks_for_one_token_and_writes_the_rest(forge, init, crewlet, monkeypatch):
+    forge.protect()
+    monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
+    monkeypatch.setattr(init_team, "ask_for_key", {"GIT_TOKEN": forge.tokens["ada"]}.pop)
+    said = init("", stdin="\n" * 4)
+    monkeypatch.delenv("GIT_TOKEN")
+    spec = company().workspaces["dev"]
+    assert (spec.forge, spec.base, spec.check) == (forge.vendor, "main", "make test")
+    assert company().by_contact(f"{forge.vendor}_login", "ada").handle == "ada"
+    assert env_file.read(Path())["GIT_TOKEN"] not in said + Path("company.yaml").read_text()
+    assert "crewlet" in [one["name"] for one in forge.api("ada", "GET", "labels")]
+    assert "Agents' code will run in your CI" in said
+    code, out, _ = crewlet("doctor")
+    assert code == 0, out
+    assert "| 7 tests ran" in out
+    assert forge.writes == ["POST labels"]
+
+
+def test_a_repository_without_tests_still_gets_pull_requests(forge, init):
+    forge.push("main", "rm Makefile")
+    assert '"not checked"' in init()
+    assert company().workspaces["dev"].forge == forge.vendor
+
+
+@pytest.mark.parametrize("token", ["", "wrong-0123456789"])
+def test_init_says_that_it_could_not_read_the_server(init, token):
+    assert "The server could not be read" in init(token)
+    assert "forge:" not in Path("company.yaml").read_text()
+
+
+def answering(path, status):
+    refusal = httpx.Response(status, json={"message": "No"})
+    return lambda request, send: refusal if path in request.url.path else send(request)
+
+
+@pytest.mark.parametrize(("status", "said"), [(404, "opens no pull requests"), (503, "503")])
+def test_a_server_without_the_api_still_gives_a_check(forge, init, status, said):
+    forge.fault = answering("/api/", status)
+    assert said in init()
+    assert company().workspaces["dev"].check == "make test"
+
+
+def test_doctor_fails_if_merge_meets_a_protected_branch(forge, init, crewlet):
+    init()
+    edit(lambda keys: (keys["workspace"].pop("forge"), keys.pop("routes")))
+    assert findings(crewlet, "failed") == ""
+    forge.protect()
+    assert findings(crewlet, "failed").endswith(f"add to `workspace`: forge: {forge.vendor}")
+
+
+def test_doctor_warns_of_required_approvals(forge, init, crewlet):
+    forge.protect(approvals=1)
+    init()
+    assert "main needs 1 approval, which ada as the author" in findings(crewlet, "warning")
+
+
+def test_doctor_names_the_right_that_a_token_lacks(forge, init, crewlet):
+    init()
+    forge.fault = answering("/issues", 403)
+    right = {"github": "Issues: read", "gitea": "read:issue"}[forge.vendor]
+    assert right in findings(crewlet, "failed")
+
+
+def test_doctor_fails_for_an_account_that_may_only_read(forge, init, crewlet):
+    init(forge.tokens["triage"])
+    assert "triage may not push" in findings(crewlet, "failed")
+
+
+def test_doctor_fails_if_a_tool_server_has_the_persons_token(init, crewlet):
+    init()
+    server = {"command": ["true"], "env": {"TOKEN": "${GIT_TOKEN}"}, "read": ["*"]}
+    edit(lambda keys: keys.update(tools={"issues": server}))
+    assert "the tool server issues has the same token" in findings(crewlet, "failed")
