@@ -15,6 +15,7 @@ from crewlet.broker.queue.decode import conversation_identity
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.features.people import includes, is_local
+from crewlet.turns.runs.repeats import is_repeat
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run, RunState
 from crewlet.wording import argument
@@ -64,8 +65,9 @@ async def open_requests(
     runs: Runs, broker: CompanyBroker, added: Iterable[Callable[[], Awaitable[Sequence[Todo]]]]
 ) -> list[Todo]:
     """Questions come first, the oldest first; then features' rows and the newest dead letters."""
-    asking = (run for run in await runs.all() if run.state is RunState.ASKING)
-    rows = sorted(map(_question, asking), key=lambda row: row.since)
+    asking = [run for run in await runs.all() if run.state is RunState.ASKING]
+    rows = [_question(run) for run in asking if not is_repeat(run, asking)]
+    rows.sort(key=lambda row: row.since)
     for waiting in added:
         rows += await waiting()
     return [*rows, *map(failure_row, await broker.dead_letters(FAILED_SHOWN))]

@@ -81,7 +81,7 @@ def test_a_refusal_spends_nothing_more_and_the_next_message_asks_again(run):
         assert (len(seen), await scene.first.ask("todo")) == (0, [])
         await write(scene, "comment", key="ENG-1", text="Once more")
         await write(scene, "set", key="ENG-1", budget_usd=None)
-        await answer(scene, "yes")
+        assert await scene.first.ask("todo") == []
         assert seen
         assert (await scene.item()).budgets == []
 
@@ -140,3 +140,40 @@ def test_rounds_and_meters_are_announced_to_every_node_and_stored_nowhere(run):
             task.cancel()
 
     run(test, looks(1), DONE)
+
+
+@pytest.mark.certifies(1077)
+@pytest.mark.parametrize(("said", "requests"), [("yes", 2), ("no", 0)])
+def test_the_parts_of_a_goal_ask_once_for_its_full_budget(run, said, requests):
+    async def test(scene, seen):
+        await write(scene, "new", title="Whole", assignee="ada", budget_usd=0.5)
+        await write(scene, "new", title="One", assignee="dev", parent="ENG-1")
+        await write(scene, "new", title="Two", assignee="ops", parent="ENG-1")
+        assert (await scene.item("ENG-3")).comments == []
+        await answer(scene, said)
+        assert await scene.first.ask("todo") == []
+        assert len(seen) == requests
+
+    run(test, DONE, DONE)
+
+
+@pytest.mark.certifies(1077)
+def test_a_comment_does_not_ask_again_for_another_amount(run, monkeypatch):
+    async def test(scene, seen):
+        await write(scene, "new", title="Dig", assignee="dev", budget_usd=0.5)
+        await write(scene, "comment", key="ENG-1", text="Deeper. " * 200)
+        assert len(await scene.first.ask("run.ls")) == 1
+
+    monkeypatch.setitem(globals(), "COMPANY", COMPANY.replace("input: 0", "input: 100"))
+    run(test)
+
+
+def test_dropping_the_part_that_asked_leaves_the_question_of_the_other(run):
+    async def test(scene, seen):
+        await write(scene, "new", title="Whole", assignee="ada", budget_usd=0.5)
+        await write(scene, "new", title="One", assignee="dev", parent="ENG-1")
+        await write(scene, "new", title="Two", assignee="ops", parent="ENG-1")
+        await write(scene, "set", key="ENG-2", state="dropped")
+        assert [row["handle"] for row in await scene.first.ask("todo")] == ["ops"]
+
+    run(test)

@@ -19,6 +19,8 @@ from crewlet.errors import CrewletError
 from crewlet.features.approvals.answers import decide
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
+from crewlet.turns.runs.actions import Raise
+from crewlet.turns.runs.repeats import asking_about, is_repeat, raise_in
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Notified, Run, command_for
 
@@ -108,12 +110,25 @@ class Reminders:
         if request.expires_at is not None and request.expires_at <= now:
             await decide(self._host.runs, run, Verdict(answer="expired", at=now))
             return 0.0
+        if (budget := raise_in(run)) and await self._follows_another(run, budget):
+            return AGAIN_S
         due = notice_due(run, request, self._host.company().approvals.remind_s)
         if due is not None and due <= now:
             await self._notify(run, request)
             return 0.0
         moments = (moment for moment in (due, request.expires_at) if moment is not None)
         return min([LOOK_S, *(max(0.01, (moment - now).total_seconds()) for moment in moments)])
+
+    async def _follows_another(self, run: Run, budget: Raise) -> bool:
+        """A request that repeats another sends no notice, and ends with the other's verdict."""
+        same = asking_about(budget, await self._host.runs.all())
+        for other in same:
+            verdict = other.request.verdict if other.request else None
+            # A request is also refused when its own item is closed, which leaves the others open.
+            if verdict and verdict.at > run.opened_at and not verdict.is_withdrawal:
+                await decide(self._host.runs, run, verdict)
+                return True
+        return is_repeat(run, same)
 
     async def _notify(self, run: Run, request: Request) -> None:
         """Send first and record afterwards: after a crash a person is told twice, not never."""

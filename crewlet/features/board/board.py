@@ -180,7 +180,7 @@ class Board:
     async def withdraw(self, run: Run, ending: Act, key: str) -> None:
         """End a request to a person, whose answer could no longer have an effect."""
         why = sentence_of(ending, key)
-        verdict = Verdict(answer="no", at=self._host.clock.now(), by=ending.by)
+        verdict = Verdict(answer="no", at=self._host.clock.now(), by=ending.by, is_withdrawal=True)
         with suppress(NoRun, IllegalInput):
             await self._host.runs.decide(run, verdict, f"The request was withdrawn: {why}.")
             # No later call gets this verdict, so the same call asks anew if the work goes on.

@@ -8,8 +8,11 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+from contextlib import suppress
 from typing import Final
 
+from actors.ports import BrokerError
+from actors.tasks import cancel_and_wait
 from crewlet.agents.models.reply import Call as ToolCall
 from crewlet.agents.ports import Approver
 from crewlet.company.sections.budget import MICRO, Limit
@@ -18,7 +21,7 @@ from crewlet.features.budgets import refusals
 from crewlet.features.budgets.account import ItemBudget, amount_of
 from crewlet.features.budgets.reservations import STORE_S, Budgets
 from crewlet.features.feature import Host, Parts
-from crewlet.sources.native import TRACKER
+from crewlet.sources.native import NODE, TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
@@ -31,13 +34,19 @@ from crewlet.turns.hooks import Call, TurnHooks
 from crewlet.turns.runs.actions import RAISE as RAISE  # released here
 from crewlet.turns.runs.actions import Raise as Raise
 from crewlet.turns.runs.events import ENDS
+from crewlet.turns.runs.repeats import asking_about, raise_in
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Run
 
 CENT: Final = MICRO // 100
+LOOK_S: Final = 5.0
 
 
 async def setup(host: Host) -> Parts:
     assert host.earlier.approver is not None
     hook = ItemBudgets(host, host.use(Budgets), host.earlier.approver)
+    sweeper = asyncio.create_task(hook.settle_raised(), name="item-budgets")
+    host.closers.push_async_callback(cancel_and_wait, sweeper)
     return Parts(hooks=TurnHooks(wrap=(hook,)))
 
 
@@ -66,10 +75,37 @@ class ItemBudgets:
         if not isinstance(outcome, OverBudget) or not isinstance(outcome.error, refusals.ItemFull):
             return outcome
         try:
-            decision = await self._decide(turn, _proposal(outcome.error))
+            decision = await self._decide(turn, await self._to_ask(outcome.error))
         except StoreUnavailable as error:
             return _unknown(error)
         return Suspend(decision.run_id) if isinstance(decision, Parked) else Abandon(outcome.reason)
+
+    async def _to_ask(self, full: refusals.ItemFull) -> Raise:
+        """While a request about this budget is open, every turn asks for its amount."""
+        wanted = _proposal(full)
+        waiting = (run for run in asking_about(wanted, await self._host.runs.all()) if not run.over)
+        return next(filter(None, map(raise_in, waiting)), wanted)
+
+    async def settle_raised(self) -> None:
+        """Let turns go on whose budget a person has raised or removed on the item itself."""
+        host = self._host
+        while True:
+            await asyncio.sleep(LOOK_S)
+            for run in host.runs.open_requests():
+                if (asked := raise_in(run)) and host.fleet.owner_of(run.handle) == host.node_id:
+                    with suppress(BrokerError, CrewletError, TimeoutError):  # it is tried again
+                        await self._settle_if_raised(run, asked)
+
+    async def _settle_if_raised(self, run: Run, asked: Raise) -> None:
+        if not await self._host.upgrade.is_complete():
+            return
+        if await self._ceiling(asked.item) > round(asked.from_usd * MICRO):
+            verdict = Verdict(answer="no", at=self._host.clock.now(), by=NODE, is_withdrawal=True)
+            await self._host.runs.decide(run, verdict, f"The budget of {asked.item} was raised.")
+
+    async def _ceiling(self, key: str) -> float:
+        own = (one.limits[0].ceiling for one in await self._read(key) if one.path == (key,))
+        return next(own, math.inf)
 
     def _reserves(self, turn: Turn) -> bool:
         """Other handlers have no log to go on from. What they cost is counted later."""
@@ -114,7 +150,7 @@ class ItemBudgets:
                     await self._raise(turn, asked, by)
                 case Parked(run_id=run_id):
                     return Suspend(run_id)
-                case _:
+                case _ if await self._ceiling(asked.item) <= round(asked.from_usd * MICRO):
                     return Abandon(f"the budget of {asked.item} is used up, and was not raised")
         return None
 
@@ -127,8 +163,7 @@ class ItemBudgets:
         """A budget that a person has changed since the question stays as it is."""
         from crewlet.features.tracker import commands
 
-        own = [one for one in await self._read(asked.item) if one.path == (asked.item,)]
-        if not own or own[0].limits[0].ceiling != round(asked.from_usd * MICRO):
+        if await self._ceiling(asked.item) != round(asked.from_usd * MICRO):
             return
         change = commands.UpdateItem(key=asked.item, budget_usd=asked.to_usd)
         # With the seat as its author too, the change does not wake it once more.

@@ -24,9 +24,13 @@ def action_of(tool: str, arguments: str) -> str:
     """Empty for the call of another tool, whose arguments a person must see as they are."""
     if asked := publication_of(tool, arguments):
         return asked.action
-    if tool == RAISE:
-        with suppress(msgspec.DecodeError):
-            more = msgspec.json.decode(arguments, type=Raise)
-            amounts = f"from {more.from_usd:.12g} to {more.to_usd:.12g} USD"
-            return f"raise the budget of {more.item} {amounts}"
+    if more := raise_of(tool, arguments):
+        amounts = f"from {more.from_usd:.12g} to {more.to_usd:.12g} USD"
+        return f"raise the budget of {more.item} {amounts}"
     return ""
+
+
+def raise_of(tool: str, arguments: str) -> Raise | None:
+    with suppress(msgspec.DecodeError):
+        return msgspec.json.decode(arguments, type=Raise) if tool == RAISE else None
+    return None

@@ -15,7 +15,7 @@ Kind: TypeAlias = Literal["approval", "question", "loop"]
 class Verdict(Struct, frozen=True, kw_only=True):
     """The outcome of a request. `by` is a human seat or an operator; empty if it expired.
 
-    `event_id` is the message that gave it, if any.
+    `event_id` is the message that gave it, if any. `is_withdrawal`: `by` has ended the work.
     """
 
     answer: Literal["yes", "no", "text", "expired"]
@@ -23,6 +23,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
     by: str = ""
     text: str = ""
     event_id: str = ""
+    is_withdrawal: bool = False
 
 
 class Request(Struct, frozen=True, kw_only=True):
