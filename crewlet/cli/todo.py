@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -65,8 +65,20 @@ def todo(person: str | None, data: Path, out: Output) -> None:
     # Below the table, which would cut them.
     for row in rows if out.format == "table" else ():
         if asked := publication_of(row["tool"], row.get("arguments", "")):
-            lines = [f"crewlet work diff {row['id']}", *(f"  {one}" for one in asked.lines())]
+            facts = [*_title_and_words(data, row), *asked.lines()]
+            lines = [f"crewlet work diff {row['id']}", *(f"  {one}" for one in facts)]
             sink.write_text("\n".join(["", *map(visible, lines), ""]))
+
+
+def _title_and_words(data: Path, row: Row) -> Iterator[str]:
+    if item := row.get("item"):
+        yield f"{item['key']}: {item['title']}"
+    with suppress(Failed):  # it has just ended
+        of = {"handle": row["handle"], "run_id": row["id"]}
+        (run,) = map(json.loads, ask(data, "run.show", of))
+        if said := run.get("agent_said"):
+            yield f"{row['handle']} says:"
+            yield from (f"> {line}" for line in said.splitlines())
 
 
 def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:

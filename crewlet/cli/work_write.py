@@ -205,7 +205,10 @@ def set_(call: StateCall, out: Output, key: str, clear: tuple[str, ...], **args:
         changes[name] = None
     if not changes.keys() - {"if_match"}:
         raise click.UsageError("name what to change, such as --state done")
-    out.written(call("work.set", {"key": key, **_with_unit(changes)}), WRITTEN)
+    reply = call("work.set", {"key": key, **_with_unit(changes)})
+    if "note" in reply:
+        note(visible(reply["note"]))
+    out.written(reply, WRITTEN)
 
 
 @click.command(

@@ -13,6 +13,9 @@ from typing import Final
 _REFERENCE: Final = re.compile(r"\$(?:\$|\{([^}]*)(\}?))")
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
+VARIABLE: Final = "the environment variable"
+"""Begins each problem with a variable's value."""
+
 APP_REFERENCE: Final = re.compile(r"\$\{github_apps\.([^}]*)\}")
 """Stands for the token of a GitHub App. It is not expanded here, because the token expires."""
 
@@ -71,9 +74,9 @@ def _value(match: re.Match[str], env: Mapping[str, str], secret: bool) -> str:
         )
     value = env.get(name)
     if value is None:
-        raise Unset(f"the environment variable {name} is not set")
+        raise Unset(f"{VARIABLE} {name} is not set")
     if secret and not value:
-        raise Missing(f"the environment variable {name} is set but empty; a secret can't be empty")
+        raise Missing(f"{VARIABLE} {name} is set but empty; a secret can't be empty")
     if any("\ud800" <= character <= "\udfff" for character in value):
-        raise Missing(f"the environment variable {name} is not valid UTF-8")
+        raise Missing(f"{VARIABLE} {name} is not valid UTF-8")
     return value

@@ -24,6 +24,7 @@ from crewlet.agents.handlers.check_file import warn_of_commands, warn_of_missing
 from crewlet.broker.coordination.store import Conflict
 from crewlet.broker.port import Subscription
 from crewlet.company import Company, parse_company
+from crewlet.company.environment import VARIABLE
 from crewlet.company.load import CompanyFile, read_company
 from crewlet.company.problems import FileRefused, Problem, Report
 from crewlet.errors import ConfigError, NodeRefused, StoreUnavailable
@@ -376,7 +377,7 @@ class RevisionReconciler:
 
     def _located(self, problem: Problem) -> Problem:
         """Say whose environment was read: the user's shell may well have the variable."""
-        if not problem.message.startswith("the environment variable"):
+        if not problem.message.startswith(VARIABLE):
             return problem
         where = (
             f" (in the process of node {self._node_id}, not in your shell: "

@@ -90,7 +90,8 @@ class Shop(Site):
 
     def _answer(self, asked):
         text = "\n".join(one["text"] for one in asked.messages)
-        key = re.search(r"job-\d+|(?<=tracker:)ENG-\d+|ENG-\d+(?=: )", text)[0]
+        own = re.search(r"job-\d+|(?<=tracker:)ENG-\d+", text)  # a part first reads of its goal
+        key = (own or re.search(r"ENG-\d+(?=: )", text))[0]
         self.requests[key].append(text)
         if callable(plan := self.plans.get(key)):
             return plan(asked)

@@ -22,4 +22,4 @@ def test_a_false_claim_stands_beside_the_facts(open_tab):
         tab.page.goto("about:blank")  # before its node stops
         sent = running.command("send", "dev", running.task(claim), "--wait")
     assert (sent.returncode, sent.stdout.decode()) == (0, f"{claim}\n")
-    assert sent.stderr == b"crewlet: no change\n"
+    assert sent.stderr == b"crewlet: no change in the repository\n"

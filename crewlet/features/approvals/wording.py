@@ -21,7 +21,7 @@ SHOWN: Final = 3000
 MAX_NOTICE_BYTES: Final = 3000
 """Push services count bytes. ntfy takes 4,096, and a link may follow the text."""
 
-_END_BYTES: Final = 700
+_SAID_BYTES: Final = 1000
 _CUT: Final = "\n[This is cut; the inbox shows all.]\n"
 
 STILL_OPEN: Final = "That decided nothing, and the question is still open."
@@ -114,7 +114,9 @@ def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
         if asked := publication_of(request.tool, request.arguments):
             content = "\n".join(asked.lines()).replace("`", "'")
         shown = content[:SHOWN].replace("`", "\\u0060")
-        what = f"{run.handle} asks for approval to {action}:\n```\n{shown}\n```"
+        # The conversation has the title and the answer already.
+        about = "" if in_conversation else _about(run.handle, request)
+        what = f"{run.handle} asks for approval to {action}:{about}\n```\n{shown}\n```"
         if len(content) > SHOWN:
             what += (
                 f"\nThis is cut; `crewlet run show {run.handle} {argument(run.run_id)}` shows all."
@@ -125,13 +127,22 @@ def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
     return f"{head} {what}\n{_how(run, request, in_conversation)}".strip()
 
 
-def fitted(text: str) -> str:
-    """Cut a long notice in its middle, because its end says how to answer."""
+def _about(handle: str, request: Request) -> str:
+    """The agent's words are quoted and short, so they neither pass for the verdict nor hide it."""
+    lines = [request.title] if request.title else []
+    if said := " ".join(request.agent_said.split()):
+        lines += [f"{handle} says:", f"> {fitted(said, _SAID_BYTES, ' [...] ')}"]
+    return "".join(f"\n{line}" for line in lines).replace("`", "'")
+
+
+def fitted(text: str, most_bytes: int = MAX_NOTICE_BYTES, mark: str = _CUT) -> str:
+    """Cut a long text in its middle, because the end of a notice says how to answer."""
     data = text.encode(errors="replace")
-    if len(data) <= MAX_NOTICE_BYTES:
+    if len(data) <= most_bytes:
         return text
-    start = data[: MAX_NOTICE_BYTES - _END_BYTES - len(_CUT)]
-    return _CUT.join(part.decode(errors="ignore") for part in (start, data[-_END_BYTES:]))
+    end = data[-most_bytes // 4 :]
+    start = data[: most_bytes - len(end) - len(mark)]
+    return mark.join(part.decode(errors="ignore") for part in (start, end))
 
 
 def still_open(run: Run, request: Request, *, in_conversation: bool) -> str:

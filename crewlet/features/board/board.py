@@ -15,8 +15,10 @@ from crewlet.features.board.rules import PURGED, ROUTE, Cause, Rules, sentence_o
 from crewlet.features.domains.seats import is_agent
 from crewlet.features.feature import Host
 from crewlet.features.learning.in_turn import TurnLessons
+from crewlet.features.learning.teaching import may_teach
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.tracker.answers import ItemComments
+from crewlet.features.tracker.lookup import note_id
 from crewlet.features.tracker.queries import Show
 from crewlet.features.tracker.questions import SHOW
 from crewlet.features.tracker.results import Detail
@@ -45,11 +47,6 @@ from crewlet.turns.runs.state_machine import IllegalInput, Run, Used
 
 READ_AS_NOTE: Final = "the running turn has read this change"
 WITHDRAWN: Final = "withdrawn"
-
-
-def note_id(position: int) -> str:
-    """The id of the note about a change. It is in the ledger once a turn has read that note."""
-    return f"change-{position}"
 
 
 class Board:
@@ -153,7 +150,7 @@ class Board:
         """A lesson is for all of the seat's work, so it counts whatever became of its item."""
         trigger = coalesce([event_of(message)])
         lessons = self._host.find(TurnLessons)
-        if lessons is None or "remember:" not in trigger.constituents[0].body.lower():
+        if lessons is None or not may_teach(trigger.constituents[0].body):
             return
         turn = build_turn(
             (message,), trigger, seat=work.seat, company="", trace=trigger.trace, deadline=None

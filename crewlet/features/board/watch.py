@@ -17,12 +17,13 @@ from crewlet.agents.session import AgentSession
 from crewlet.errors import CrewletError, StoreUnavailable, TurnStopped
 from crewlet.features.board import leftovers, parts, wording
 from crewlet.features.board.asking import ask_on_item
-from crewlet.features.board.board import Board, note_id
+from crewlet.features.board.board import Board
 from crewlet.features.board.rules import Cause, Rules, sentence_of
 from crewlet.features.domains.calls import operator
 from crewlet.features.feature import Host
 from crewlet.features.learning.teaching import may_teach
 from crewlet.features.tracker.commands import UPDATE, UpdateItem
+from crewlet.features.tracker.lookup import note_id
 from crewlet.features.tracker.standing import STOPPED, Act
 from crewlet.sources.native import TRACKER, UNBLOCKED, UNCLAIMED
 from crewlet.storage.statelog.answers import Level

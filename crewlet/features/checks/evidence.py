@@ -23,8 +23,8 @@ class Work(Struct, frozen=True, kw_only=True):
     `unpushed` describes what only the checkout has. `check` is the verdict on this head, if any.
 
     Only a reader gets the rest. `merges`: the seat's `workspace.merge` is on. `approved`: a
-    yes waits for its merge. `mergeable`: a yes would merge it. `state`, `base` and `waits_for` are
-    those of its landing.
+    yes waits for its merge. `mergeable`: a yes would merge it. `state`, `base`, `waits_for` and the
+    agent's `answer` are those of its landing.
     """
 
     seat: str
@@ -44,6 +44,7 @@ class Work(Struct, frozen=True, kw_only=True):
     state: str = ""
     base: str = ""
     waits_for: str = ""
+    answer: str = ""
 
     def is_newer_than(self, known: Work | None) -> bool:
         """Whether a node of 078e6b54, which writes no `state`, has recorded something else."""

@@ -16,6 +16,7 @@ from crewlet.features.approvals.wording import canonical, outcome
 from crewlet.features.checks import sentences
 from crewlet.features.checks.row import Landing
 from crewlet.features.feature import Host
+from crewlet.features.tracker.lookup import read_item
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.events import ended
 from crewlet.turns.runs.finish import PUBLISH_S
@@ -41,7 +42,7 @@ async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
     if await host.runs.find(row.seat, row.request) is not None:
         return
     company = host.company()
-    request = _request(row)
+    request = replace(_request(row), title=await _title(host, row), agent_said=row.answer)
     await _save_origin(host, row)
     await host.runs.ask_person(
         row.seat,
@@ -52,6 +53,11 @@ async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
         of=company.approvers_of(row.seat),
         within=timedelta(seconds=company.approvals.expire_s),
     )
+
+
+async def _title(host: Host, row: Landing) -> str:
+    items = [await read_item(host.state_logs, key, stale=True) for key in row.keys]
+    return "; ".join(f"{item.key}: {item.title}" for item in items if item is not None)
 
 
 def _request(row: Landing) -> Request:

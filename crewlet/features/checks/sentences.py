@@ -25,6 +25,11 @@ NOT_CLAIMED_AGAIN: Final = (
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
 
+STATES: Final = {
+    "auto": "The state done then merges it, and review makes it wait for a person.",
+    "ask": "The state done then asks a person to merge it, who reads your answer.",
+}
+
 NOT_POSTED: Final = "Your answer was not posted."
 BACK: Final = (
     "{found}\n{how}, push, and answer again. Do not weaken the check. "
@@ -67,6 +72,13 @@ def sent_back(verdict: Verdict) -> str:
     """The tracker refuses a NUL."""
     lines = cut(verdict.text, REASON_CHARS).replace("\x00", "").splitlines()
     return "\n".join([f"{verdict.by} sent the work back:", "", *(f"> {line}" for line in lines)])
+
+
+def closed_unmerged(key: str, branches: list[str]) -> str:
+    return (
+        f"{key} is done, but its work is not merged and stays on {', '.join(branches)}. "
+        "To have it offered again, set the item to doing."
+    )
 
 
 def declined(row: Landing, verdict: Verdict) -> str:

@@ -33,6 +33,7 @@ def view_of(host: Host, row: Landing) -> Work:
         row.work,
         state=row.state,
         base=row.base,
+        answer=row.answer,
         waits_for=row.waits_for,
         approved=row.state == "approved" and bool(row.approved_by),
     )

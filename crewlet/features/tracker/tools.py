@@ -117,7 +117,7 @@ TOOLS: Final = (
         clears=dict.fromkeys(("assignee", "body", "due", "parent", *_LISTS)),
         offers={
             "key": _KEY,
-            "state": "review or done when finished",
+            "state": "done when finished; review asks a person",
             "assignee": "A handle",
             "comment": "Result or reason",
         },

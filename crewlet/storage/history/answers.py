@@ -156,13 +156,15 @@ class TurnAnswer(Struct, frozen=True, kw_only=True):
     """One turn. `summary` is null if only a node that did not answer can have it.
 
     `events` are oldest first; `omitted` events were cut from the middle. `traceback` is set if the
-    handler of the last attempt raised. `work` is the node's own line about the checkout."""
+    handler of the last attempt raised. `work` is the node's own line about the checkout.
+    `asked` is the colleague whom the turn has asked, if `answer` is only the receipt of that."""
 
     summary: TurnRow | None
     input: tuple[TurnInput, ...]
     answer: str | None
     traceback: str = ""
     work: str = ""
+    asked: str = ""
     phases: tuple[Phase, ...]
     events: tuple[EventRow, ...]
     omitted: int

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
@@ -11,6 +12,7 @@ from crewlet.events.phases import Round, Spend, ToolUse
 from crewlet.storage.history.answers import Phase, TurnInput
 from crewlet.storage.history.turns import opened
 from crewlet.storage.record.rows import StoredEvent
+from crewlet.wording import ASK_RECEIPT
 
 MAX_INPUTS: Final = 50
 
@@ -57,6 +59,12 @@ def input_of(stored: StoredEvent) -> TurnInput:
 def answer_of(events: Sequence[StoredEvent]) -> str | None:
     ends = _of_type(events, types.AGENT_TURN_COMPLETED)
     return (ends[-1].value("answer", str, "") or None) if ends else None
+
+
+def asked_of(events: Sequence[StoredEvent]) -> str:
+    receipt = ASK_RECEIPT.format(handle=r"([\w-]+)", channel=r"[\w-]+")
+    found = re.fullmatch(receipt, answer_of(events) or "")
+    return found[1] if found else ""
 
 
 def work_of(events: Sequence[StoredEvent]) -> str:

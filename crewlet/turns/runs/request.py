@@ -33,6 +33,7 @@ class Request(Struct, frozen=True, kw_only=True):
     - `notices` counts the notice and its reminders; `notice_error` is why the last one failed.
     - `used_by` names the call that received the verdict, and `used_in` its turn.
     - `held` has the events, as JSON, that the loop guard keeps from the seat.
+    - A merge has the `title` of its items, and what the `agent_said` of the work.
     """
 
     kind: Kind
@@ -46,6 +47,8 @@ class Request(Struct, frozen=True, kw_only=True):
     used_by: str = ""
     used_in: str = ""
     held: tuple[str, ...] = ()
+    title: str = ""
+    agent_said: str = ""
 
     @property
     def waits_for_lander(self) -> bool:
