@@ -16,7 +16,7 @@ from crewlet.cli.remote_command import group
 from crewlet.cli.state import Json, StateCall, read_options
 from crewlet.cli.table import columns_of
 from crewlet.cli.web import open_page, web_option
-from crewlet.cli.work_code import branches_of, diff
+from crewlet.cli.work_code import branches_of, diff, verdict_on
 from crewlet.cli.work_text import change_text, item_text
 from crewlet.cli.work_write import STATES, examples, given
 
@@ -117,6 +117,8 @@ def show(call: StateCall, out: Output, key: str, web: bool) -> None:
     with suppress(Failed):  # an older node does not know them, and a turn may not read them
         if branches := branches_of(call.data, item["key"]):
             item["branches"] = branches
+        for part in item["children"] if out.format == "table" else ():
+            part["verdict"] = verdict_on(call.data, part)
     if out.format == "table":
         sink.write_text(item_text(item))
     else:

@@ -40,6 +40,15 @@ def branches_of(data: Path, key: str) -> list[Json]:
     return [{**one, "request": merges.get((one["branch"], one["head"]), "")} for one in branches]
 
 
+def verdict_on(data: Path, part: Json) -> str:
+    """Raises Failed."""
+    branches = [json.loads(row) for row in ask(data, "workspace.branches", {"key": part["key"]})]
+    check = branches[0]["check"] if branches else None
+    if check and not check.get("skipped"):
+        return str(check["verdict"])
+    return "not checked" if check or part["state"] == "done" else ""
+
+
 def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
     yield "branch", [work["branch"]]
     commits = [f"{one['id'][:7]} {one['subject']}" for one in work["commits"]]

@@ -41,6 +41,8 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
     yield "references", item["references"]
     yield "followers", [", ".join(item["followers"])]
     yield "cost", [_cost(item["cost"])] if item["cost"]["turns"] else []
+    if parts_usd := item.get("parts_cost_usd"):
+        yield "with parts", [f"{item['cost']['cost_usd'] + parts_usd:.4f} USD"]
     yield "budget", [f"{one['usd']:.2f} USD for {one['key']}" for one in item.get("budgets", ())]
     yield "opened", [f"{item['opened_at']} by {item['opened_by']}"]
     yield "changed", [f"{item['changed_at']} by {item['changed_by']}"]
@@ -49,7 +51,7 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
 
 
 def _related(other: Json) -> str:
-    status = ", ".join(filter(None, (other["state"], other["assignee"])))
+    status = ", ".join(filter(None, (other["state"], other.get("verdict"), other["assignee"])))
     return f"{other['key']} ({status}) {other['title']}"
 
 

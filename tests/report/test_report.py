@@ -15,6 +15,10 @@ from crewlet.errors import ConfigError, StoreUnavailable
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.features.alarms import feature as alarms
+from crewlet.features.checks.evidence import Work
+from crewlet.features.checks.row import Item, Landing
+from crewlet.features.checks.store import LandingStore
+from crewlet.features.checks.verdict import Finding
 from crewlet.features.outbound.hook import post_notice
 from crewlet.features.report import text, troubles
 from crewlet.features.report.feature import VERBS
@@ -35,6 +39,15 @@ def worded(report):
 
 def down(request):
     raise ConnectionError("refused")
+
+
+async def merged(night):
+    """The node writes this row before it closes the item."""
+    item = await night.item()
+    found = Finding(verdict="merged", head="5e0c41d7a", merge="9a1c07e55", text="Merged.")
+    work = Work(seat="dev", branch="crewlet/dev/eng-1", check=found)
+    row = Landing(repo="app", work=work, state="merged", items=(Item(item.key, item.id),))
+    await LandingStore(night.first.node.broker.store).write(None, row, 0)
 
 
 async def checked(night, key, verdict, sent_back=0):
@@ -72,7 +85,7 @@ def test_the_report_has_the_records_and_no_boast():
             "Needs you\n- ENG-3 Fix it: waits for a review (`crewlet work show ENG-3`)",
             "Stuck\n- ENG-4 Fix it: waits for ENG-3",
             f"Done\n- ENG-1 Fix it: not checked, ${cost:.4f}\n"
-            "- ENG-2 Fix it: merged 9a1c07e, sent back once, $0.00",
+            "- ENG-2 Fix it: merged 9a1c07e, failed its check once, $0.00",
             f"Cost\n- ${cost:.4f}; the budget is $5.00 a day",
             "Notes\n- no backup in the last 7 days (`crewlet backup DIR`)",
         ]
@@ -209,6 +222,7 @@ def test_an_item_that_closes_as_a_report_is_due_is_sent_once_with_its_check(monk
     async def test(night):
         await night.new(assignee="code")
         await sleep(600 - night.first.node.clock.now().timestamp() % 300 + closed_s)
+        await merged(night)
         await night.set(state="done", wait_s=1.5)
         await checked(night, "ENG-1", "merged")
         await sleep(400)
@@ -380,3 +394,40 @@ def test_the_report_says_when_there_was_no_backup_for_a_week(days, overdue):
 def test_a_turn_that_may_not_read_the_tracker_is_refused_the_report(tools):
     company = parse_company(f"{COMPANY}work_tools: {tools}\n")
     assert VERBS.bound(None)["report"].refuses_turns(company, None) is (tools == "none")
+
+
+def test_items_behind_running_work_wait_and_those_behind_a_pause_are_stuck():
+    async def test(night):
+        await night.first.ask("seat.pause", handle="ops")
+        await night.new(assignee="code")
+        await night.new(assignee="dev", parent="ENG-1")
+        await night.new(assignee="code", parent="ENG-1", blocked_by=("ENG-2",))
+        await night.new(assignee="ops")
+        await night.new(assignee="code", blocked_by=("ENG-2", "ENG-4"))
+        found = text.sections(msgspec.convert(await night.report(), CompanyReport))
+        assert [line.key for line in found["Waiting"]] == ["ENG-1", "ENG-3"]
+        assert [line.key for line in found["Stuck"]] == ["ENG-4", "ENG-5"]
+
+    play(test, slow)
+
+
+def test_a_goal_sums_up_its_parts_at_any_depth_and_a_dropped_item_is_not_done():
+    async def test(night):
+        await night.new(assignee="ada")
+        await night.new(assignee="ada", parent="ENG-1")
+        await night.new(assignee="dev", parent="ENG-2")
+        await night.new(assignee="ada", parent="ENG-1", state="dropped")
+        await night.new(assignee="ada", parent="ENG-1")
+        await checked(night, "ENG-3", "merged")
+        await night.set("ENG-3", state="done")
+        await night.set(state="done")
+        report = await night.report()
+        found = text.sections(msgspec.convert(report, CompanyReport))
+        assert [line.key for line in found["Done"]] == ["ENG-3", "ENG-1"]
+        assert [line.key for line in found["Dropped"]] == ["ENG-4"]
+        assert found["Done"][1].text == (
+            "Fix it: 1 part merged, 1 part dropped, 1 part open, "
+            f"${report['cost_usd']:.4f} with its parts"
+        )
+
+    play(test)

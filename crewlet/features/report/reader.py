@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, defaultdict
-from collections.abc import Awaitable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final, TypeVar
 
@@ -16,15 +16,26 @@ from crewlet.events import Event, decode, types
 from crewlet.events.bodies import BackupRequested, WorkChecked
 from crewlet.features.alarms import Alarm
 from crewlet.features.alarms.feature import NodeAlarms, alarms_of_fleet
+from crewlet.features.checks.row import Landing
+from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.report import needs, text
-from crewlet.features.report.results import CompanyReport, Finished, ReportCoverage, Waiting
+from crewlet.features.report.finished import finished, last_checks, merge_of
+from crewlet.features.report.results import CompanyReport, ReportCoverage, Waiting
 from crewlet.features.retention.keepers import NodeRetention
 from crewlet.features.stalls import rules, survey
 from crewlet.features.stalls.seats import ITSELF
 from crewlet.features.todo import Todo, open_requests
 from crewlet.features.tracker.items import OPEN_STATES
-from crewlet.features.tracker.progress import CLOSED, OpenItem, OpenItems, Since
+from crewlet.features.tracker.progress import (
+    CLOSED,
+    MAX_CLOSED,
+    Closed,
+    OpenItem,
+    OpenItems,
+    Part,
+    Since,
+)
 from crewlet.redaction import redacted
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.history.arguments import EventsArgs, SpendArgs
@@ -43,6 +54,10 @@ SETTLING: Final = timedelta(seconds=3)
 
 _ITEM_ORDER: Final = {"asked": 1, "review": 2, "assigned": 3, "unassigned": 4, "stalled": 5}
 """Items follow requests and alarms, in the order on which scripts that read `todo` rely."""
+
+_FOR_ITEMS: Final = ("blocked", "parts")
+_PASSING: Final = ("ask", "run", "check")
+"""The codes of the waits for other items, and of those that end without a person."""
 
 T = TypeVar("T")
 
@@ -72,7 +87,7 @@ class Reader:
     async def read(self, *, person: str = "", history: bool = True) -> CompanyReport:
         """Without `person`, the report has the items of all humans."""
         past = {"done": self._done, "cost": self._cost, "backup": self._backup}
-        past["crashes"] = self._crashes
+        past |= {"crashes": self._crashes, "merges": self._merges}
         parts = (self._part(name, read()) for name, read in past.items() if history)
         await asyncio.gather(self._present(person), *parts)
         return self.report
@@ -106,6 +121,18 @@ class Reader:
             elif facts and conversation not in covered and progress.item.state in OPEN_STATES:
                 self._add_waiting(progress, facts)
         rows.sort(key=lambda row: _ITEM_ORDER.get(row.kind, 0))
+        self._mark_moving(items)
+
+    def _mark_moving(self, items: Sequence[OpenItem]) -> None:
+        """An item is not stuck if all that it waits for goes on by itself."""
+        report = self.report
+        awaited = {one.item.key: {*one.item.waits_for, *one.parts} for one in items}
+        behind = {row.key for row in report.stuck if row.code in _FOR_ITEMS}
+        moving = {row.key for row in report.working}
+        moving |= {row.key for row in report.stuck if row.code in _PASSING}
+        while more := {key for key in behind - moving if awaited[key] <= moving}:
+            moving |= more
+        report.stuck = [replace(row, moves=row.key in moving) for row in report.stuck]
 
     async def _work(self) -> tuple[Sequence[OpenItem], rules.Facts | None]:
         found = await self._part("items", survey.open_items(self._host)) or OpenItems([])
@@ -141,26 +168,30 @@ class Reader:
         self.report.coverage.omitted += closed.omitted
         if not closed.items:
             return
+        items: list[Closed | Part] = [*closed.items]
+        items += [part for item in closed.items for part in item.parts]
         # An item may be accepted days after its check.
-        first = min(item.opened for item in closed.items)
+        first = min(item.opened for item in items)
         events = await self._part("checks", self._events("checks", WorkChecked.TYPE, first))
-        last = _last_checks([event.read(WorkChecked) for event in events or ()])
+        rows = await self._part("checks", self._landings({one.key: one.id for one in items}))
+        checks = last_checks([event.read(WorkChecked) for event in events or ()], rows or {})
         is_known = "checks" not in self.report.coverage.missing
-        for item in closed.items:
-            check = last.get(item.key)
-            row = Finished(
-                key=item.key,
-                title=item.title,
-                state=item.state,
-                assignee=item.assignee,
-                at=item.at,
-                cost_usd=item.cost_usd,
-                text=text.outcome(item.state, check, is_known=is_known),
-                verdict=check.verdict if check else None,
-                commit=check.commit if check else "",
-                sent_back=check.sent_back if check else 0,
-            )
-            self.report.done.append(row)
+        self.report.done = [finished(item, checks, is_known=is_known) for item in closed.items]
+
+    async def _landings(self, ids: Mapping[str, str]) -> dict[str, Landing]:
+        """Return each item's latest row with a verdict, by its key."""
+        store = LandingStore(self._host.store)
+        found = {}
+        for key, id in ids.items():
+            if rows := [row for row in await store.of_item(id) if row.check]:
+                found[key] = rows[0]
+        return found
+
+    async def _merges(self) -> None:
+        report = self.report
+        rows = await LandingStore(self._host.store).merged_since(report.since, report.until)
+        report.merges = [merge_of(row) for row in rows[-MAX_CLOSED:]]
+        report.coverage.omitted += len(rows) - len(report.merges)
 
     async def _cost(self) -> None:
         window = SpendArgs(since=self.report.since, until=self.report.until)
@@ -231,14 +262,3 @@ async def questions_on_items(host: Host, handle: str) -> list[Todo]:
     rows = (needs.of_item(one, humans, None, host.company()) for one in own)
     asked = [row for row in rows if row is not None and row.kind == "asked"]
     return [replace(row, text=text.short(row.question)) for row in asked[:MAX_ITEMS]]
-
-
-def _last_checks(checks: Sequence[WorkChecked]) -> dict[str, WorkChecked]:
-    """Return each item's last check, with `sent_back` summed over the item's turns."""
-    last = {}
-    by_turn: dict[str, Counter[str]] = defaultdict(Counter)
-    for check in checks:
-        for key in check.items:
-            by_turn[key][check.turn_id] = max(by_turn[key][check.turn_id], check.sent_back)
-            last[key] = replace(check, sent_back=by_turn[key].total())
-    return last

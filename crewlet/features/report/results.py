@@ -37,7 +37,9 @@ class Need(Todo, frozen=True, kw_only=True):
 
 
 class Waiting(Struct, frozen=True, kw_only=True):
-    """An open item and what it waits for, or an alarm, which has no `key`."""
+    """An open item and what it waits for, or an alarm, which has no `key`.
+
+    `moves`: it waits only for work that goes on by itself."""
 
     key: str = ""
     title: str = ""
@@ -46,12 +48,14 @@ class Waiting(Struct, frozen=True, kw_only=True):
     text: str
     since: datetime
     fix: str = ""
+    moves: bool = False
 
 
 class Finished(Struct, frozen=True, kw_only=True):
-    """A closed item. `verdict` and `commit` are from its last `work_checked`.
+    """A closed item. `verdict` and `commit` are from its last check.
 
-    `verdict` is None without one. `sent_back` and `cost_usd` cover all its turns."""
+    `verdict` is None without one. `sent_back` counts its failed checks, and `cost_usd` covers
+    its own turns."""
 
     key: str
     title: str
@@ -63,6 +67,18 @@ class Finished(Struct, frozen=True, kw_only=True):
     verdict: str | None = None
     commit: str = ""
     sent_back: int = 0
+    parts_cost_usd: float = 0.0
+
+
+class Merge(Struct, frozen=True, kw_only=True):
+    """A merge that the node has made, with the keys of its `items` if it has any."""
+
+    commit: str
+    seat: str
+    branch: str
+    base: str
+    items: tuple[str, ...]
+    at: datetime
 
 
 class ReportCoverage(Struct, kw_only=True):
@@ -87,6 +103,7 @@ class CompanyReport(Struct, kw_only=True):
     stuck: list[Waiting] = []
     working: list[Waiting] = []
     done: list[Finished] = []
+    merges: list[Merge] = []
     cost_usd: float | None = None
     unpriced_requests: int = 0
     budget_usd: float | None = None

@@ -18,7 +18,7 @@ from crewlet.features.alarms.feature import NodeAlarms
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
 from crewlet.features.report import text, troubles
-from crewlet.features.report.reader import SETTLING, Reader
+from crewlet.features.report.reader import Reader
 from crewlet.features.report.reminders import Reminded, remind
 from crewlet.features.report.troubles import Told, Trouble
 from crewlet.features.stalls.survey import UNREADABLE
@@ -90,10 +90,7 @@ class Sender:
             await self._send_report(self._sent.report)
 
     async def _send_report(self, since: datetime) -> None:
-        reader = Reader(self._host, since)
-        # An item closes a moment before its check is recorded.
-        await asyncio.sleep(SETTLING.total_seconds())
-        report = await reader.read()
+        report = await Reader(self._host, since).read()
         # What has closed meanwhile belongs to the next report.
         report.done = [row for row in report.done if row.at < report.until]
         self._first_try = self._first_try or report.until

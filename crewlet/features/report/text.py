@@ -7,22 +7,14 @@ from datetime import datetime
 from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
-from crewlet.events.bodies import WorkChecked
 from crewlet.features.approvals.wording import MAX_NOTICE_BYTES
-from crewlet.features.report.results import CompanyReport, Need
+from crewlet.features.report.results import CompanyReport, Finished, Merge, Need
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import publication_of
 from crewlet.wording import counted
 
 MAX_TITLE_CHARS: Final = 50
 MAX_TEXT_CHARS: Final = 200
-
-_VERDICTS: Final = {
-    "merged": "merged {}",
-    "passed": "check passed on {}, not merged",
-    "failed": "check failed on {}",
-    "unchanged": "no change",
-}
 
 
 class Line(NamedTuple):
@@ -33,29 +25,23 @@ class Line(NamedTuple):
     command: str = ""
 
 
-def outcome(state: str, check: WorkChecked | None, *, is_known: bool) -> str:
-    """Say what the node's records show of a closed item."""
-    if state == "dropped" and (check is None or check.verdict != "merged"):
-        return "dropped"
-    if check is None:
-        return "not checked" if is_known else "check unknown"
-    verdict = _VERDICTS.get(check.verdict, "checked {}").format(check.commit[:7])
-    times = "once" if check.sent_back == 1 else f"{check.sent_back} times"
-    return f"{verdict}, sent back {times}" if check.sent_back else verdict
-
-
 def heading(report: CompanyReport) -> str:
     return f"{report.company} since {_local(report.since, report)} ({report.timezone})"
 
 
 def sections(report: CompanyReport) -> dict[str, list[Line]]:
     """Return those that have lines. Alarms are shown once, among what needs a person."""
+    waits = [row for row in report.stuck if row.key]
+    listed = {row.commit for row in report.done}
+    merges = [_merge(one) for one in report.merges if one.commit not in listed]
     found = {
         "Missing": [Line("", f"{k}: {short(v)}") for k, v in report.coverage.missing.items()],
         "Needs you": [need_line(row) for row in report.needs_you],
-        "Stuck": [_item(row.key, row.title, row.text) for row in report.stuck if row.key],
+        "Stuck": [_item(row.key, row.title, row.text) for row in waits if not row.moves],
+        "Waiting": [_item(row.key, row.title, row.text) for row in waits if row.moves],
         "Working": [_item(row.key, row.title, row.text) for row in report.working],
-        "Done": [_item(r.key, r.title, f"{r.text}, {_usd(r.cost_usd)}") for r in report.done],
+        "Done": [_closed(row) for row in report.done if row.state == "done"] + merges,
+        "Dropped": [_closed(row) for row in report.done if row.state != "done"],
         "Cost": [] if report.cost_usd is None else [Line("", _cost(report, report.cost_usd))],
         "Notes": list(_notes(report)),
     }
@@ -113,6 +99,17 @@ def _block(name: str, lines: Sequence[Line], most: int) -> Iterator[str]:
 
 def _item(key: str, title: str, text: str) -> Line:
     return Line(key, f"{short(title, MAX_TITLE_CHARS)}: {short(text)}")
+
+
+def _closed(row: Finished) -> Line:
+    cost = _usd(row.cost_usd + row.parts_cost_usd)
+    whole = " with its parts" if row.parts_cost_usd else ""
+    return _item(row.key, row.title, f"{row.text}, {cost}{whole}")
+
+
+def _merge(merge: Merge) -> Line:
+    text = f"{short(merge.branch, MAX_TITLE_CHARS)}: merged {merge.commit[:7]}"
+    return Line(merge.items[0] if merge.items else merge.seat, text)
 
 
 def _cost(report: CompanyReport, usd: float) -> str:

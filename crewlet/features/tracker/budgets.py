@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.features.tracker.items import Item, by_id, by_key, paths_of_key, tags_of
+from crewlet.features.tracker.items import PARTS, Item, by_id, by_key, paths_of_key, tags_of
 from crewlet.features.tracker.queries import OneItem
 from crewlet.features.tracker.records import SetEdit
 from crewlet.features.tracker.schema import NAME
@@ -44,13 +44,14 @@ def covering(tables: Tables, item: Item) -> list[Limited]:
     outer = covering(tables, by_id(tables, item.parent)) if item.parent else []
     if (usd := budget_of(tables, item)) is None:
         return outer
-    [(recorded,)] = tables.all(
-        "WITH RECURSIVE down (id) AS (SELECT ? UNION"
-        " SELECT item.id FROM down JOIN item ON parent = down.id AND parent != '')"
-        " SELECT total(cost_usd) FROM down JOIN cost ON cost.item = down.id",
-        (item.id,),
-    )
-    return [Limited(item.id, item.key, usd, round(recorded, 9)), *outer]
+    [(own,)] = tables.all("SELECT total(cost_usd) FROM cost WHERE item = ?", (item.id,))
+    return [Limited(item.id, item.key, usd, round(own + parts_cost(tables, item.id), 9)), *outer]
+
+
+def parts_cost(tables: Tables, item_id: str) -> float:
+    """Return the USD of the ended turns on an item's parts, at any depth."""
+    sql = f"{PARTS} SELECT total(cost_usd) FROM part JOIN cost ON cost.item = part.id"  # noqa: S608
+    return round(float(tables.all(sql, (item_id,))[0][0]), 9)
 
 
 def check_stays_covered(tables: Tables, item: Item, new_parent: str) -> None:

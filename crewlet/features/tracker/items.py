@@ -28,6 +28,12 @@ TAG_KINDS: Final = ("labels", "followers", "references")
 PARENTS: Final = "_links/parents"
 BLOCKERS: Final = "_links/blockers"
 
+PARTS: Final = (
+    "WITH RECURSIVE part (id) AS (SELECT id FROM item WHERE parent = ? AND parent != '' UNION"
+    " SELECT item.id FROM part JOIN item ON parent = part.id AND parent != '')"
+)
+"""Begins a statement about the parts of an item, at any depth."""
+
 
 class Item(Struct):
     """A row of the table `item`. `rank` is an index into PRIORITIES."""

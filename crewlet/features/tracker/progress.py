@@ -11,14 +11,15 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.features.tracker.arguments import Arguments
-from crewlet.features.tracker.items import Item
+from crewlet.features.tracker.budgets import parts_cost
+from crewlet.features.tracker.items import PARTS, Item
 from crewlet.features.tracker.listing import summary_of
 from crewlet.features.tracker.results import Summary
 from crewlet.features.tracker.schema import NAME
 from crewlet.features.tracker.standing import Act, last_acts, since_questions
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.broker_time import moment
-from crewlet.storage.statelog.domain import Question, Tables
+from crewlet.storage.statelog.domain import Question, Row, Tables
 
 MAX_OPEN: Final = 2000
 MAX_CLOSED: Final = 500
@@ -68,7 +69,16 @@ class OpenItem(Struct, frozen=True, kw_only=True):
         return next((act for act in asked if act.new == str(comment)), None)
 
 
+class Part(Struct, frozen=True):
+    id: str
+    key: str
+    state: str
+    opened: datetime
+
+
 class Closed(Struct, frozen=True):
+    """`parts` has those at any depth that are not split further."""
+
     key: str
     title: str
     state: str
@@ -76,6 +86,9 @@ class Closed(Struct, frozen=True):
     cost_usd: float
     opened: datetime
     at: datetime
+    id: str = ""
+    parts: tuple[Part, ...] = ()
+    parts_cost_usd: float = 0.0
 
 
 class OpenItems(Struct, frozen=True):
@@ -143,15 +156,28 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
 
 def _closed(tables: Tables, args: Since) -> ClosedItems:
     rows = tables.all(
-        f"""SELECT count(*) OVER (), key, title, state, assignee,
+        f"""SELECT count(*) OVER (), id, key, title, state, assignee,
             (SELECT round(total(cost_usd), 9) FROM cost WHERE cost.item = id), opened_us,
             (SELECT max(at_us) FROM history WHERE history.item = id AND field = 'state') AS closed
         FROM item WHERE open = 0 AND changed_us >= ?1 AND closed >= ?1
         ORDER BY closed DESC LIMIT {MAX_CLOSED}""",
         (args.at_us,),
     )
-    items = [Closed(*(*row[1:-2], *map(moment, row[-2:]))) for row in reversed(rows)]
+    items = [_closed_item(tables, row) for row in reversed(rows)]
     return ClosedItems(items, rows[0][0] - len(rows) if rows else 0)
+
+
+def _closed_item(tables: Tables, row: Row) -> Closed:
+    _, id, key, title, state, assignee, cost_usd, opened_us, at_us = row
+    leaves = tables.all(
+        f"{PARTS} SELECT id, key, state, opened_us FROM part JOIN item USING (id) WHERE NOT EXISTS"
+        " (SELECT 1 FROM item AS below WHERE below.parent = part.id AND below.parent != '')"
+        f" ORDER BY opened LIMIT {MAX_CLOSED}",
+        (id,),
+    )
+    parts = tuple(Part(id, key, state, moment(us)) for id, key, state, us in leaves)
+    times = (moment(opened_us), moment(at_us))
+    return Closed(key, title, state, assignee, cost_usd, *times, id, parts, parts_cost(tables, id))
 
 
 OPEN: Final = Question(NAME, "open", Arguments, OpenItems, lambda tables, args: (), _open)

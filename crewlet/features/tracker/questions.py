@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from crewlet.features.tracker.arguments import Arguments
-from crewlet.features.tracker.budgets import LIMITS, covering
+from crewlet.features.tracker.budgets import LIMITS, covering, parts_cost
 from crewlet.features.tracker.items import (
     OPEN_STATES,
     Item,
@@ -90,6 +90,7 @@ def _show(tables: Tables, args: Show) -> Detail:
         turns=[TurnView(*(*row[:-1], time_text(row[-1]))) for row in reversed(turns)],
         cost=_cost(tables, args),
         budgets=covering(tables, item),
+        parts_cost_usd=parts_cost(tables, item.id) if children else 0.0,
     )
 
 

@@ -132,6 +132,7 @@ class Detail(Summary, frozen=True, kw_only=True, omit_defaults=True):
     turns: list[TurnView]
     cost: Cost
     budgets: list[Limited] = []
+    parts_cost_usd: float = 0.0
 
     def has_open_question(self, by: str, ask: str, text: str) -> bool:
         unanswered = (one for one in self.comments if not one.answered_in)

@@ -1,0 +1,109 @@
+"""Says what the node's records show of a closed item. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet.events.bodies import WorkChecked
+from crewlet.features.checks.row import Landing
+from crewlet.features.report.results import Finished, Merge
+from crewlet.features.tracker.items import OPEN_STATES
+from crewlet.features.tracker.progress import Closed
+from crewlet.wording import counted
+
+_VERDICTS: Final = {
+    "merged": "merged {}",
+    "passed": "check passed on {}, not merged",
+    "failed": "check failed on {}",
+    "unchanged": "no change",
+}
+_SKIPPED: Final = {"merged": "merged {}, not checked", "passed": "not checked, not merged"}
+
+
+class Checked(Struct, frozen=True):
+    """An item's last verdict. The check has returned it `failures` times, people `send_backs`."""
+
+    verdict: str
+    commit: str
+    failures: int = 0
+    send_backs: int = 0
+    skipped: bool = False
+
+
+def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
+    """Return them by item. An event is stored a moment after its row, and older work has no row."""
+    last = {}
+    by_turn: dict[str, Counter[str]] = defaultdict(Counter)
+    for event in events:
+        for key in event.items:
+            by_turn[key][event.turn_id] = max(by_turn[key][event.turn_id], event.sent_back)
+            last[key] = Checked(event.verdict, event.commit, by_turn[key].total())
+    # A node of an earlier release merges without writing the row.
+    merged = {event.head for event in events if event.verdict == "merged"}
+    for key, row in rows.items():
+        if (found := row.check) and (found.verdict == "merged" or found.head not in merged):
+            failures = max(by_turn[key].total(), row.work.sent_back)
+            commit = found.merge or found.head
+            last[key] = Checked(found.verdict, commit, failures, row.send_backs, found.skipped)
+    return last
+
+
+def finished(item: Closed, checks: Mapping[str, Checked], *, is_known: bool) -> Finished:
+    """Without `is_known`, `checks` may lack some."""
+    row = Finished(
+        key=item.key,
+        title=item.title,
+        state=item.state,
+        assignee=item.assignee,
+        at=item.at,
+        cost_usd=item.cost_usd,
+        parts_cost_usd=item.parts_cost_usd,
+        text=", ".join(_outcome(item, checks, "not checked" if is_known else "check unknown")),
+    )
+    if (check := checks.get(item.key)) is None:
+        return row
+    return replace(row, verdict=check.verdict, commit=check.commit, sent_back=check.failures)
+
+
+def merge_of(row: Landing) -> Merge:
+    assert row.check is not None
+    return Merge(
+        commit=row.check.merge or row.head,
+        seat=row.seat,
+        branch=row.branch,
+        base=row.base,
+        items=row.keys,
+        at=row.changed_at,
+    )
+
+
+def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Iterator[str]:
+    check = checks.get(item.key)
+    if item.state == "dropped" and (check is None or check.verdict != "merged"):
+        yield "dropped"
+    elif check is not None:
+        wording = _SKIPPED if check.skipped else _VERDICTS
+        yield wording.get(check.verdict, "checked {}").format(check.commit[:7])
+        if check.failures:
+            yield f"failed its check {_times(check.failures)}"
+        if check.send_backs:
+            yield f"sent back {_times(check.send_backs)}"
+    elif not item.parts:
+        yield unchecked
+    fates = Counter(_fate(part.state, checks.get(part.key)) or unchecked for part in item.parts)
+    yield from (f"{counted(count, 'part')} {fate}" for fate, count in fates.most_common())
+
+
+def _fate(state: str, check: Checked | None) -> str:
+    if state != "done":
+        return "open" if state in OPEN_STATES else state
+    return "" if check is None or check.skipped else check.verdict
+
+
+def _times(count: int) -> str:
+    return "once" if count == 1 else f"{count} times"

@@ -1,0 +1,37 @@
+"""One goal goes in, and merged work comes out."""
+
+import pytest
+
+from tests.checks import goal
+from tests.checks.shop import running
+from tests.workspaces.conftest import needs_bwrap
+
+pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
+
+
+@pytest.mark.certifies(1070, 1071, 1072, 1073)
+def test_a_goal_of_four_parts_needs_the_person_once():
+    with running(goal.SEATS) as shop:
+        goal.start(shop)
+        shop.wait(lambda: shop.has("dev", "sum.txt") and shop.has("dev", "help.txt"))
+        (need,) = shop.call("report")[0]["needs_you"]
+        assert need["command"] == "crewlet answer ENG-4 TEXT"
+        assert b"Exact minutes | Up to a quarter hour" in shop.command("report").stdout
+        assert b"a question waits on ENG-4" in shop.command("run", "ls").stderr
+
+        assert shop.command("answer", "ENG-4", "Round up to six minutes").returncode == 0
+        shop.reaches("ENG-1", "done")
+
+        assert len(shop.call("history.turns", seat="lead")[0]["rows"]) <= 5
+        assert "Entries are rounded to six minutes." in shop.requests["ENG-1"][-1]
+        for key in goal.PARTS:
+            assert goal.WISH in shop.requests[key][0]
+            assert "The state done then merges it" in shop.requests[key][0]
+        report = shop.call("report")[0]
+        assert report["needs_you"] == []
+        outcomes = {row["key"]: row["text"] for row in report["done"]}
+        assert outcomes["ENG-1"] == "4 parts merged"
+        assert outcomes["ENG-5"].endswith("failed its check once")
+        merges = shop.git("dev", "git rev-list --first-parent --merges --reverse main").split()
+        assert [one["commit"] for one in report["merges"]] == merges
+        assert shop.command("work", "show", "ENG-1").stdout.count(b"(done, merged, dev)") == 4
