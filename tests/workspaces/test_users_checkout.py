@@ -6,9 +6,11 @@ import pytest
 
 from crewlet.agents.workspaces.clone import BareClone
 from crewlet.errors import SeatBlocked
-from tests.workspaces.conftest import person, sh
+from tests.workspaces.conftest import needs_bwrap, person, sh
 from tests.workspaces.test_checkouts import Machine
 from tests.workspaces.test_following import LOCAL, change, with_submodules
+from tests.workspaces.test_model_seat import Seat
+from tests.workspaces.test_reported_work import EDIT, PUSH, lines
 
 pytestmark = pytest.mark.real
 
@@ -38,6 +40,16 @@ def test_submodules_come_from_the_users_checkout(tmp_path, origin, site, url, op
     for _ in range(2):
         assert node.work("cat vendor/lib/inner/README; git status --short") == "hello"
         assert "not updated" not in node.notes
+
+
+@needs_bwrap
+@pytest.mark.parametrize("check", ["cat vendor/lib/README", "true"])
+def test_a_verdict_names_a_missing_submodule(tmp_path, origin, site, check):
+    app = users_clone(origin, site, options="")
+    keys = {"repo": str(app), "network": [], "check": check, "check_retries": 0}
+    (verdict,) = lines(Seat(tmp_path, EDIT, PUSH, **keys))
+    assert "The submodule vendor/lib was not updated" in verdict
+    assert "git submodule update --init" in verdict
 
 
 @pytest.mark.parametrize("kind", ["blob:none", "tree:0", "blob:limit=1"])

@@ -53,9 +53,10 @@ class Judge:
             ran = await self._trials.run(checkout, tips)
         await self._on_ran(ran)
         place = f"on {head[:7]} with {base}"
+        lacking = one_line(" ".join(checkout.unfilled.values()), 600)
         if ran.failure:
-            return await self._failed(tips, ran, place)
-        found = passed_by(ran, head, f"{named(self._spec.check)} {place}")
+            return (await self._failed(tips, ran, place)).adding(lacking)
+        found = passed_by(ran, head, f"{named(self._spec.check)} {place}").adding(lacking)
         if self._spec.merges and not self._is_approved:
             found = await with_doubt(found, self._trials, Candidate(tips, commit, changes))
         return structs.replace(found, tested=commit)
