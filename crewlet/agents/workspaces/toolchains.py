@@ -19,7 +19,7 @@ from actors import syscalls
 from crewlet.agents.workspaces import mirrors
 from crewlet.agents.workspaces.caches import cache_variables
 from crewlet.agents.workspaces.mirror_settings import use_mirrors
-from crewlet.company.hosts import MIRRORS
+from crewlet.company.hosts import MIRRORS, OPEN
 from crewlet.company.sections.workspace import WorkspaceSpec
 
 PROJECT_BIN: Final = ".venv/bin"
@@ -48,6 +48,9 @@ VARIABLES: Final = (*_ROOTS, *_CHOICES, *mirrors.VARIABLES)
 _SIGNS: Final = ("conda-meta", "include/node", "lib/jvm.cfg", "pkg/tool", "bin/m2.conf")
 """A folder with one of these is an installation: of conda, Node, Java, Go or Maven."""
 
+_UV_PYTHONS: Final = frozenset((OPEN, "github.com", "releases.astral.sh", "*.astral.sh"))
+"""The entries of `network` with which uv can download a Python."""
+
 _CELLAR: Final = "Cellar"
 _OF_HOMEBREW: Final = (
     *(_CELLAR, "opt", "bin", "lib", "include", "share"),
@@ -71,6 +74,8 @@ def tool_variables(spec: WorkspaceSpec, home: Path, cache: Path | None) -> dict[
     variables |= {name: str(path) for name, path in _roots().items()}
     variables |= {name: os.environ[name] for name in _CHOICES if name in os.environ}
     variables["PATH"] = search_path()
+    if spec.network is not None and not _UV_PYTHONS.intersection(spec.network):
+        variables["UV_PYTHON_DOWNLOADS"] = "manual"  # uv then names the version to install
     if options := " ".join(_java_options(spec, home, cache)):
         variables["JAVA_TOOL_OPTIONS"] = options
     if (xcode := _xcode()) is not None:
