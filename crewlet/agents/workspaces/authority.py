@@ -41,16 +41,18 @@ def certificate() -> bytes:
 @functools.lru_cache(maxsize=32)
 def server_context(host: str) -> ssl.SSLContext:
     try:
-        name: x509.GeneralName = x509.IPAddress(ip_address(host))
+        # Behind a proxy, npm compares the certificate of an address with the name `localhost`.
+        names: list[x509.GeneralName] = [x509.IPAddress(ip_address(host))]
+        names.append(x509.DNSName("localhost"))
     except ValueError:
-        name = x509.DNSName(host)
+        names = [x509.DNSName(host)]
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name.from_rfc4514_string("CN=mirror")
     password = secrets.token_hex().encode()  # `ssl` reads a key only from a file
     encryption = serialization.BestAvailableEncryption(password)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with NamedTemporaryFile(buffering=0) as file:
-        file.write(_signed(subject, key, x509.SubjectAlternativeName([name])))
+        file.write(_signed(subject, key, x509.SubjectAlternativeName(names)))
         file.write(key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, encryption))
         context.load_cert_chain(file.name, password=password)
     return context

@@ -15,7 +15,6 @@ def use_mirrors(home: Path) -> dict[str, str]:
     """Write the files that belong in the sandbox's home, and return the variables."""
     found = UserMirrors()
     variables = dict(found.variables)
-    npmrc = list(found.npmrc)
     plain = [one for one in found.mirrors if one.url.startswith("http:")]
     if plain:
         variables["PIP_TRUSTED_HOST"] = " ".join(one.inner_url.split("/")[2] for one in plain)
@@ -24,10 +23,9 @@ def use_mirrors(home: Path) -> dict[str, str]:
 
         file = home / ".crewlet-authorities.pem"
         _replace(file, network.authorities() + certificate())
-        variables |= dict.fromkeys(network.TRUST_FILES, str(file))
-        npmrc.append(f"cafile={file}")  # one in the installation's file would replace all others
-    if npmrc:  # variables would outrank the repository's own file
-        _replace(home / ".npmrc", "\n".join([*npmrc, ""]).encode())
+        variables |= dict.fromkeys((*network.TRUST_FILES, "npm_config_cafile"), str(file))
+    if found.npmrc:  # variables would outrank the repository's own file
+        _replace(home / ".npmrc", "\n".join([*found.npmrc, ""]).encode())
     return variables
 
 

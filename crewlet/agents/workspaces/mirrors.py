@@ -88,6 +88,10 @@ class UserMirrors:
         registries = filter(re.compile(r"(@.+:)?registry").fullmatch, npm)
         self.npmrc = [f"{name}={self._take(npm[name], npm)}" for name in registries]
 
+    @property
+    def urls(self) -> str:
+        return ", ".join(dict.fromkeys(one.url for one in self.mirrors))
+
     def _take(self, value: str, npm: Mapping[str, str]) -> str:
         """Note the mirrors in a setting, and return it as a sandbox gets it."""
 
