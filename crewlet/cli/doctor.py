@@ -44,10 +44,11 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     import asyncio
 
     from crewlet import logs
+    from crewlet.cli.doctor_forge import forges
     from crewlet.cli.doctor_turns import try_turns
     from crewlet.cli.notices import send_test
     from crewlet.company import load_company
-    from crewlet.node.doctor import findings
+    from crewlet.node.doctor import Finding, findings
 
     found: list[Finding] = []
     folder = company.absolute().parent
@@ -65,13 +66,16 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     async def run() -> None:
         async for one in findings(company, offline=offline, data=data):
             add(one)
+        if _has_valid_file(found):
+            async for line in forges(load_company(company), offline=offline):
+                add(Finding(*line))
         needed = (one for one in found if one.check.startswith(("file", "sandbox", "repository")))
         if all(one.state != "failed" for one in needed):
             await try_turns(load_company(company), folder, add, offline=offline, node_data=data)
 
     logs.configure(quiet=True)
     asyncio.run(run())
-    if any((one.state, one.check) == ("ok", "file") for one in found):
+    if _has_valid_file(found):
         if not offline:
             add(send_test(company))
         for one in _without_node(company, offline) if offline else _tool_servers(company, data):
@@ -79,6 +83,10 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     if out.format != "table":
         out.rows(map(msgspec.json.encode, found), columns_of("state check detail fix"))
     return FAILED if any(one.state == "failed" for one in found) else OK
+
+
+def _has_valid_file(found: list[Finding]) -> bool:
+    return any((one.state, one.check) == ("ok", "file") for one in found)
 
 
 def _without_node(file: Path, offline: bool) -> list[Finding]:

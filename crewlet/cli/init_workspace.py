@@ -132,8 +132,7 @@ def summary(team: Team, found: Found) -> Iterator[str]:
     yield from (f"  {key}: {value}" for key, value in team.proposed().items())
     yield from (f"Left out: {line}" for line in found.proposal.left_out)
     if MIRRORS in team.hosts:
-        urls = ", ".join(dict.fromkeys(one.url for one in UserMirrors().mirrors))
-        yield f"Agents download from your mirrors, and see no password: {urls}"
+        yield f"Agents download from your mirrors, and see no password: {UserMirrors().urls}"
     if not team.check:
         yield "There is no check, so no work will be tested or merged."
     if not team.check and not found.problem:

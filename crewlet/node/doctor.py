@@ -21,17 +21,19 @@ from crewlet.agents.workspaces.bases import find_base, kept_base
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
+from crewlet.agents.workspaces.mirrors import UserMirrors
 from crewlet.agents.workspaces.repository import is_checkout, try_push
 from crewlet.agents.workspaces.sandbox import is_confined
 from crewlet.agents.workspaces.service import clone_path, must_push, url_of
 from crewlet.company import Company, env_file
 from crewlet.company.environment import APP_REFERENCE
+from crewlet.company.hosts import MIRRORS
 from crewlet.company.load import read_company
 from crewlet.company.problems import Report
 from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
-from crewlet.node import doctor_connections, doctor_forge
+from crewlet.node import doctor_connections
 from crewlet.wording import argument
 
 WAIT_S: Final = 60.0
@@ -74,8 +76,8 @@ async def findings(
     ]
     for task in [asyncio.create_task(one) for one in tries]:
         yield await task
-    async for line in doctor_forge.forges(company, offline=offline):
-        yield Finding(*line)
+    for found in _mirrors(company):
+        yield found
     for line in doctor_connections.network_settings(folder):
         yield Finding(*line)
 
@@ -103,6 +105,17 @@ async def _env_file(folder: Path) -> list[Finding]:
     except (GitFailed, SeatBlocked):
         pass  # no repository
     return found or [Finding("ok", "keys", f".env is private and sets {', '.join(stored)}")]
+
+
+def _mirrors(company: Company) -> Iterator[Finding]:
+    specs = [spec for spec in company.workspaces.values() if spec.repo and spec.network != ()]
+    if not specs or not (urls := UserMirrors().urls):
+        return
+    if any(MIRRORS in (spec.network or ()) for spec in specs):
+        yield Finding("ok", "mirrors", f"the sandbox uses {urls}")
+    else:
+        fix = f"add `{MIRRORS}` to `workspace.network`; `[open, {MIRRORS}]` keeps it open"
+        yield Finding("warning", "mirrors", f"the sandbox does not use {urls}", fix)
 
 
 def _programs(company: Company, folder: Path) -> Iterator[Finding]:
