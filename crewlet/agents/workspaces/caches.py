@@ -24,6 +24,8 @@ from crewlet.agents.workspaces.tree import remove_tree
 
 MAX_BYTES: Final = 5 * 1024**3
 KEPT_FOR: Final = timedelta(days=30)
+DISCARD_EVERY_S: Final = 3600.0
+"""A `setup` that is simply wrong must not download everything each minute."""
 
 _NAMES_PACKAGES: Final = re.compile(
     r"requirements|constraints|[.-]lock|shrinkwrap|\.gradle"
@@ -75,6 +77,7 @@ class Caches:
         self._has_runner = has_runner
         self._users: Counter[Path] = Counter()
         self._excess: dict[Path, list[Path]] = {}
+        self._kept_until: dict[Path, float] = {}
         self.locks: defaultdict[Path, asyncio.Lock] = defaultdict(asyncio.Lock)
         """For a user that needs a cache alone."""
 
@@ -83,6 +86,8 @@ class Caches:
         """Nothing is trimmed from the cache during the block."""
         cache = self._root / handle / kind
         self._drop_excess(cache)
+        if not cache.is_dir():
+            cache.unlink(missing_ok=True)
         cache.mkdir(parents=True, exist_ok=True)
         cache.chmod(0o700)  # a turn may have closed it
         now = self._clock.now().timestamp()
@@ -94,6 +99,20 @@ class Caches:
         finally:
             self._users[cache] -= 1
 
+    async def discard(self, cache: Path) -> bool:
+        """Empty an open cache with which a command has failed, because it may be damaged.
+
+        False if it stays, or was empty: a second try would then fail too.
+        """
+        now = self._clock.monotonic()
+        parts = await asyncio.to_thread(lambda: list(cache.iterdir()))
+        if not parts or self._users[cache] > 1 or now < self._kept_until.get(cache, now):
+            return False
+        self._kept_until[cache] = now + DISCARD_EVERY_S
+        self._drop(cache, parts)
+        await self._delete_dropped()
+        return True
+
     async def trim(self) -> None:
         """A cache that is in use loses its excess before a later use."""
         oldest = (self._clock.now() - KEPT_FOR).timestamp()
@@ -102,13 +121,20 @@ class Caches:
             limit = 0 if stamp.stat().st_mtime < oldest else MAX_BYTES
             self._excess[cache] = await asyncio.to_thread(_excess, cache, limit)
             self._drop_excess(cache)
+        await self._delete_dropped()
+
+    async def _delete_dropped(self) -> None:
         for dropped in list(self._root.glob("*/dropped-*")):
-            await asyncio.to_thread(remove_tree, dropped)
+            with suppress(FileNotFoundError):  # another call is deleting it
+                await asyncio.to_thread(remove_tree, dropped)
 
     def _drop_excess(self, cache: Path) -> None:
         if not self._excess.get(cache) or self._users[cache] or self._has_runner(cache.parent.name):
             return
-        for part in self._excess.pop(cache):
+        self._drop(cache, self._excess.pop(cache))
+
+    def _drop(self, cache: Path, parts: list[Path]) -> None:
+        for part in parts:
             with suppress(OSError):
                 part.rename(cache.with_name(f"dropped-{secrets.token_hex(8)}"))
                 log.info("workspace_cache_trimmed", path=str(part))

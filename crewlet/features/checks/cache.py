@@ -9,6 +9,7 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
+from actors import syscalls
 from crewlet.agents.processes.environment import absolute_path
 from crewlet.agents.processes.run import run_process
 from crewlet.agents.workspaces.caches import digest_of_packages
@@ -26,7 +27,11 @@ async def packages_digest(repository: Repository, base: str, setup: str) -> str:
 
 async def copy_cache(cache: Path, to: Path) -> None:
     """`cp` shares the blocks where the disk can. After a failure, the check downloads anew."""
-    argv = ["cp", "-RPp", str(cache), str(to)]
-    ended = await run_process(argv, {"PATH": absolute_path()}, to.parent, timeout_s=COPY_S, head=1)
-    if ended.code != 0:
+    variables = {"PATH": absolute_path()}
+    # Apple's `cp` shares them only with `-c`, which another `cp` or another disk may refuse.
+    for options in ("-cRPp", "-RPp") if syscalls.MACOS else ("-RPp",):
+        argv = ["cp", options, str(cache), str(to)]
+        ended = await run_process(argv, variables, to.parent, timeout_s=COPY_S, head=1)
+        if ended.code == 0:
+            return
         await asyncio.to_thread(remove_tree, to)

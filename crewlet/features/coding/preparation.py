@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import structlog
 
+from crewlet.agents.processes.run import Ended
+from crewlet.agents.services import agents_of
 from crewlet.agents.workspaces import toolchains
 from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.agents.workspaces.caches import digest_of_packages
@@ -58,7 +61,7 @@ async def set_up(
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))
     if checkout is not None:
         await (await checkout.snapshot()).take()
-    ended = await shell.run(f"set -e; {script}", timeout_s=min(SETUP_S, _half_of(turn)), by="setup")
+    ended = await _run(turn, shell, workspace, script)
     undone = await (await checkout.snapshot()).restore() if checkout else []
     turn.checkpoint()
     if ended.code == 0:
@@ -79,6 +82,21 @@ async def set_up(
     if ended.code == NOT_FOUND:
         fix = "install that program; if it works in your shell, add its folder to `workspace.read`"
     raise SeatBlocked(problem, fix=fix)
+
+
+async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> Ended:
+    """After a failure, try once more with an empty cache."""
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + min(SETUP_S, _half_of(turn))
+    run = partial(shell.run, f"set -e; {script}", by="setup")
+    ended = await run(timeout_s=deadline - clock())
+    agents = agents_of(turn)
+    if not ended.code or workspace.cache is None or agents is None or agents.workspaces is None:
+        return ended
+    with suppress(OSError):
+        if await agents.workspaces.caches.discard(workspace.cache):
+            return await run(timeout_s=deadline - clock())
+    return ended
 
 
 def _half_of(turn: Turn) -> float:
