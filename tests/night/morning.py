@@ -75,6 +75,9 @@ def output(company, endpoint, report):
     lines = (company.folder / "node.log").read_text().splitlines()
     bugs = [line for line in lines if "Traceback" in line or "singleton_failed" in line]
     yield not bugs, f"unexpected errors in the node's output: {bugs[:1]}"
+    ended = [line for line in lines if "command_filled_disk" in line]
+    is_the_flood = ended and all("deleted: 'log/test'" in line for line in ended)
+    yield bool(is_the_flood), f"{len(ended)} runaway commands were ended, and their file deleted"
 
 
 CHECKS = (merges, items, books, notices, output)
