@@ -55,3 +55,16 @@ def test_odd_files_stay_text_large_ones_are_folded_and_work_goes_back(lumen, ope
     tab.shot("merge-sent-back")
     assert "Drop the table" in lumen.requests[key][-1]
     assert not open_tab(lumen, "viewer").go(f"/work/{key}").locator(".branch, .failure").count()
+
+
+@pytest.mark.certifies(951)
+def test_merge_stays_after_a_no(lumen, open_tab):
+    key = lumen.file("dev", *work("echo late > late.txt"))
+    lumen.after(key)
+    lumen.say(key, "no")
+    tab = open_tab(lumen)
+    main = tab.go(f"/work/{key}")
+    main.locator("ins", has_text="late").wait_for()
+    tab.shot("merge-declined")
+    main.get_by_role("button", name="Merge", exact=True).click()
+    main.locator(".verdict", has_text="Merged into main").wait_for()

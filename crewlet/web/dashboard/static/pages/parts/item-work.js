@@ -71,7 +71,8 @@ function Branch({ item, work, merge }) {
 /** `busy`: a request waits or a turn runs, and either may still merge the work. */
 export function Work({ item, work: { result, branches, merges }, busy }) {
   const isFree = !busy || branches.some((work) => work.approved);
-  const decides = useOperator() && item.state === "review" && isFree && !result.loading;
+  const isReady = item.state === "review" || branches.some((work) => work.mergeable);
+  const decides = useOperator() && isReady && isFree && !result.loading;
   if (!branches.length && !decides) return html`<${Failure} error=${result.error} />`;
   const actions = merges.length
     ? html`<${Answers} key=${merges[0].id} row=${merges[0]} />`

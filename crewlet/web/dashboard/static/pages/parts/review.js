@@ -1,10 +1,22 @@
 // The buttons of an item in review for which no merge waits.
 
-import { Confirm, notify } from "../../components.js";
+import { ActButton, Confirm, notify } from "../../components.js";
 import { useWrite } from "../../domains.js";
 import { html, useState } from "../../lib.js";
 import { Words } from "./requests.js";
 import { itemPath } from "./work.js";
+
+/** Passed work can be merged without a request: after a no, after an expiry, and in a hold. */
+function MergeButtons({ item, work }) {
+  const said = (text) => ({ handle: work.seat, of: item.key, commit: work.head, text });
+  const done = ([{ note }]) => `${item.key}: ${note}`;
+  return html`<${ActButton} verb="workspace.decide" label="Merge" primary
+      args=${() => said("yes")} done=${done} />
+    <${ActButton} verb="workspace.decide" label="Send back" confirm="Send ${item.key} back"
+      args=${({ words }) => said(`no: ${words}`)} done=${done}>
+      <${Words} label="What must change?" required />
+    <//>`;
+}
 
 export function ReviewButtons({ item, branches = [] }) {
   const [open, setOpen] = useState(false);
@@ -17,7 +29,8 @@ export function ReviewButtons({ item, branches = [] }) {
     await change({ state: "doing", comment: words });
     notify(`Sent ${item.key} back`);
   }
-  if (left?.approved) return html`<span class="status info busy">Merging after a last check</span>`;
+  if (left?.approved) return html`<span class="status info busy">Merging</span>`;
+  if (left?.mergeable) return html`<${MergeButtons} item=${item} work=${left} />`;
   const label = left?.merges ? "Close without merging" : "Accept";
   return html`<button type="button" class="ghost" aria-label="Send back ${item.key}"
       onClick=${() => setOpen(true)}>Send back</button>
