@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, cast
 
 from msgspec import Struct
 
@@ -12,11 +11,9 @@ from actors.fleet.lease import Fence
 from crewlet.agents.services import AgentServices, agents_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.turns.context import fence_of
+from crewlet.turns.contract.attempt_state import SandboxGateway
 from crewlet.turns.contract.turn import SeatView, Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
-
-if TYPE_CHECKING:
-    from crewlet.agents.gateway.server import Gateway
 
 
 async def _never() -> None:
@@ -39,7 +36,7 @@ class Job(Struct, frozen=True, kw_only=True):
     fence: Fence | None = None
     is_trusted: bool = False
     workspace: Workspace | None = None
-    gateway: Gateway | None = None
+    gateway: SandboxGateway | None = None
     checkpoint: Callable[[], None] = lambda: None
     stopping: Callable[[], Awaitable[None]] = _never
 
@@ -68,7 +65,7 @@ def job_of(turn: Turn | Job, *, is_trusted: bool = False) -> Job:
         fence=fence_of(turn),
         is_trusted=is_trusted,
         workspace=state.workspace,
-        gateway=cast("Gateway | None", state.gateway),
+        gateway=state.gateway,
         checkpoint=turn.checkpoint,
         stopping=turn.stopping,
     )

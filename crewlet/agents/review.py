@@ -36,7 +36,7 @@ async def reviewed(
         with log.drafting():
             outcome = await _until_accepted(call, turn, review, programs)
         if isinstance(outcome, Ack | Answered):
-            await log.end(outcome.answer or "", state.work)
+            await log.end(outcome.answer or "", state.work, state.verdict)
     except StoreUnavailable as error:
         if log.failure is None:
             raise
@@ -53,6 +53,7 @@ async def _until_accepted(
         log = (await agent_session(turn)).log
         if log.state.end is not None:  # an earlier attempt was accepted
             state.work = log.state.end.work
+            state.verdict = log.state.end.verdict
             break
         await log.end(outcome.answer or "")
         await programs.after_turn(turn.seat.handle, turn.turn_id, outcome)

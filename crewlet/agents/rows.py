@@ -139,10 +139,11 @@ class Output(_Row, frozen=True, kw_only=True, tag="output"):
 class End(_Row, frozen=True, kw_only=True, tag="end"):
     """Ends the turn. If it was stopped or abandoned, `answer` is None.
 
-    `work` is the node's own line about the turn's checkout."""
+    `work` is the node's own line about the turn's checkout, and `verdict` that of its check."""
 
     answer: str | None
     work: str = ""
+    verdict: str = ""
 
 
 Row: TypeAlias = Start | Events | Said | Begun | Result | Replaced | Note | Output | End

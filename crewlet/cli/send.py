@@ -21,7 +21,7 @@ from crewlet.cli.output import Output, encode
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.waiting import may_ask_again, seconds_until
 from crewlet.display_names import word
-from crewlet.wording import CHECK_FAILED, argument
+from crewlet.wording import argument
 
 EPILOG = """\b
 Examples:
@@ -138,12 +138,18 @@ def _print_answer(
         )
     if result["outcome"] != "ack":
         raise Failed(_outcome_text(handle, result))
-    if result.get("work", "").startswith(CHECK_FAILED):
+    if _has_failed_check(result):
         raise Failed(
             f"the work did not pass; see `crewlet turn show {argument(result['turn_id'])}`"
         )
     if not result["answer"] and out.format == "table":
         click.echo(f"crewlet: {handle} finished the task without an answer", err=True)
+
+
+def _has_failed_check(result: dict[str, Any]) -> bool:
+    if "verdict" in result:
+        return bool(result["verdict"] == "failed")
+    return bool(result.get("work", "").startswith("Check failed"))  # from a node of 078e6b54
 
 
 def _say_what_it_waits_for(handle: str, event_id: str, data: Path) -> None:

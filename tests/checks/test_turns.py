@@ -317,6 +317,8 @@ def test_a_red_base_costs_no_retry_and_work_that_mends_it_is_merged(shop):
 def test_a_command_is_checked_once_and_pushes_only_its_own_branches(shop):
     sent = shop.command("send", "script", "Go", "--wait")
     assert (sent.returncode, sent.stdout) == (1, b"exit 1\n") and b"Check failed" in sent.stderr
+    (ended,) = shop.call("events", type="agent_turn_completed", last=1)
+    assert ended["verdict"] == "failed"
     assert shop.git("script", "git branch --list other; git rev-list --all --count") == "2"
 
 

@@ -30,7 +30,8 @@ log = structlog.get_logger(__name__)
 
 
 def gateway_of(turn: Turn) -> Gateway | None:
-    return job_of(turn).gateway
+    gateway = state_of(turn).gateway
+    return gateway if isinstance(gateway, Gateway) else None
 
 
 @asynccontextmanager

@@ -95,6 +95,7 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     spend: Spend | UnsetType = UNSET
     traceback: str | UnsetType = UNSET
     work: str | UnsetType = UNSET
+    verdict: str | UnsetType = UNSET
     summary: str = ""
 
 

@@ -178,7 +178,7 @@ def effect(request: Request, verdict: Verdict) -> str:
         return "the answer goes to the seat"
     if request.tool == MERGE:
         refused = "sent back with your words" if verdict.text else "refused: it stays on its branch"
-        approved = "approved: the node checks it on the current base, and then merges it"
+        approved = "approved: the node merges it, after a new check if the base has moved"
         return approved if verdict.answer == "yes" else refused
     if verdict.answer == "yes":
         return f"approved: the seat may call {request.tool} once, with these arguments"
