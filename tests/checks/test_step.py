@@ -45,6 +45,14 @@ def test_only_the_head_that_passed_is_pushed():
         assert one.given.merge != "off"
 
 
+@pytest.mark.certifies(840)
+def test_a_turn_that_lands_its_work_records_one_verdict():
+    for one in pushes():
+        assert "Record" not in one.effects
+    for one in each(lambda one: one.name == "the base has it"):
+        assert one.effects.count("Record") == 1
+
+
 @pytest.mark.certifies(844, 845)
 def test_without_a_yes_for_this_change_and_base_only_undoubted_work_of_auto_is_pushed():
     for one in pushes():

@@ -58,10 +58,12 @@ def test_auto_lands_on_an_open_branch_and_a_protected_one_asks_once(gitea, monke
             "(Not allowed to push to protected branch main)" in question
             and "`merge: off`" in question
         )
-        assert shop.after(key, 2)["state"] == "review" and main() == merged
+        shop.wait(lambda: shop.waiting(key))
+        assert main() == merged
         number = gitea.open_pull("ada", "By hand", "crewlet/dev/eng-2")
         shop.wait(lambda: gitea.api("ada", "GET", f"pulls/{number}")["mergeable"])
         how = {"Do": "squash", "delete_branch_after_merge": True}
         gitea.api("ada", "POST", f"pulls/{number}/merge", how)
         shop.say(key, "yes")
-        assert shop.after(key, 3)["state"] == "done" and len(shop.requests[key]) == 4
+        shop.reaches(key, "done")
+        assert len(shop.requests[key]) == 4

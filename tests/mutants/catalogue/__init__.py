@@ -25,6 +25,7 @@ from tests.mutants.catalogue import (
     history,
     invariants,
     jetstream,
+    landings,
     leaf,
     learning,
     leased,
@@ -115,6 +116,7 @@ TIERS = (
     wakes,
     workspaces,
     checks,
+    landings,
 )
 
 MUTANTS: dict[str, Mutant] = {mutant.name: mutant for tier in TIERS for mutant in tier.TIER.mutants}

@@ -1,0 +1,185 @@
+"""Faults of a landing: one or more for each promise of the merge."""
+
+from __future__ import annotations
+
+import asyncio
+
+from msgspec.structs import replace
+
+from crewlet.company.sections import workspace
+from crewlet.events.ids import new_id
+from crewlet.features.checks import (
+    bases,
+    effects,
+    holds,
+    inputs,
+    keeper,
+    retries,
+    row,
+    rules,
+    store,
+    transitions,
+)
+from crewlet.turns.runs.publication import Publication
+from crewlet.turns.runs.request import Request
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("landings")
+STEP = "tests/checks/test_step.py::test_"
+KEEPER = "tests/checks/test_keeper.py::test_"
+RETRIES = "tests/checks/test_retries.py::test_"
+RULES = "tests/checks/test_rules.py::test_"
+YES = f"{STEP}without_a_yes_for_this_change_and_base_only_undoubted_work_of_auto_is_pushed"
+
+
+def before(patch: Patches, kind, change) -> None:
+    """Let `change` alter the row and the input of one rule."""
+    rule = rules.RULES[kind]
+    patch.item(rules.RULES, kind, lambda old, given: rule(*change(old, given)))
+
+
+def after(patch: Patches, kind, change) -> None:
+    """Let `change` make another result from the old row and the new one."""
+    rule = rules.RULES[kind]
+    patch.item(rules.RULES, kind, lambda old, given: change(old, rule(old, given)))
+
+
+@TIER.fault(f"{STEP}a_turn_that_lands_its_work_records_one_verdict", lines=(840,))
+def a_pass_and_its_merge_are_both_recorded(patch: Patches) -> None:
+    """A turn that lands its work has two verdicts."""
+    patch.set(rules, "with_check", transitions.judged)
+
+
+@TIER.fault(f"{STEP}a_claim_survives_a_failure", lines=(841,))
+def a_failure_drops_the_claim(patch: Patches) -> None:
+    """Mended work stays on its branch."""
+    after(patch, inputs.Failed, lambda old, new: transitions.unclaimed(new))
+
+
+@TIER.fault(f"{STEP}only_claimed_work_is_pushed", lines=(842,))
+def unclaimed_work_is_merged(patch: Patches) -> None:
+    """Half-done work lands because it passes."""
+    patch.set(row.Landing, "is_offered", property(lambda self: True))
+
+
+@TIER.fault(f"{STEP}only_the_head_that_passed_is_pushed", lines=(843,))
+def the_pass_of_an_earlier_commit_counts(patch: Patches) -> None:
+    """A check that ends after a new push approves the new commit."""
+    patch.set(rules, "_expect_head", lambda old, head: None)
+
+
+@TIER.fault(YES, lines=(844,))
+def a_yes_outlasts_a_new_commit(patch: Patches) -> None:
+    """The agent adds to approved work, and it lands unseen."""
+    after(patch, inputs.Pushed, lambda old, new: replace(new, approved_by=old.approved_by))
+
+
+@TIER.fault(YES, lines=(844,))
+def a_yes_holds_for_any_base(patch: Patches) -> None:
+    """Work that was approved for one branch is merged into another."""
+    before(patch, inputs.Decided, lambda old, given: (old, replace(given, base=old.base)))
+
+
+@TIER.fault(YES, lines=(845,))
+def a_new_commit_forgets_the_refusal(patch: Patches) -> None:
+    """`auto` lands work that a person has refused, after one more commit."""
+    after(patch, inputs.Pushed, lambda old, new: replace(new, needs_person=""))
+
+
+@TIER.fault(f"{KEEPER}a_drop_withdraws_a_merge_that_was_offered_in_a_chat", lines=(846,))
+def a_dropped_item_keeps_its_merge(patch: Patches) -> None:
+    """The node does not read the item again."""
+    patch.set(holds, "is_work_of", lambda item, handle: True)
+
+
+@TIER.fault(f"{RULES}a_colleague_without_merge_cannot_push_that_base_either", lines=(847,))
+def a_seat_may_push_the_base(patch: Patches) -> None:
+    """An agent gets round the check with `git push`."""
+    patch.set(workspace, "_kept_from_base", lambda spec, *, runs_git: spec)
+
+
+@TIER.fault(f"{KEEPER}the_next_owner_makes_the_effects_that_a_crash_has_left", lines=(848,))
+def a_repeated_effect_comments_twice(patch: Patches) -> None:
+    """Each try of an effect gets a new id."""
+    op_id = effects._op_id
+    patch.set(effects, "_op_id", lambda old, *parts: op_id(old, new_id()))
+
+
+@TIER.fault(f"{STEP}a_merged_branch_keeps_its_diff_and_its_verdict[1]", lines=(849,))
+def a_later_turn_erases_the_diff(patch: Patches) -> None:
+    """A merged branch no longer differs from the base, and that is recorded."""
+    before(patch, inputs.Pushed, lambda old, given: (replace(old, work=given.work), given))
+
+
+@TIER.fault(f"{RULES}a_request_counts_the_files_beyond_its_limits", lines=(850,))
+def a_request_hides_further_files(patch: Patches) -> None:
+    """A person approves more than the request names."""
+    named = Publication.with_files
+    patch.set(Publication, "with_files", lambda self, all: replace(named(self, all), more_files=0))
+
+
+@TIER.fault(f"{KEEPER}a_yes_puts_nothing_into_the_mailbox", lines=(950,))
+def a_yes_is_a_turn(patch: Patches) -> None:
+    """The answer to a merge goes to the seat's mailbox."""
+    patch.set(Request, "wakes", property(lambda self: True))
+
+
+@TIER.fault(
+    f"{KEEPER}the_lander_moves_with_its_seat_and_the_former_owner_writes_nothing", lines=(950,)
+)
+def a_former_owner_writes_the_landing(patch: Patches) -> None:
+    """A node that has lost the seat goes on with its merges."""
+    patch.set(keeper.Keeper, "check_fence", lambda self: asyncio.sleep(0))
+
+
+@TIER.fault(f"{STEP}a_yes_approves_passed_work_also_after_a_no_or_in_a_hold", lines=(951,))
+def merge_goes_with_its_request(patch: Patches) -> None:
+    """After a no or an expiry, passed work cannot be merged."""
+    patch.set(row, "MERGEABLE", ("waiting",))
+
+
+@TIER.fault(f"{STEP}held_work_is_neither_pushed_nor_offered", lines=(952,))
+def work_lands_past_a_correction(patch: Patches) -> None:
+    """A hold is found and ignored."""
+    before(patch, inputs.Passed, lambda old, given: (old, replace(given, hold=None)))
+
+
+@TIER.fault(f"{STEP}a_claim_from_before_the_news_pushes_nothing", lines=(952,))
+def a_claim_outlives_the_news(patch: Patches) -> None:
+    """The agent reads "stop", says that it stops, and its work lands."""
+    before(patch, inputs.Read, lambda old, given: (old, replace(given, had_words=False)))
+
+
+@TIER.fault(f"{STEP}new_work_reopens_a_merged_item", lines=(953,))
+def a_fix_to_a_merged_item_is_stranded(patch: Patches) -> None:
+    """The item stays closed, so its new work never lands."""
+    after(patch, inputs.Pushed, lambda old, new: replace(new, effects=()))
+
+
+@TIER.fault(f"{RETRIES}a_pass_holds_for_a_day_while_nothing_has_changed[base]", lines=(954,))
+def a_pass_is_reused_on_another_base(patch: Patches) -> None:
+    """The base gets a tree that no check has seen."""
+    still_holds = retries.still_holds
+
+    def on_any_base(found, head, base, settings, now):
+        return still_holds(found, head, found.base, settings, now)
+
+    patch.set(retries, "still_holds", on_any_base)
+
+
+@TIER.fault(f"{RETRIES}only_a_failure_that_may_pass_gets_a_second_try", lines=(955,))
+def a_flaky_test_asks_a_person(patch: Patches) -> None:
+    """Each failure counts as the second."""
+    patch.set(retries, "is_repeated", lambda found, earlier: True)
+
+
+@TIER.fault(f"{RETRIES}a_check_that_hangs_in_the_queue_lets_the_next_go_first", lines=(956,))
+def a_hanging_check_keeps_its_place(patch: Patches) -> None:
+    """All other merges wait for its timeout."""
+    patch.set(bases, "GRACE_S", 86_400.0)
+
+
+@TIER.fault(f"{KEEPER}only_the_row_of_an_item_is_kept_for_good", lines=(957,))
+def a_verdict_expires(patch: Patches) -> None:
+    """An item loses its evidence after 30 days."""
+    patch.set(store, "LANDINGS", replace(store.LANDINGS, age_s=30 * 86_400.0))
