@@ -146,8 +146,8 @@ class Reader:
             wait = rules.Wait("queued", "has just changed")
         if self._has_room(wait.code):
             rows = self.report.working if wait.code in ("working", "queued") else self.report.stuck
-            about = {"key": item.key, "title": item.title, "seat": item.assignee or ""}
-            rows.append(Waiting(**about, **asdict(wait), since=progress.active))
+            row = Waiting(seat=item.assignee or "", **asdict(wait), since=progress.active)
+            rows.append(replace(row, key=item.key, title=item.title))
 
     def _has_room(self, kind: str) -> bool:
         self._listed[kind] += 1

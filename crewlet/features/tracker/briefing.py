@@ -24,8 +24,8 @@ def _task(turn: Turn, key: str) -> str:
     are_parts = [PART in event.metadata for event in turn.events]
     if any(are_parts) and UNBLOCKED in reasons:
         return (
-            f"Compare the results of the parts with what {key} asks for. If nothing is missing, "
-            f"set {key} to done with `work_update`. Otherwise file what is missing as new parts."
+            f"Compare the results of the parts with what {key} asks for. File what is missing "
+            f"as new parts. If nothing is missing or open, set {key} to done with `work_update`."
         )
     if all(are_parts):
         return (
