@@ -58,7 +58,7 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
         if out.format == "table":
             first, *output = one.detail.split("\n")
             lines = [f"{one.state:<8} {one.check}: {first}"]
-            lines += [f"{'':<8} | {line}" for line in output]
+            lines += [f"{'':<8} | {line.expandtabs()}" for line in output]
             if one.fix:
                 lines.append(f"{'':<8} fix: {one.fix}")
             sink.write_text("".join(f"{visible(line)}\n" for line in lines))

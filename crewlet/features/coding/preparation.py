@@ -81,7 +81,8 @@ async def set_up(
     fix = "correct the command or raise `timeout_s`; list the hosts it needs in `workspace.network`"
     if ended.code == NOT_FOUND:
         fix = "install that program; if it works in your shell, add its folder to `workspace.read`"
-    raise SeatBlocked(problem, fix=fix)
+    lacking = checkout.unfilled.values() if checkout else ()
+    raise SeatBlocked(" ".join([problem, *lacking]), fix=fix)
 
 
 async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> Ended:
