@@ -6,7 +6,8 @@ import signal
 import psutil
 import pytest
 
-from tests.checks.shop import running, work
+from tests.checks.embedded import in_a_process, start  # noqa: F401 - a fixture
+from tests.checks.shop import work
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.certifies(983), needs_bwrap]
@@ -20,8 +21,8 @@ WAIT = "echo $$ > ../pid; mv ../pid ../halfway; until [ -e ../go ]; do sleep 0.0
 
 
 @pytest.fixture
-def shop():
-    with running({"dev": {"check": "true", "merge": "auto"}}) as shop:
+def shop(start):  # noqa: F811
+    with start({"dev": {"check": "true", "merge": "auto"}}) as shop:
         shop.commit("dev", "for f in gone kind mine z; do echo old > $f; done")
         shop.git("dev", "echo edit > mine; echo 'slow filter=slow' > .git/info/attributes")
         shop.git("dev", "git config filter.slow.required true; git config filter.slow.clean cat")
@@ -53,6 +54,7 @@ def has_ended(pid):
         return True
 
 
+@in_a_process
 def test_git_finishes_although_the_node_is_killed(shop):
     merge_with(shop, WAIT)
     group = halfway(shop)
@@ -70,6 +72,7 @@ def test_a_merge_that_fails_halfway_is_undone(shop, fault):
     assert_whole(shop, OLD)
 
 
+@in_a_process
 def test_after_a_crash_of_both_the_merge_is_made_whole(shop):
     key = merge_with(shop, WAIT)
     group = halfway(shop)

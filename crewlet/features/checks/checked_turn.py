@@ -73,6 +73,8 @@ class CheckedTurn:
 
     async def _record(self, turn: Turn, branch: Branch) -> None:
         row = await self._row(turn, branch)
+        if self._spec.merges and not set(branch.starts) <= set(row.starts):  # the turn has fetched
+            row = await self._keeper.apply(row, inputs.Started(row.base, branch.starts))
         if not (branch.head or branch.unpushed or row.work.unpushed):
             return
         work = structs.replace(row.work, unpushed=branch.unpushed)

@@ -28,6 +28,7 @@ class Started(Input, frozen=True):
     base: str
     starts: tuple[str, ...]
     items: tuple[Item, ...] = ()
+    is_aside: bool = False
 
 
 class Pushed(Input, frozen=True):
@@ -36,6 +37,8 @@ class Pushed(Input, frozen=True):
     work: Work
     items: tuple[Item, ...] = ()
     in_turn: bool = True
+    new_base: str = ""
+    """The base of the `workspace`, if that of the row is gone."""
 
 
 class Replayed(Input, frozen=True):

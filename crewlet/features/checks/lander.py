@@ -188,6 +188,10 @@ class Lander:
     async def _attempt(self, merger: Merger) -> None:
         tips = await merger.fetch(merger.row.base)
         row = merger.row
+        if tips.head and not tips.base and (now := await merger.fetch("")).base:
+            work = await merger.work_at(now)
+            await merger.apply(inputs.Pushed(work, in_turn=False, new_base=now.base_name))
+            return
         if not tips.head or not tips.base:
             missing = tips.base_name if tips.head else row.branch
             await merger.apply(

@@ -22,6 +22,7 @@ from crewlet.features.checks.holds import Holds
 from crewlet.features.checks.judge import Judge
 from crewlet.features.checks.keeper import Apply, Keeper
 from crewlet.features.checks.landing import land
+from crewlet.features.checks.own_work import own_work
 from crewlet.features.checks.row import Landing
 from crewlet.features.checks.trial import Ran, Tips, Trials, named
 from crewlet.features.checks.verdict import Finding, one_line
@@ -110,14 +111,29 @@ class Merger:
 
     async def check(self, tips: Tips, earlier: Finding | None) -> Finding:
         """Return the verdict on the tips. An `earlier` pass is reused while it holds."""
-        trials = self.trials
-        settings = _settings_of(trials.spec)
+        tips = self._at_head(tips)  # a replay may have replaced it
+        settings = _settings_of(self.trials.spec)
         now = self._host.clock.now()
         holds = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
         if earlier and holds and await self._has(earlier):
             return earlier.held_by("")
         if merged := await self._if_merged(tips):
             return merged
+        own = await own_work(self.trials, tips, self.row, self._keeper.check_fence)
+        if own.tips.head != tips.head:
+            work = await self.work_at(own.tips, self.row.work.unpushed)
+            await self.apply(inputs.Replayed(tips.head, work, (*self.row.starts, tips.base)))
+        if own.verdict is not None:
+            return replace(own.verdict.adding(own.note), base=tips.base, at=now)
+        found = (await self._run_check(own.tips, earlier)).adding(own.note)
+        if found.verdict != "passed" or self.row.approved_by:
+            return found
+        return replace(found.adding(own.doubt), doubt=found.doubt or own.doubt)
+
+    async def _run_check(self, tips: Tips, earlier: Finding | None) -> Finding:
+        trials = self.trials
+        settings = _settings_of(trials.spec)
+        now = self._host.clock.now()
         self._report(f"runs the check {named(trials.spec.check)}")
         base = self._keeper.bases[self.row.repo, tips.base_name]
         is_approved = bool(self.row.approved_by)

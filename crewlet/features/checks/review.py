@@ -14,6 +14,7 @@ from crewlet.agents.programs.output import call_rows, stored
 from crewlet.agents.tools.limits import cut
 from crewlet.agents.turn_steps import CHECK
 from crewlet.agents.workspaces.branch import Branch
+from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.approvals.approvals import origin_of_request
 from crewlet.features.checks import inputs, retries, sentences
@@ -24,6 +25,7 @@ from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.merge import Merger
 from crewlet.features.checks.reading import began, heard_by, item_for
 from crewlet.features.checks.row import Landing, Source
+from crewlet.features.checks.store import LandingStore
 from crewlet.features.checks.trial import Ran, Tips
 from crewlet.features.checks.verdict import CheckNote, Finding
 from crewlet.features.tracker.lookup import item_of
@@ -145,6 +147,17 @@ class AnswerReview:
             is_included = head and await repository.contains(tips.head, head)
             if is_included and not await repository.contains(tips.base, head):
                 return f"It contains the unmerged work of {blocker.key}, so a person decides."
+        return await self._left_behind(tips) if self._row.made_for else ""
+
+    async def _left_behind(self, tips: Tips) -> str:
+        """On another node, a former assignee may have pushed only after the hand-over."""
+        row = self._row
+        repository = await self._merger.trials.repository()
+        for other in await LandingStore(self._host.store).of_item(row.made_for):
+            is_former = other.made_for == row.made_for and other.id != row.id and not other.is_aside
+            head = tips.refs.get(HEADS + other.branch) if is_former else None
+            if head and other.has_work and not await repository.contains(tips.head, head):
+                return f"It lacks the item's work on {other.branch}, so a person decides."
         return ""
 
     async def _must_remind(self) -> bool:

@@ -134,6 +134,10 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     base: str = ""
     starts: tuple[str, ...] = ()
     """The commits of the base that the work was given."""
+    made_for: str = ""
+    """The id of the item whose conversation has made the branch."""
+    is_aside: bool = False
+    """A colleague of that item's assignee has made it, so no new assignee takes it over."""
     items: tuple[Item, ...] = ()
     source: Source = Source()
     answer: str = ""
@@ -195,6 +199,11 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Outside the tracker, each answer offers its work."""
         item = self.source.origin.work_item
         return item is not None and item.backend == TRACKER
+
+    @property
+    def has_work(self) -> bool:
+        """Whether pushed changes are still to be merged."""
+        return bool(self.work.files) and self.work.verdict != "merged"
 
     @property
     def is_offered(self) -> bool:

@@ -39,6 +39,7 @@ from crewlet.features.checks.verdict import Finding
 from crewlet.wording import with_work
 
 ENDED_OUTPUT_CHARS: Final = 1000
+MAX_STARTS: Final = 200
 
 
 def step(row: Landing, given: Input) -> Landing:
@@ -51,17 +52,24 @@ def step(row: Landing, given: Input) -> Landing:
 
 def _started(row: Landing, given: inputs.Started) -> Landing:
     starts = tuple(dict.fromkeys([*row.starts, *given.starts]))
+    if len(starts) > MAX_STARTS:  # the later ones contain those between, unless they were lost
+        starts = (*starts[: MAX_STARTS // 2], *starts[-MAX_STARTS // 2 :])
+    for item in given.items[:1]:
+        is_aside = given.is_aside and (row.is_aside or not (row.made_for or row.head))
+        row = replace(row, made_for=item.id, is_aside=is_aside)
     return replace(_with_items(row, given.items), base=row.base or given.base, starts=starts)
 
 
 def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
     work = given.work
     is_known = work.head in ("", row.head) or (row.state == "merged" and not work.files)
-    if is_known:  # a branch that was merged or deleted has no diff, so the earlier one stays
+    if is_known and not given.new_base:
+        # A branch that was merged or deleted has no diff, so the earlier one stays.
         row = replace(row, work=replace(row.work, unpushed=work.unpushed))
         return row if row.state in ENDED else _with_items(row, given.items)
     if not given.in_turn:
         _expect(row, "approved", "held", "failed")
+        row = replace(row, base=given.new_base or row.base)
         return held(_with_new_work(row, work), Hold("check", "a check of its new commit"))
     if row.state == "merged":
         row = owing(row, *(Reopen(item.key) for item in given.items))
@@ -249,7 +257,7 @@ def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
     others = tuple(item for item in row.items if item.key not in given.keys)
     if given.keys and others and row.claims.keys().isdisjoint(given.keys):
         return replace(row, items=others)
-    if others or not row.needs_claim:  # the branch goes on, for other work
+    if others or not (row.needs_claim or row.made_for):  # the branch goes on, for other work
         row = replace(row, needs_person=row.needs_person or sentences.HAS_WITHDRAWN_WORK)
     return _shortened(replace(unclaimed(entered(row, "withdrawn")), approved_by=""))
 
