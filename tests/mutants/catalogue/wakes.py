@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from crewlet.events.ids import new_id
+from crewlet.features.board import parts
 from crewlet.features.board.watch import Watch
+from crewlet.features.tracker import delivery, operations
 from crewlet.inbound import router
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.context import NodeTurnContext
@@ -57,3 +59,26 @@ def a_stop_is_not_written_on_the_item(patch: Patches) -> None:
         return None
 
     patch.set(Watch, "_record_stop", unrecorded)
+
+
+GOAL = "tests/board/test_goal.py::test_"
+
+
+@TIER.fault(f"{GOAL}the_steps_of_a_part_do_not_wake_the_lead", lines=(1070,))
+def each_step_of_a_part_wakes_the_lead(patch: Patches) -> None:
+    """The seat that filed a part counts as any other follower."""
+    patch.set(delivery._Record, "_planners", lambda self, change: set())
+
+
+@TIER.fault(
+    f"{GOAL}the_lead_hears_of_a_part_once_with_the_answer_that_follows_its_close", lines=(1071,)
+)
+def the_lead_reads_a_part_before_its_answer(patch: Patches) -> None:
+    """The goal's turn starts at the close, and never gets the result."""
+    patch.set(parts, "ANSWER_S", 0.0)
+
+
+@TIER.fault("tests/board/test_questions.py::test_no_agent_answers_for_a_person", lines=(1074,))
+def an_agent_answers_for_a_person(patch: Patches) -> None:
+    """A question to a person counts as one to a colleague."""
+    patch.set(operations, "is_person", lambda company, handle: False)
