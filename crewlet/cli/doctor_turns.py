@@ -23,19 +23,23 @@ from crewlet.agents.turn_workspace import open_workspace, spec_of
 from crewlet.agents.workspaces.bases import copy_bases
 from crewlet.agents.workspaces.toolchains import search_path
 from crewlet.broker.memory import MemoryBroker
+from crewlet.cli.doctor_programs import try_budgets
+from crewlet.cli.doctor_sandbox import try_sandbox
 from crewlet.cli.local_repository import CommittedFiles
 from crewlet.cli.output import note
 from crewlet.company import Company
-from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.proposals import Proposal, propose
+from crewlet.company.secret import Secret
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import scalar
+from crewlet.errors import SeatBlocked
 from crewlet.events import Event
 from crewlet.events.bodies import AccessRefused
 from crewlet.features.checks.claims import has_checkout
 from crewlet.features.checks.trial import Trials, named, workspaces_of
 from crewlet.features.coding.shell import Shell, may_run, output_of
 from crewlet.features.feature import Host, Parts
+from crewlet.features.outbound import Poster
 from crewlet.features.polling import feature as polling
 from crewlet.node import Node
 from crewlet.node.doctor import WAIT_S, Finding
@@ -66,6 +70,8 @@ async def try_turns(
     """Call `add` with each finding. With `offline`, neither `setup` nor `check` runs."""
     workspaces = dict(_workspaces(company, offline))
     tried = replace(cut_off(company, lambda spec: spec.agent is None), workspaces=workspaces)
+    apps = {} if offline else company.posting.apps
+    tried = replace(tried, posting=replace(tried.posting, apps=apps))
     probe = _Probe(company, add)
     with (
         TemporaryDirectory(prefix="crewlet-doctor-", ignore_cleanup_errors=True) as data,
@@ -79,20 +85,33 @@ async def try_turns(
         node.features.append(probe.setup)
         async with node:
             try:
+                for name in apps:
+                    add(await _app(node, name))
                 for seat in company.agents():
                     handler = company.handler_of(seat)
                     if handler is not None and (handler.agent or seat.handle in workspaces):
                         add(await _turn(node, probe, seat.handle, workspaces.get(seat.handle)))
             finally:
                 await node.drain(0.0)
+    if not offline:
+        async for found in try_budgets(company, folder):
+            add(found)
+
+
+async def _app(node: Node, name: str) -> Finding:
+    poster = node.parts.features.get(Poster)
+    try:
+        await poster.reveal(Secret(f"${{github_apps.{name}}}"))
+    except SeatBlocked as error:
+        return Finding("failed", f"GitHub App {name}", str(error), error.fix)
+    return Finding("ok", f"GitHub App {name}", "it gets a token")
 
 
 def _workspaces(company: Company, offline: bool) -> Iterator[tuple[str, WorkspaceSpec]]:
     """Of seats with equal keys, only the first is tried with them."""
     seen: list[WorkspaceSpec] = []
     for handle, spec in company.workspaces.items():
-        needs_node = spec.token is not None and APP_REFERENCE.search(spec.token.reveal())
-        if spec in seen or needs_node or not (spec.repo and has_checkout(company, handle)):
+        if spec in seen or not (spec.repo and has_checkout(company, handle)):
             continue
         seen.append(spec)
         if not offline:
@@ -168,6 +187,8 @@ class _Probe:
                 why = f"a shell cannot commit in the sandbox: {output_of(ended)[-SHOWN_CHARS:]}"
                 fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
                 self._add(Finding("warning", f"git of {handle}", why, fix))
+            async for found in try_sandbox(shell, handle, self._company.workspaces[handle]):
+                self._add(found)
             for tool in tools:
                 self._add(await _tool(shell, tool, f"{tool} of {handle}"))
 

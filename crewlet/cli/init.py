@@ -13,6 +13,7 @@ import click
 
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, OK, REFUSED, USAGE, Failed
+from crewlet.cli.machine_limits import proposed_limits
 from crewlet.cli.options import COMPANY_FILE, output_option
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.terminal import visible
@@ -176,6 +177,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         check="" if check == here.NONE else check,
         base=found.base,
         tests=found.proposal.tests,
+        limits=proposed_limits(),
         hosts=init_workspace.hosts_for(found),
         forge=found.address.vendor if found.address and check not in ("", here.NONE) else "",
         account=found.account,

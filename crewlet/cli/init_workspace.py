@@ -12,6 +12,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from actors import syscalls
 from actors.system import SystemClock
 from crewlet import redaction
 from crewlet.agents.workspaces.credentials import credentials
@@ -22,7 +23,7 @@ from crewlet.cli.local_repository import base_of
 from crewlet.cli.output import note
 from crewlet.cli.terminal import visible
 from crewlet.company import FileRefused, parse_company
-from crewlet.company.hosts import MIRRORS
+from crewlet.company.hosts import LOOPBACK, MIRRORS
 from crewlet.company.proposals import FIRST_CHECK, FOR_NEW, Proposal, propose
 from crewlet.company.sections.forge import Address
 from crewlet.company.sections.workspace import WorkspaceSpec
@@ -101,7 +102,8 @@ async def _with_forge(found: Found, repo: str, token: str) -> Found:
 
 
 def hosts_for(found: Found) -> tuple[str, ...]:
-    return found.proposal.hosts + ((MIRRORS,) if UserMirrors().mirrors else ())
+    loopback = (LOOPBACK,) if syscalls.MACOS else ()
+    return found.proposal.hosts + loopback + ((MIRRORS,) if UserMirrors().mirrors else ())
 
 
 def add_label(found: Found, token: str) -> Iterator[str]:
@@ -131,6 +133,8 @@ def summary(team: Team, found: Found) -> Iterator[str]:
     yield f"  network: {team.network}"
     yield from (f"  {key}: {value}" for key, value in team.proposed().items())
     yield from (f"Left out: {line}" for line in found.proposal.left_out)
+    if LOOPBACK in team.hosts:
+        yield "`loopback` lets tests listen on a port. It also opens the other servers on this Mac."
     if MIRRORS in team.hosts:
         yield f"Agents download from your mirrors, and see no password: {UserMirrors().urls}"
     if not team.check:

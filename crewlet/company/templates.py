@@ -82,6 +82,7 @@ class Team(Struct, frozen=True, kw_only=True):
     check: str = ""
     base: str = ""
     tests: tuple[str, ...] = ()
+    limits: dict[str, int] = {}
     hosts: tuple[str, ...] = ()
     """The entries of `network` beside `registries`."""
     forge: str = ""
@@ -179,6 +180,7 @@ class Team(Struct, frozen=True, kw_only=True):
         spec = WorkspaceSpec(repo=self.repo)
         if self.handler != "agent" and not (spec.is_http or spec.is_local):
             keys["push"] = f'["{ALL_REFS}"]'  # the gateway cannot limit a push over SSH
+        keys |= {key: str(number) for key, number in self.limits.items()}
         keys |= self.proposed()
         yield "workspace:                    # a closed sandbox"
         yield from (f"  {key}: {value}" for key, value in keys.items())

@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -122,3 +123,22 @@ def test_init_lets_the_sandbox_use_the_users_mirror(crewlet):
     (Path.home() / ".npmrc").write_text("registry=https://ada:sesame@npm.test/")
     assert "see no password: https://npm.test/\n" in crewlet(*INIT)[1]
     assert company().workspaces["dev"].network == ("registries", "mirrors")
+
+
+def test_init_limits_a_command_to_half_of_the_machine(crewlet, monkeypatch):
+    commit({"Makefile": MAKEFILE})
+    monkeypatch.setattr("psutil.virtual_memory", lambda: SimpleNamespace(total=16 * 2**30))
+    crewlet(*INIT)
+    spec = company().workspaces["dev"]
+    assert (spec.memory_mb, spec.processes) == (8192, 4096)
+    assert "loopback" not in spec.network
+
+
+def test_init_on_macos_opens_loopback_and_writes_no_limit(crewlet, monkeypatch):
+    commit({"Makefile": MAKEFILE})
+    monkeypatch.setattr("actors.syscalls.MACOS", True)
+    _, out, _ = crewlet(*INIT)
+    spec = company().workspaces["dev"]
+    assert (spec.memory_mb, spec.processes) == (0, 0)
+    assert "loopback" in spec.network
+    assert "other servers on this Mac" in out

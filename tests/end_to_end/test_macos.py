@@ -1,5 +1,6 @@
 """The branch for macOS, run on Linux without the names that only Linux has."""
 
+import asyncio
 import json
 import os
 import re
@@ -15,6 +16,9 @@ import pytest
 
 from crewlet.agents.gateway import closed_sandbox, ports
 from crewlet.agents.workspaces import sandbox, seatbelt
+from crewlet.cli import doctor_sandbox, machine_limits
+from crewlet.cli.doctor_turns import try_turns
+from crewlet.company import parse_company
 from tests.doubles import sandbox_exec
 from tests.workspaces.conftest import origin  # noqa: F401 - a fixture
 from tests.workspaces.test_model_seat import Seat
@@ -58,7 +62,7 @@ def macos(monkeypatch, tmp_path):
     program = tmp_path / "sandbox-exec"
     program.write_text(f'#!/bin/sh\nexec {sys.executable} -IS {sandbox_exec.__file__} "$@"\n')
     program.chmod(0o700)
-    for module in (sandbox, seatbelt, closed_sandbox, ports):
+    for module in (sandbox, seatbelt, closed_sandbox, ports, doctor_sandbox, machine_limits):
         monkeypatch.setattr(module, "syscalls", SimpleNamespace(MACOS=True))
     monkeypatch.setattr(seatbelt, "PROGRAM", str(program))
 
@@ -143,6 +147,18 @@ def test_a_gateway_that_opens_later_is_closed_too(macos):
     closed = ports.own_ports()
     with ports.gateway_listener(1) as later:
         assert later.getsockname()[1] in closed
+
+
+@pytest.mark.parametrize(("network", "warnings"), [([], 1), (["loopback"], 0)])
+def test_doctor_says_when_a_test_could_not_listen(macos, origin, tmp_path, network, warnings):
+    workspace = {"repo": "origin.git", "network": network, "read": []}
+    dev = {"name": "Dev", "workspace": workspace, "handler": {"command": ["true"]}}
+    company = parse_company(json.dumps({"name": "A", "roles": [dev]}))
+    found = []
+    asyncio.run(try_turns(company, tmp_path, found.append, offline=True))
+    fixes = [one.fix[:12] for one in found if one.check in ("sandbox of dev", "limits of dev")]
+    assert fixes == ["add loopback"] * warnings
+    assert found[-1].state == "ok"
 
 
 def test_folders_above_the_checkout_can_be_listed_but_not_read(macos, origin, tmp_path):
