@@ -140,6 +140,11 @@ class Backups:
         finally:
             self._busy = False
 
+    def _record(self, body: BackupRequested) -> None:
+        now = self._host.clock.now()
+        event = Event.new(body.TYPE, at=now, trace=Trace.root(), source="operator", body=body)
+        self._host.queue.record_soon(event)
+
     async def _make(self, folder: Path, args: Wanted) -> AsyncGenerator[Step]:
         """A copy comes before its log, so that the restored log continues it."""
         from crewlet.storage.statelog.retention import backup  # it imports SQLite's driver
@@ -206,11 +211,7 @@ class Backups:
                 streams=len(streams),
                 missing=tuple(missing),
             )
-            host.queue.record_soon(
-                Event.new(
-                    body.TYPE, at=host.clock.now(), trace=Trace.root(), source="operator", body=body
-                )
-            )
+            self._record(body)
             if not finished:
                 await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
 
