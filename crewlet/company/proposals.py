@@ -25,6 +25,7 @@ _NEEDS: Final = {
     "a browser": r"\b(playwright +(test|install)|cypress +(run|open)|ng +(test|e2e))\b"
     r"|\b(karma|wdio|testcafe|nightwatch|web-test-runner)( |$)|vitest .*--browser",
     "the Python versions of tox or nox": r"(^|[ /])[tn]ox( |$)",
+    "a virtual environment of its own": r"(?<![\w.])v?env/bin/",
     "a person to end it": r" --watch(All)?( |$)",
 }
 """What a check cannot count on, and an expression for a line that needs it."""

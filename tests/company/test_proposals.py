@@ -79,6 +79,12 @@ CHECKS = {
         files("manage.py a/test_a.py", {"requirements/dev.txt": "pytest-django"}),
         PYTEST,
     ),
+    "a runner of its own": (files(f"runtests.py {PYTHON}"), "python runtests.py"),
+    "that runner in a recipe": (files(PYTHON, make("./runtests.py")), "make test"),
+    "a script for one runner": (
+        {"package.json": package(test_mocha="mocha")},
+        "npm run test:mocha",
+    ),
     "tests inside a package": (files("setup.py a/tests/test_a.py"), PYTEST),
     "no file at the top": (files("src/a.py tests/test_a.py"), PYTEST),
     "one file of tests": ({"tests.py": "def test_a(): ..."}, f"{PYTEST} tests.py"),
@@ -115,6 +121,7 @@ def test_the_check_runs_the_tests_of_each_project(repository, check):
 
 
 LEFT_OUT = [
+    (files(PYTHON, make(". venv/bin/activate; pytest")), PYTEST, "needs a virtual environment"),
     (files(PYTHON, make("docker compose run app")), PYTEST, "`make test`, which needs a container"),
     (files(PYTHON, make("tox -p")), PYTEST, "`make test`, which needs the Python versions"),
     (make("bin/t") | {"bin/t": "#!/bin/bash\npodman run a"}, "", "needs a container engine"),

@@ -13,6 +13,7 @@ from crewlet.company.projects import python
 from crewlet.company.projects.folder import Folder
 from crewlet.company.projects.scripts import MAKEFILES, make_rules, package_scripts
 
+_UNIT_SCRIPT: Final = re.compile(r"(test[:-])?(unit|mocha|jest|vitest)(:unit)?|test[:-](node|ci)")
 _OF_GO: Final = ("storage.googleapis.com",)
 _OF_GRADLE: Final = ("github.com", "release-assets.githubusercontent.com")
 _GRADLEW: Final = "./gradlew --no-daemon"
@@ -70,10 +71,10 @@ def _make_checks(folder: Folder) -> Iterator[str]:
 
 def _node_checks(manager: str, folder: Folder) -> Iterator[str]:
     scripts = package_scripts(folder)
-    for name in ("test", "test:unit", "test-unit", "unit", "test:node", "test:ci"):
-        if name in scripts:
-            is_short = name == "test" and manager != "bun"  # `bun test` is Bun's own runner
-            yield f"{manager} test" if is_short else f"{manager} run {name}"
+    if "test" in scripts:
+        yield "bun run test" if manager == "bun" else f"{manager} test"  # Bun has its own `test`
+    for name in filter(_UNIT_SCRIPT.fullmatch, scripts):
+        yield f"{manager} run {name}"
 
 
 def _node(file: str, setup: str) -> Tool:
@@ -107,7 +108,8 @@ ECOSYSTEMS: Final = (
             _pip("*.py"),
             _pip("test*/test_*.py"),
         ),
-        runner=r"py\.?test|unittest|\b(python[\d.]*|coverage run|manage\.py) +(-\w+ +)*\S*test",
+        runner=r"py\.?test|unittest|run_?tests\.py"
+        r"|\b(python[\d.]*|coverage run|manage\.py) +(-\w+ +)*\S*test",
         workspace=r"tool\.uv\.workspace",
         tests_members=False,
         tests=("test_*.py", "*_test.py"),

@@ -45,7 +45,7 @@ def checks(manager: str, folder: Folder) -> Iterator[str]:
     python = ".venv/bin/python" if folder.path else "python"  # only the top one is on the PATH
     if manager:
         python = f"{manager} run python"
-    if runner.startswith("manage.py"):
+    if not runner.startswith("pytest"):
         collect = f"{python} manage.py collectstatic --noinput && "
         yield f"{collect if _needs_static_files(folder) else ''}{python} {runner}"
     elif not manager:
@@ -59,6 +59,8 @@ def checks(manager: str, folder: Folder) -> Iterator[str]:
 def _runner(folder: Folder) -> str:
     if folder.find("manage.py") and "pytest" not in _packages(folder):
         return "manage.py test --noinput"
+    if (own := folder.find("runtests.py", "run_tests.py")) and "pytest" not in _packages(folder):
+        return own[0]
     is_configured = "python_files" in folder.text("pyproject.toml", "setup.cfg", "tox.ini")
     has_sign = is_configured or folder.find("pytest.ini", "test", "tests")
     if has_sign or any(map(_TEST_FILE.fullmatch, folder.paths)):
@@ -72,7 +74,8 @@ def _runner(folder: Folder) -> str:
 def _needs_static_files(folder: Folder) -> bool:
     """With this storage, Django renders no page until the static files are collected."""
     settings = [path for path in folder.paths if re.search(r"settings(/base)?\.py$", path)]
-    return "ManifestStaticFilesStorage" in folder.text(*settings[:5])
+    has_manifest = "ManifestStaticFilesStorage" in folder.text(*settings[:5])
+    return has_manifest and bool(folder.find("manage.py"))
 
 
 def _packages(folder: Folder) -> str:
