@@ -202,9 +202,8 @@ def _advice(handle: str, spec: WorkspaceSpec, proposal: Proposal) -> Iterator[Fi
     add = "add to `workspace`:"
     if proposal.setup and not spec.setup:
         why = "nothing installs the repository's packages"
-        yield Finding(
-            "warning", f"setup of {handle}", why, f"{add} setup: {scalar(proposal.setup)}"
-        )
+        fix = f"{add} setup: {scalar(proposal.setup)}"
+        yield Finding("warning", f"setup of {handle}", why, fix)
     if not spec.check and spec.per != "seat":
         why = "there is none, so no work is tested or merged"
         command = scalar(proposal.check or "THE COMMAND THAT RUNS YOUR TESTS")
@@ -235,6 +234,11 @@ async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Findi
     check = f"check of {turn.seat.handle}"
     lines = [line.rstrip()[-SHOWN_CHARS:] for line in ran.output.split("\n") if line.strip()]
     output = "\n".join(lines[-SHOWN_LINES:]) or "no output"
+    if lacking := " ".join(workspaces_of(turn).checkout_of(workspace).unfilled.values()):
+        result = ran.failure or f"{named(spec.check)} passes"
+        detail = f"{result} on {workspace.base} without a submodule. {lacking}\n{output}"
+        fix = "fill it in your checkout, or fetch it in `setup` and list its host in `network`"
+        return Finding("failed" if ran.failure else "warning", check, detail, fix)
     if ran.skipped:
         detail = f"{named(spec.check)} tests nothing on {workspace.base}: {ran.skipped}"
         return Finding("warning", check, detail, 'until it runs your tests, work is "not checked"')

@@ -118,6 +118,13 @@ def test_the_network_has_the_hosts_of_the_proposed_commands(crewlet, file, host)
     assert Hosts(company().workspaces["dev"].network).lists(host, 443)
 
 
+def test_doctor_names_a_mirror_that_the_sandbox_does_not_use(crewlet):
+    commit({"README": ""})
+    crewlet(*INIT)
+    (Path.home() / ".npmrc").write_text("registry=https://npm.test/")
+    assert "the sandbox does not use https://npm.test/" in crewlet("doctor", "--offline")[1]
+
+
 def test_init_lets_the_sandbox_use_the_users_mirror(crewlet):
     commit({"package.json": "{}"})
     (Path.home() / ".npmrc").write_text("registry=https://ada:sesame@npm.test/")

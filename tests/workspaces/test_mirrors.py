@@ -1,5 +1,7 @@
 """A package mirror that is set in the user's home works in the sandbox, without its password."""
 
+import asyncio
+import hashlib
 import json
 import shutil
 import ssl
@@ -10,6 +12,7 @@ from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
+import uvloop
 
 from benchmarks.task_projects import HOST
 from crewlet.agents.gateway.mirror import login_for
@@ -53,14 +56,17 @@ class Packages(SimpleHTTPRequestHandler):
 
 def fill(folder, url):
     """The package `tiny`, for Python, npm and Go."""
-    package = {"name": "tiny", "version": "1.0.0", "dist": {"tarball": f"{url}/npm/tiny.tgz"}}
+    package = {"name": "tiny", "version": "1.0.0"}
+    write(folder, {"package/package.json": json.dumps(package)})
+    sh(folder, "mkdir npm; tar czf npm/tiny.tgz package")
+    digest = hashlib.sha1((folder / "npm/tiny.tgz").read_bytes()).hexdigest()
+    package["dist"] = {"tarball": f"{url}/npm/tiny.tgz", "shasum": digest}
     listed = {"name": "tiny", "dist-tags": {"latest": "1.0.0"}, "versions": {"1.0.0": package}}
-    files = {"npm/tiny": json.dumps(listed), "package/package.json": json.dumps(package)}
+    files = {"npm/tiny": json.dumps(listed)}
     files["py/simple/tiny/index.html"] = f'<a href="../../{WHEEL}">{WHEEL}</a>'
     files["go/a.test/tiny/@v/v1.0.0.info"] = '{"Version": "v1.0.0"}'
     files["go/a.test/tiny/@v/v1.0.0.mod"] = "module a.test/tiny\n"
     write(folder, files | {"private": "text"})
-    sh(folder, "tar czf npm/tiny.tgz package")
     with zipfile.ZipFile(folder / "py" / WHEEL, "w") as wheel:
         wheel.writestr("tiny-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: tiny\nVersion: 1")
         wheel.writestr("tiny-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true")
@@ -162,7 +168,10 @@ def test_the_password_stays_out_of_the_sandbox(tmp_path, origin, mirror, home, k
 
 @needs_bwrap
 @pytest.mark.real
-def test_the_password_neither_publishes_nor_opens_other_paths(tmp_path, origin, mirror):
+def test_the_password_neither_publishes_nor_opens_other_paths(
+    tmp_path, origin, mirror, monkeypatch
+):
+    monkeypatch.setattr(asyncio, "run", uvloop.run)  # as in `crewlet up`; it has its own TLS
     requests = (f"{mirror}/npm/tiny", f"-X PUT {mirror}/npm/tiny", f"{mirror}/private")
     script = ";".join(f"curl -so /dev/null -w '%{{http_code}} ' {one}" for one in requests)
     assert output_of(tmp_path, script).startswith("200 401 401")
