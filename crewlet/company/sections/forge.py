@@ -12,6 +12,13 @@ from crewlet.company.sections.answers import GITEA_API, PUBLIC_URLS
 
 FORGES: Final = ("github", "gitea")
 
+CI_FILES: Final = (
+    *(".github/workflows", ".github/actions", ".gitea/workflows", ".forgejo/workflows"),
+    *(".woodpecker", ".woodpecker.yml", ".woodpecker.yaml", ".drone.yml", ".circleci"),
+    *(".buildkite", ".travis.yml", ".cirrus.yml", "Jenkinsfile", "azure-pipelines.yml"),
+)
+"""The files and folders, from the top of a repository, that say what its CI runs."""
+
 FORGE_KEY: Final = Key(
     shape="line",
     example="github",

@@ -8,6 +8,7 @@ from typing import Final
 from crewlet.agents.workspaces.branch import changes_in, shown
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
+from crewlet.company.sections.forge import CI_FILES
 from crewlet.features.coding.commit import COMMIT_S
 from crewlet.features.coding.files import Refusal
 from crewlet.features.coding.shell import Shell, output_of
@@ -46,3 +47,14 @@ async def preview_of(
     files = [*changes, *(f"{shown(path)} (only in earlier commits)" for path in passing)]
     asked = Publication(branch=workspace.branch, start=start, commit=head, tree=tree, files=())
     return asked.with_files(files)
+
+
+async def changes_ci(workspace: Workspace, repository: Repository, head: str, tree: str) -> bool:
+    """Whether the files of CI in `tree` are neither the pushed branch's nor the base's."""
+    repository = repository.with_objects_of(workspace.path)
+    known = await repository.clone.heads()
+    start = await repository.fork_point(known.get(HEADS + workspace.base, ""), head)
+    for published in {start, known.get(HEADS + workspace.branch, start)}:
+        if not await repository.git("diff-tree", "-r", published, tree, "--", *CI_FILES):
+            return False
+    return True

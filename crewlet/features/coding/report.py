@@ -101,7 +101,8 @@ async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
     if not isinstance(branch, Branch) or (spec := spec_of(turn)) is None:
         return ""
     seen = _seen(log)
-    is_refused = "push" in spec.approve and _has_unmade_push(log.state)
+    may_ask = "push" in spec.approve or bool(spec.forge)
+    is_refused = may_ask and _has_unmade_push(log.state)
     seen.refused = bool(branch.unpushed) and (seen.refused or is_refused)
     seen.others = branch.others
     goes_back = _goes_back(branch, seen, log.state)

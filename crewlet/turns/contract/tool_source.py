@@ -33,3 +33,10 @@ class Previewing(Protocol):
         self, turn: Turn, name: str, arguments: Mapping[str, Any]
     ) -> Mapping[str, Any] | ToolResult:
         """Return what a person approves in place of the arguments, or why the call must fail."""
+
+
+@runtime_checkable
+class Screening(Protocol):
+    """An optional part of `ToolSource`, for a tool of which only some calls need an approval."""
+
+    async def needs_approval(self, turn: Turn, name: str) -> bool: ...
