@@ -282,6 +282,9 @@ def _review(key: str, text: str, data: Path, out: Output) -> None:
             way = f"`crewlet why {argument(work['seat'])}` says what it waits for"
             raise Failed(f"the merge of {key} is approved already; {way}", REFUSED)
         is_merged = (work["check"] or {}).get("verdict") == "merged"
+        if text == "yes" and work.get("state") == "submitted":
+            where = work["pull_request"] or key
+            raise Failed(f"{where} waits for {work['waits_for']}", REFUSED)
         if text == "yes" and work["merges"] and work["files"] and not is_merged:
             close = f"crewlet work set {argument(key)} --state done"
             way = f"send it back to be asked again, or run `{close}`"

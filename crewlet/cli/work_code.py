@@ -60,6 +60,10 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
         if check["verdict"] != "failed" and len(lines) > PASSED_LINES:
             lines = ["...", *lines[-PASSED_LINES:]]
         yield "check", [check["text"], *(f"| {line}" for line in lines)]
+    if url := work.get("pull_request"):
+        yield "pull", [url]
+    if work.get("state") == "submitted":
+        yield "waits for", [work["waits_for"]]
     yield "diff", [f"crewlet work diff {argument(work['request'] or key)}"] if work["files"] else []
     yield "merge", ["approved; the node is merging it"] if work["approved"] else []
     if id := work["request"] or (work.get("mergeable") and argument(key)):

@@ -34,6 +34,7 @@ A landing is one branch on its way to the base ([ADR 32](adr/0032-landing.md)).
 [rules.py](../../crewlet/features/checks/rules.py) can reach.
 The table lists the inputs that change the state.
 An effect in brackets depends on other fields of the row.
+From `submitted` on, the [rules of a pull request](../reference/pull-requests.md) decide.
 
 | Input | From | To | Effects |
 |---|---|---|---|
@@ -90,6 +91,7 @@ def _checks(row):
     for in_turn in (True, False):
         for merge in ("off", "ask", "auto"):
             yield f"a pass, `{merge}`", inputs.Passed(passed, merge, in_turn)
+        yield "a pass, with `forge`", inputs.Passed(passed, "auto", in_turn, submits=True)
         yield "a pass with a hold", inputs.Passed(passed, "auto", in_turn, HOLD)
         yield "a pass with a doubt", inputs.Passed(replace(passed, doubt="Odd."), "auto", in_turn)
         yield "an outdated pass", inputs.Passed(finding("passed", "other"), "auto", in_turn)
@@ -168,6 +170,8 @@ def steps():
             except inputs.Stale:
                 continue
             found.append(Step(name, row, given, new, _after(past, name, given, new)))
+            if new.has_pull:  # tests/forge/test_rules.py goes on from here
+                continue
             if (reached := (_plain(new), found[-1].past)) not in seen:
                 seen.add(reached)
                 waiting.append(reached)

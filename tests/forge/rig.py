@@ -14,6 +14,7 @@ import os
 import subprocess
 import threading
 from base64 import b64decode
+from collections import Counter
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -81,11 +82,11 @@ def serving(answer):
 
 
 class Rig:
-    """`fault(request, send)` answers the node's requests. `writes` has those that the API got."""
+    """`fault(request, send)` answers the node's requests. `writes` and `reads` note them."""
 
     def __init__(self, folder):
         self.fault = None
-        self.writes = []
+        self.writes, self.reads = [], Counter()
         self.checkout = folder / "person"
         self.checkout.mkdir()
         sh(self.checkout, "git init -qb main")
@@ -100,8 +101,11 @@ class Rig:
         return self.fault(request, self._pass_on) if self.fault else self._pass_on(request)
 
     def _pass_on(self, request):
-        if request.method != "GET" and request.url.path.startswith("/api/"):
-            self.writes.append(f"{request.method} {request.url.path.partition(f'{REPO}/')[2]}")
+        path = request.url.path.partition(f"/repos/{REPO}/")[2]
+        if request.method == "GET":
+            self.reads[path] += 1
+        elif path:
+            self.writes.append(f"{request.method} {path}")
         return self.send(request)
 
     def api(self, by, method, path, body=None):

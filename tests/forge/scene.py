@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+from collections import Counter
 
 import httpx
 
@@ -58,10 +59,13 @@ class VirtualRig(Rig):
     )
 
     def __init__(self):
-        self.fault, self.writes = None, []
+        self.fault, self.writes, self.reads = None, [], Counter()
         self.server = GitHub(Branches(), self.url, LoopClock(asyncio.get_running_loop()).now)
         self.send = self.server.answer
         self.transport = httpx.MockTransport(self._answer)
+
+    def protect(self, **rules):
+        self.server.protection = rules
 
 
 class Scene(team.Team):

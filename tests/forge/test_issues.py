@@ -77,8 +77,11 @@ def test_taking_an_issue_back_drops_its_item_until_it_is_given_again(how):
         for is_given, state in ((True, "todo"), (False, "dropped"), (True, "todo")):
             give(forge, is_given)
             await scene.polled()
+            if not is_given:
+                forge.comment("ada", 1, "Perhaps in blue")
+            await scene.polled()
             assert [one.state for one in await scene.items()] == [state]
-        assert len(scene.asked()) == 2
+        assert ["Perhaps in blue" in one.text for one in scene.asked()] == [False, True]
 
     played(story)
 

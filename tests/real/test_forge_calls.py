@@ -9,8 +9,9 @@ from jsonschema import ValidationError
 
 from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
+from crewlet.features.checks.pull import Review
 from crewlet.features.forge.connection import connect
-from crewlet.features.forge.facts import Protection, Repository, Review
+from crewlet.features.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed
 from tests.end_to_end.harness import until
 from tests.forge import description
@@ -95,7 +96,7 @@ def test_each_reviewer_has_one_verdict(forge):
     pull = opened(forge)
     forge.request_changes("reviewer", pull.number, "No")
     forge.api("reviewer", "POST", f"pulls/{pull.number}/reviews", {"event": "COMMENT", "body": "?"})
-    veto = Review(by="reviewer", commit=pull.head, approves=False)
+    veto = Review(by="reviewer", commit=pull.head, approves=False, text="No")
     assert Client(forge).reviews(pull.number) == [veto]
     forge.approve("reviewer", pull.number)
     assert [one.approves for one in Client(forge).reviews(pull.number)] == [True]

@@ -24,7 +24,7 @@ class Work(Struct, frozen=True, kw_only=True):
 
     Only a reader gets the rest. `merges`: the seat's `workspace.merge` is on. `approved`: a
     yes waits for its merge. `mergeable`: a yes would merge it. `state`, `base`, `waits_for` and the
-    agent's `answer` are those of its landing.
+    agent's `answer` are those of its landing, and `pull_request` is a URL.
     """
 
     seat: str
@@ -44,6 +44,7 @@ class Work(Struct, frozen=True, kw_only=True):
     state: str = ""
     base: str = ""
     waits_for: str = ""
+    pull_request: str = ""
     answer: str = ""
 
     def is_newer_than(self, known: Work | None) -> bool:

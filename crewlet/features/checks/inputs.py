@@ -72,12 +72,13 @@ class Answered(Input, frozen=True, kw_only=True):
 
 
 class Passed(Input, frozen=True):
-    """`merge` is the seat's `workspace.merge` now."""
+    """`merge` is the seat's `workspace.merge` now. It `submits` work if it has a `forge`."""
 
     found: Finding
     merge: str
     in_turn: bool
     hold: Hold | None = None
+    submits: bool = False
 
 
 class Failed(Input, frozen=True):

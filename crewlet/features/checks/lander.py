@@ -22,13 +22,15 @@ from crewlet.agents.job import Job
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.errors import CrewletError
-from crewlet.features.checks import answers, inputs, retries, upgrade
+from crewlet.features.checks import answers, inputs, pull_inputs, retries, upgrade
 from crewlet.features.checks.claims import can_mend
 from crewlet.features.checks.holds import Holds
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.merge import Merger
-from crewlet.features.checks.row import Landing, Mender
+from crewlet.features.checks.row import ENDED, Landing, Mender
+from crewlet.features.checks.trial import Tips
 from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.features.feature import Host
 from crewlet.turns.contract.turn import SeatView
 
 LOOK_S: Final = 2.0
@@ -44,6 +46,7 @@ AGAIN_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
 
 RECHECKS_AT_ONCE: Final = 2
 
+_AT_REST: Final = ("pushed", "passed", "declined", "submitted")
 _ERRORS: Final = (BrokerError, CrewletError, GitFailed, Damaged, OSError)
 
 log = structlog.get_logger(__name__)
@@ -83,7 +86,7 @@ class Lander:
                 await self._keeper.load()
             await answers.take_all(self._keeper)
         for row in list(rows.values()):
-            if is_full or row.effects or row.state not in ("pushed", "passed", "declined"):
+            if is_full or row.effects or row.state not in _AT_REST:
                 with self._logging():
                     await self._look_at(row, is_full=is_full)
         self._free_since = {id: since for id, since in self._free_since.items() if id in rows}
@@ -96,6 +99,10 @@ class Lander:
         if row.effects:
             row = await keeper.apply(row)
         spec = self._host.company().workspaces.get(self._seat)
+        if row.has_pull and not row.is_for_forge(spec):
+            row = await keeper.apply(row, pull_inputs.Left())
+        if row.state in ENDED:
+            return
         if spec is None or spec.repo != row.repo or (row.check and not spec.check):
             await keeper.apply(row, inputs.Withdrawn())
         elif lost := await self._lost(row):
@@ -178,7 +185,7 @@ class Lander:
 
     async def _advance(self, row: Landing) -> None:
         report = partial(self._report, row)
-        merger = Merger(self._keeper, self._job(row), row, in_turn=False, report=report)
+        merger = Merger(self._keeper, job_for(self._keeper, row), row, in_turn=False, report=report)
         if row.state == "approved":
             await self._attempt(merger)
         elif row.state in ("held", "failed"):
@@ -204,28 +211,7 @@ class Lander:
         is_still_red = row.state == "failed" and row.check and row.check.base == tips.base
         if is_still_red and not retries.is_setup_due(row, self._host.clock.now()):
             return
-        found = await merger.attempt(tips, row.check)
-        if self._mender(row, found) == "person" and retries.needs_second_try(found, row.check):
-            found = await merger.attempt(await merger.fetch(row.base), found)
-        if found.verdict == "failed":
-            await merger.apply(inputs.Failed(found, self._mender(row, found), in_turn=False))
-
-    def _mender(self, row: Landing, found: Finding) -> Mender:
-        if found.reason != "base" and can_mend(self._host.company(), self._seat):
-            return "agent"
-        return retries.mender_of(found, row.rechecks + 1)
-
-    def _job(self, row: Landing) -> Job:
-        if (seat := self._host.company().seat(self._seat)) is None:
-            raise inputs.Stale(f"{self._seat} has left the company")
-        return Job(
-            agents=self._host.agents(),
-            seat=SeatView(handle=seat.handle, name=seat.name, email=seat.email),
-            id=row.source.origin.turn_id,
-            traceparent=row.source.origin.traceparent,
-            fence=self._lease.fence,
-            is_trusted=row.source.is_trusted,
-        )
+        await check_again(self._host, merger, tips)
 
     def _report(self, row: Landing, text: str) -> None:
         self._keeper.doing[row.id] = text
@@ -241,3 +227,32 @@ class Lander:
                 yield
         except _ERRORS as error:
             log.warning("landing_not_tended", seat=self._seat, error=str(error))
+
+
+async def check_again(host: Host, merger: Merger, tips: Tips) -> None:
+    """Give the row a verdict outside any turn."""
+    row = merger.row
+    found = await merger.attempt(tips, row.check)
+    if _mender(host, row, found) == "person" and retries.needs_second_try(found, row.check):
+        found = await merger.attempt(await merger.fetch(row.base), found)
+    if found.verdict == "failed":
+        await merger.apply(inputs.Failed(found, _mender(host, row, found), in_turn=False))
+
+
+def _mender(host: Host, row: Landing, found: Finding) -> Mender:
+    if found.reason != "base" and can_mend(host.company(), row.seat):
+        return "agent"
+    return retries.mender_of(found, row.rechecks + 1)
+
+
+def job_for(keeper: Keeper, row: Landing) -> Job:
+    if (seat := keeper.host.company().seat(keeper.seat)) is None:
+        raise inputs.Stale(f"{keeper.seat} has left the company")
+    return Job(
+        agents=keeper.host.agents(),
+        seat=SeatView(handle=seat.handle, name=seat.name, email=seat.email),
+        id=row.source.origin.turn_id,
+        traceparent=row.source.origin.traceparent,
+        fence=keeper.fence,
+        is_trusted=row.source.is_trusted,
+    )

@@ -112,7 +112,7 @@ class Merger:
     async def check(self, tips: Tips, earlier: Finding | None) -> Finding:
         """Return the verdict on the tips. An `earlier` pass is reused while it holds."""
         tips = self._at_head(tips)  # a replay may have replaced it
-        settings = _settings_of(self.trials.spec)
+        settings = settings_of(self.trials.spec)
         now = self._host.clock.now()
         holds = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
         if earlier and holds and await self._has(earlier):
@@ -132,7 +132,7 @@ class Merger:
 
     async def _run_check(self, tips: Tips, earlier: Finding | None) -> Finding:
         trials = self.trials
-        settings = _settings_of(trials.spec)
+        settings = settings_of(trials.spec)
         now = self._host.clock.now()
         self._report(f"runs the check {named(trials.spec.check)}")
         base = self._keeper.bases[self.row.repo, tips.base_name]
@@ -170,7 +170,8 @@ class Merger:
         if lost := await holds.lost(self.row):
             self.row = await apply(inputs.Withdrawn(lost))
         hold = await holds.first(self.row) if spec.merges else None
-        self.row = await apply(inputs.Passed(found, spec.merge, self._in_turn, hold))
+        passed = inputs.Passed(found, spec.merge, self._in_turn, hold, submits=bool(spec.forge))
+        self.row = await apply(passed)
         return self.row.check or found
 
     def _may_land(self, found: Finding) -> bool:
@@ -187,7 +188,7 @@ class Merger:
                     found = await self._conclude(found, apply)
                     if not self._may_land(found):
                         return found
-                    if found.settings == _settings_of(self.trials.spec):
+                    if found.settings == settings_of(self.trials.spec):
                         return await self._conclude(await self._push(found, tips), apply)
             except GitFailed as error:
                 tips = await self.on_current_base()
@@ -250,7 +251,7 @@ class Merger:
         return "\n".join([f"Merge {subject}", "", *lines])
 
 
-def _settings_of(spec: WorkspaceSpec) -> str:
+def settings_of(spec: WorkspaceSpec) -> str:
     return hashlib.sha256(repr(spec).encode(errors="replace")).hexdigest()[:16]
 
 

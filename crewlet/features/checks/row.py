@@ -8,18 +8,29 @@ from typing import Final, Literal, TypeAlias
 from msgspec import Struct
 
 from crewlet.agents.log_store import digest_of
+from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.evidence import Work
+from crewlet.features.checks.pull import Pull
 from crewlet.features.checks.verdict import Finding
 from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
 
 State: TypeAlias = Literal[
-    "pushed", "failed", "passed", "held", "waiting", "declined", "approved", "merged", "withdrawn"
+    "pushed",
+    "failed",
+    "passed",
+    "held",
+    "waiting",
+    "declined",
+    "approved",
+    "submitted",
+    "merged",
+    "withdrawn",
 ]
 
 ENDED: Final[tuple[State, ...]] = ("merged", "withdrawn")
-MERGEABLE: Final[tuple[State, ...]] = ("passed", "held", "waiting", "declined")
+MERGEABLE: Final[tuple[State, ...]] = ("passed", "held", "waiting", "declined", "submitted")
 """The states in which a person's yes counts."""
 
 Mender: TypeAlias = Literal["agent", "node", "person"]
@@ -163,6 +174,8 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     rechecks: int = 0
     """The lander's failed checks of this head."""
 
+    pull: Pull | None = None
+
     effects: tuple[Effect, ...] = ()
     changed_at: datetime = NEVER
 
@@ -211,13 +224,30 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_mergeable(self) -> bool:
+        if self.pull is not None and self.pull.merge == "off":
+            return False
         return self.state in MERGEABLE and self.work.verdict == "passed"
 
     @property
     def is_open(self) -> bool:
         """Whether the lander looks at it."""
         is_idle = self.state in ("pushed", "passed") and not self.items
-        return bool(self.effects) or not (is_idle or self.state in ENDED)
+        return bool(self.effects) or self.has_pull or not (is_idle or self.state in ENDED)
+
+    @property
+    def has_pull(self) -> bool:
+        """Whether its pull request is open, or about to be opened."""
+        return self.pull is not None and self.pull.is_followed
+
+    def is_for_forge(self, spec: WorkspaceSpec | None) -> bool:
+        return spec is not None and spec.repo == self.repo and bool(spec.forge)
+
+    @property
+    def is_under_way(self) -> bool:
+        """Whether it goes on towards its merge without a person."""
+        if self.state == "submitted":
+            return self.hold is None or self.hold.code != "review"
+        return self.state == "approved"
 
     @property
     def waits_for(self) -> str:

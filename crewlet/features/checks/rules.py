@@ -7,8 +7,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from crewlet.features.checks import inputs, sentences
-from crewlet.features.checks.evidence import Work
+from crewlet.features.checks import inputs, pull_rules, sentences
 from crewlet.features.checks.inputs import Input, Stale
 from crewlet.features.checks.row import (
     ENDED,
@@ -28,17 +27,20 @@ from crewlet.features.checks.transitions import (
     entered,
     held,
     judged,
+    merged,
     offered,
     owing,
     posted,
     settled,
     unclaimed,
+    why_auto_asks,
     with_check,
+    with_new_work,
+    withdrawn,
 )
 from crewlet.features.checks.verdict import Finding
 from crewlet.wording import with_work
 
-ENDED_OUTPUT_CHARS: Final = 1000
 MAX_STARTS: Final = 200
 
 
@@ -70,19 +72,13 @@ def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
     if not given.in_turn:
         _expect(row, "approved", "held", "failed")
         row = replace(row, base=given.new_base or row.base)
-        return held(_with_new_work(row, work), Hold("check", "a check of its new commit"))
+        return held(with_new_work(row, work), Hold("check", "a check of its new commit"))
     if row.state == "merged":
         row = owing(row, *(Reopen(item.key) for item in given.items))
     if row.state in ENDED:
         ids = {item.id for item in given.items}
         row = replace(row, items=tuple(item for item in row.items if item.id in ids))
-    return _with_items(_with_new_work(row, work), given.items)
-
-
-def _with_new_work(row: Landing, work: Work) -> Landing:
-    """Neither a verdict nor a yes holds for another change."""
-    work = replace(work, check=None)
-    return replace(entered(row, "pushed"), work=work, request="", approved_by="", rechecks=0)
+    return _with_items(with_new_work(row, work), given.items)
 
 
 def _with_items(row: Landing, items: Iterable[Item]) -> Landing:
@@ -122,8 +118,9 @@ def _answered(row: Landing, given: inputs.Answered) -> Landing:
     if row.state == "merged":
         return new
     if row.base not in ("", given.base):
-        return _with_new_work(new, new.work)
-    asks_for_other_items = row.state == "waiting" and new.claims.keys() != row.claims.keys()
+        return with_new_work(new, new.work)
+    is_offered = row.state in ("waiting", "submitted")
+    asks_for_other_items = is_offered and new.claims.keys() != row.claims.keys()
     return entered(new, "pushed") if row.state == "withdrawn" or asks_for_other_items else new
 
 
@@ -139,6 +136,9 @@ def _passed(row: Landing, given: inputs.Passed) -> Landing:
         return judged(row, found if given.merge == "off" else found.held_by(sentences.CLOSED))
     if row.state != "approved":
         row = owing(row, CloseQuestion(sentences.no_answer_needed(found)))
+    if given.submits:
+        return pull_rules.passed(row, given)
+    row = replace(row, pull=None)
     if given.merge == "off":
         return settled(judged(entered(row, "passed"), found))
     if row.state == "approved" and row.approved_by:  # a person's yes outranks each hold
@@ -165,26 +165,20 @@ def _cleared(row: Landing, given: inputs.Passed) -> Landing:
     return approved(with_check(row, found), in_turn=given.in_turn)
 
 
-def why_auto_asks(row: Landing) -> str:
-    if row.needs_person:
-        return row.needs_person
-    if "review" in row.claims.values():
-        return sentences.WANTS_REVIEW
-    return sentences.NOT_CLAIMED_AGAIN if row.must_claim else ""
-
-
 def _failed(row: Landing, given: inputs.Failed) -> Landing:
     """The claims stay. So does a yes, in case the same commit passes later."""
     found = given.found
     _expect_check(row, found, in_turn=given.in_turn)
     if row.state in ENDED:
         return row if given.mender == "agent" else owing(row, Record(found))
+    if row.has_pull and not given.in_turn:
+        row, given = pull_rules.counted_failure(row, given)
     was_asked = row.state == "failed" and row.mender == "person" and not given.in_turn
     rechecks = 0 if given.in_turn else row.rechecks + 1
     new = replace(entered(row, "failed"), mender=given.mender, rechecks=rechecks)
     if given.mender == "agent" and given.in_turn:
         return with_check(new, found)  # the turn goes on, and records only its last verdict
-    if row.requests:
+    if row.requests or row.has_pull:
         new = owing(new, *(SetState(key, "doing") for key in row.claims))
     new = judged(new, found)
     if given.mender == "agent":
@@ -234,7 +228,9 @@ def _decided(row: Landing, given: inputs.Decided) -> Landing:
     if verdict.answer == "yes":
         items = row.items if row.claims else tuple(replace(one, claim="done") for one in row.items)
         row = replace(row, items=items, approved_by=verdict.by, must_claim=False)
-        return approved(row, in_turn=False)
+        return pull_rules.after_yes(row) if row.has_pull else approved(row, in_turn=False)
+    if row.has_pull and verdict.answer == "no":
+        row = pull_rules.after_no(row)
     if row.state == "declined":
         return row
     row = replace(entered(row, "declined"), approved_by="")
@@ -259,7 +255,7 @@ def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
         return replace(row, items=others)
     if others or not (row.needs_claim or row.made_for):  # the branch goes on, for other work
         row = replace(row, needs_person=row.needs_person or sentences.HAS_WITHDRAWN_WORK)
-    return _shortened(replace(unclaimed(entered(row, "withdrawn")), approved_by=""))
+    return withdrawn(row)
 
 
 def _moved(row: Landing, given: inputs.Moved) -> Landing:
@@ -291,19 +287,7 @@ def _merged(row: Landing, given: inputs.Merged) -> Landing:
     _expect_head(row, found.head)
     if row.state == "merged":
         return row
-    row = judged(entered(row, "merged"), found)
-    if not given.in_turn:
-        by = f"Approved by {row.approved_by}." if row.approved_by else ""
-        row = posted(row, with_work(by, found.text))
-    starts = (*row.starts, found.head)
-    row = replace(row, needs_person="", must_claim=False, starts=starts)
-    return _shortened(settled(row, "done"))
-
-
-def _shortened(row: Landing) -> Landing:
-    if row.check is None:
-        return row
-    return with_check(row, replace(row.check, output=row.check.output[-ENDED_OUTPUT_CHARS:]))
+    return merged(row, found, in_turn=given.in_turn)
 
 
 def _adopted(row: Landing, given: inputs.Adopted) -> Landing:
@@ -314,7 +298,7 @@ def _expect_check(row: Landing, found: Finding, *, in_turn: bool) -> None:
     """The lander's check is void if a turn or a person has acted meanwhile."""
     _expect_head(row, found.head)
     if not in_turn:
-        _expect(row, "approved", "held", "failed")
+        _expect(row, "approved", "held", "failed", "submitted")
 
 
 def _expect(row: Landing, *states: str) -> None:
@@ -343,4 +327,5 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Refused: _refused,
     inputs.Merged: _merged,
     inputs.Adopted: _adopted,
+    **pull_rules.RULES,
 }

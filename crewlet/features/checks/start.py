@@ -33,10 +33,13 @@ async def find_branches(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> None
 
 
 async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
-    """Merged work comes with the base, unless a person has taken it off again."""
+    """Merged work comes with the base, unless a person has taken it off again.
+
+    That of a pull request comes only so, because a squashed branch is no ancestor of the base."""
     rows = await keeper.store.of_item(item.id)
     work = await work_of(keeper.host, item)
-    names = [one.branch for one in work if one.files and one.verdict != "merged"]
+    unmerged = (one for one in work if one.files and one.verdict != "merged")
+    names = [one.branch for one in unmerged if not one.pull_request]
     names += (row.branch for row in rows if not row.head)  # its turn may not have ended yet
     if item.assignee and item.turns and not rows and not work:  # as in an earlier release
         names += branches_of(item.assignee, f"{TRACKER}:{item.key}")

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec.structs import replace
 
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.checks import sentences
+from crewlet.features.checks.evidence import Work
+from crewlet.features.checks.pull import Pull
 from crewlet.features.checks.row import (
     Ask,
     Comment,
@@ -20,6 +24,9 @@ from crewlet.features.checks.row import (
 )
 from crewlet.features.checks.verdict import Finding
 from crewlet.sources.native import TRACKER
+from crewlet.wording import with_work
+
+ENDED_OUTPUT_CHARS: Final = 1000
 
 
 def owing(row: Landing, *effects: Effect) -> Landing:
@@ -84,3 +91,47 @@ def approved(row: Landing, *, in_turn: bool) -> Landing:
     if row.request != row.answered:
         row = entered(row, "approved")
     return replace(row, state="approved", hold=None, in_turn=in_turn)
+
+
+def submitted(row: Landing) -> Landing:
+    """Leave the work to its pull request."""
+    if row.state == "submitted":
+        return row
+    row = owing(entered(row, "submitted"), *(SetState(key, "review") for key in row.claims))
+    pull = replace(row.pull or Pull(), due="")
+    return replace(row, pull=pull, hold=Hold("forge", "its pull request"))
+
+
+def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
+    row = replace(row, pull=row.pull and replace(row.pull, state="merged"))
+    row = judged(entered(row, "merged"), found)
+    if not in_turn:
+        by = f"Approved by {row.approved_by}." if row.approved_by else ""
+        row = posted(row, with_work(by, found.text))
+    starts = (*row.starts, found.head)
+    row = replace(row, needs_person="", must_claim=False, starts=starts)
+    return _shortened(settled(row, "done"))
+
+
+def withdrawn(row: Landing) -> Landing:
+    return _shortened(replace(unclaimed(entered(row, "withdrawn")), approved_by=""))
+
+
+def _shortened(row: Landing) -> Landing:
+    if row.check is None:
+        return row
+    return with_check(row, replace(row.check, output=row.check.output[-ENDED_OUTPUT_CHARS:]))
+
+
+def with_new_work(row: Landing, work: Work) -> Landing:
+    """Neither a verdict nor a yes holds for another change."""
+    work = replace(work, check=None)
+    return replace(entered(row, "pushed"), work=work, request="", approved_by="", rechecks=0)
+
+
+def why_auto_asks(row: Landing) -> str:
+    if row.needs_person:
+        return row.needs_person
+    if "review" in row.claims.values():
+        return sentences.WANTS_REVIEW
+    return sentences.NOT_CLAIMED_AGAIN if row.must_claim else ""

@@ -41,6 +41,8 @@ class Finding(Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
     timed_out: bool = False
     in_setup: bool = False
+    on_forge: bool = False
+    """The failure is that of CI or of a review, and not of the node's check."""
 
     def held_by(self, obstacle: str) -> Finding:
         """It takes the place of an earlier obstacle."""

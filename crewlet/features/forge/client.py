@@ -8,16 +8,9 @@ from datetime import datetime
 from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
+from crewlet.features.checks.pull import Job, JobState, MergeResult, PullRequest, Review
 from crewlet.features.forge.api import ForgeApi
-from crewlet.features.forge.facts import (
-    Job,
-    JobState,
-    MergeResult,
-    Protection,
-    PullRequest,
-    Repository,
-    Review,
-)
+from crewlet.features.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.thread import marked, marker_in
 from crewlet.sources import fields
@@ -153,7 +146,12 @@ class Forge(ABC):
         verdicts = (one for one in listed if one.get("state") in _VERDICTS)
         latest = {fields.name(one, "user", "login"): one for one in verdicts}
         return [
-            Review(by=by, commit=fields.text(one, "commit_id"), approves=one["state"] == "APPROVED")
+            Review(
+                by=by,
+                commit=fields.text(one, "commit_id"),
+                approves=one["state"] == "APPROVED",
+                text=fields.text(one, "body"),
+            )
             for by, one in latest.items()
             if by and one["state"] != "DISMISSED" and not one.get("dismissed")
         ]

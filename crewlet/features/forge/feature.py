@@ -14,7 +14,8 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, types
 from crewlet.features.alarms.feature import NodeAlarms
 from crewlet.features.alarms.lasting import Lasting
-from crewlet.features.feature import Host, Parts, Singleton
+from crewlet.features.checks.keeper import Keepers
+from crewlet.features.feature import Companion, Host, Parts, Singleton
 from crewlet.features.forge import times
 from crewlet.features.forge.forges import Forges, address_for, reason_of, seats_by_place
 from crewlet.features.outbound.failure import PostFailed
@@ -35,10 +36,23 @@ async def setup(host: Host) -> Parts:
     alarm = host.use(NodeAlarms).lasting("forge_failing", "issues are not followed", fix)
     return Parts(
         singletons=(Singleton("forge", partial(_poll_often, forges, alarm), when=seats_by_place),),
+        companions=(Companion("follower", partial(_follow, forges), partial(_has_forge, host)),),
         follow=(forges.follow,),
         listeners=(partial(_hear, forges),),
         hooks=TurnHooks(guards=(partial(_guard, forges),), wrap=(partial(_limit_tools, forges),)),
     )
+
+
+def _has_forge(host: Host, handle: str) -> bool:
+    return address_for(host.company(), handle) is not None
+
+
+async def _follow(forges: Forges, handle: str, lease: SeatLease) -> None:
+    from crewlet.features.forge.follower import Follower
+
+    keepers = forges.host.find(Keepers)
+    assert keepers is not None
+    await Follower(forges, keepers.of(handle, lease.fence), lease).run()
 
 
 async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
@@ -79,7 +93,7 @@ async def _guard(forges: Forges, work: PendingTurn) -> Defer | None:
     address = address_for(forges.host.company(), work.seat.handle)
     if address is None or work.adopted_turn:
         return None
-    from crewlet.features.forge.webhooks import skip_events
+    from crewlet.features.forge.guard import skip_events
 
     try:
         await skip_events(forges, work, address)

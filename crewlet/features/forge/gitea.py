@@ -7,8 +7,9 @@ from datetime import datetime
 
 from msgspec.structs import replace
 
+from crewlet.features.checks.pull import Job, MergeResult, PullRequest
 from crewlet.features.forge.client import Forge, if_allowed
-from crewlet.features.forge.facts import Job, MergeResult, Protection, PullRequest
+from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.connection import MAX_SKEW
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.polling.deliveries import seconds
@@ -74,7 +75,9 @@ class Gitea(Forge):
         except PostFailed as failure:
             if failure.status not in (405, 409, 422):
                 raise
-            is_behind = "behind the base" in str(failure)  # no field says so
+            if "try again later" in str(failure):  # no field tells the refusals apart
+                return MergeResult("later")
+            is_behind = "behind the base" in str(failure)
             return MergeResult("behind" if is_behind else "refused", str(failure))
         return MergeResult("merged")
 

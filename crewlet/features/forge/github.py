@@ -7,8 +7,9 @@ from datetime import datetime, timedelta
 from typing import Final
 from urllib.parse import quote
 
+from crewlet.features.checks.pull import Job, JobState, MergeResult, PullRequest
 from crewlet.features.forge.client import Forge, if_allowed
-from crewlet.features.forge.facts import Job, JobState, MergeResult, Protection, PullRequest
+from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
@@ -92,10 +93,10 @@ class GitHub(Forge):
         """An admin's token would pass the protection, so GitHub's own verdict is read first."""
         path = f"/pulls/{pull.number}"
         state = fields.text(await self._get(path), "mergeable_state")
-        if state == "behind":
-            return MergeResult("behind")
+        if state in ("behind", "unknown"):
+            return MergeResult("behind" if state == "behind" else "later")
         if state not in ("clean", "has_hooks") and not (waives_ci and state == "unstable"):
-            return MergeResult("refused", _OBSTACLES.get(state, "GitHub has not judged it yet"))
+            return MergeResult("refused", _OBSTACLES.get(state, f"its state is {state!r}"))
         rules = await self._rules(pull.base)
         try:
             if any(one.get("type") == "merge_queue" for one in rules):

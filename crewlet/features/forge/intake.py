@@ -37,6 +37,7 @@ FIRST_LOOK_BACK: Final = timedelta(days=1)
 """An issue that was labelled this long before the node's first start still counts."""
 
 MAX_COUNTED: Final = 100
+ENDINGS: Final = ("unlabeled", "unassigned", "closed")
 
 log = structlog.get_logger(__name__)
 
@@ -74,7 +75,7 @@ class Intake:
             match one.event, one.payload["action"]:
                 case "issues", "labeled" | "assigned" | "reopened":
                     await self._begin(one, item)
-                case "issues", "unlabeled" | "unassigned" | "closed" if item:
+                case "issues", action if item and action in ENDINGS:
                     await self._end(one, item)
                 case "pull_request", "reopened" if item:
                     await self._resume(one, item)
@@ -93,13 +94,13 @@ class Intake:
         if item is None:
             await self._file(one, seat)
         elif item.state not in OPEN_STATES:
-            await self._change(one, item, state="todo", assignee=seat)
+            await self._reopen(one, item, seat)
         elif item.assignee != seat:
             await self._change(one, item, assignee=seat)
 
     async def _file(self, one: Delivery, seat: str) -> None:
         issue = one.payload["issue"]
-        author = fields.name(issue, "user", "login")
+        author = _author(issue)
         is_strangers = await self._people.standing(author) != "writer"
         comments, omitted = await self._earlier_comments(one)
         new = CreateItem(
@@ -110,7 +111,7 @@ class Intake:
             references=(fields.text(issue, "html_url"),),
         )
         # The turn may start before the link is stored, so the item's author must show a guest.
-        logins = [author, _sender(one), *(fields.name(post, "user", "login") for post in comments)]
+        logins = [author, _sender(one), *map(_author, comments)]
         by = max(map(self._people.author, logins), key=lambda person: person.guest)
         if (item := await self._board.file(new, by, self._op_id(one))) is None:
             return
@@ -121,13 +122,18 @@ class Intake:
         )
         await self._links.attach(self._address, number, item.key)
 
-    async def _earlier_comments(self, one: Delivery) -> tuple[list[Payload], int]:
-        """Return those of writers, and the number of the others."""
-        kept = []
+    async def _earlier_comments(
+        self, one: Delivery, since: Sequence[str] = ()
+    ) -> tuple[list[Payload], int]:
+        """Return those of writers, and the number of the others, `since` the last such action."""
+        kept: list[Payload] = []
         omitted = 0
-        for earlier in await self._poller.history(one.payload["issue"]):
+        for earlier in await self._poller.history(await self._forge.issue(_number(one))):
             if earlier.id == one.id:
                 break
+            if earlier.payload["action"] in since:
+                kept.clear()
+                omitted = 0
             if earlier.event != "issue_comment" or await self._forge.is_own(_post(earlier)):
                 continue
             if await self._people.standing(_sender(earlier)) == "writer":
@@ -152,7 +158,15 @@ class Intake:
         if item.state != "dropped" or one.at + AT_ONCE_S < dropped_at.timestamp():
             return
         if (await self._forge.pull(_number(one))).state == "open" and await self._is_writers(one):
-            await self._change(one, item, state="todo")
+            await self._reopen(one, item, item.assignee)
+
+    async def _reopen(self, one: Delivery, item: Detail, seat: str | None) -> None:
+        """A closed item takes no comments, so it gets those of that time now."""
+        comments, omitted = await self._earlier_comments(one, since=ENDINGS)
+        if any(self._people.author(_author(post)).guest for post in comments):
+            await self._links.change(item.id, lambda link: replace(link, has_guest=True))
+        comment = issues.discussion(comments, omitted)
+        await self._change(one, item, state="todo", assignee=seat, comment=comment)
 
     async def _change(self, one: Delivery, item: Detail, **changes: Any) -> None:
         by = self._people.author(_sender(one))
@@ -171,7 +185,7 @@ class Intake:
     async def _copy(self, one: Delivery, item: Detail) -> None:
         post = _post(one)
         number = _number(one)
-        if item.state == "done" or await self._forge.is_own(post):
+        if item.state not in OPEN_STATES or await self._forge.is_own(post):
             return
         if not await self._is_writers(one):
             await self._links.change(item.id, lambda link: _counting(link, one.id))
@@ -226,6 +240,10 @@ def _number(one: Delivery) -> int:
 
 def _sender(one: Delivery) -> str:
     return fields.name(one.payload, "sender", "login")
+
+
+def _author(post: Payload) -> str:
+    return fields.name(post, "user", "login")
 
 
 def _post(one: Delivery) -> Payload:

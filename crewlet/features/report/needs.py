@@ -75,7 +75,7 @@ def of_item(
                 command=command_of("question", item.key),
             )
     if item.state == "review":
-        return None if facts is not None and item.key in facts.merging else row
+        return row if facts is None else _in_review(row, facts)
     if is_open and item.assignee in people:
         return replace(row, kind="assigned", people=(item.assignee,))
     if is_open and not (item.assignee or item.waits_for or progress.parts):
@@ -85,6 +85,14 @@ def of_item(
     if facts is not None and is_open and _is_abandoned(progress, facts):
         return replace(row, kind="stalled", fix=rules.wait_of(progress, facts).text)
     return None
+
+
+def _in_review(row: Need, facts: rules.Facts) -> Need | None:
+    """A pull request says what it needs of a person."""
+    if row.id in facts.merging:
+        return None
+    wait = facts.pending.get(row.conversation)
+    return replace(row, fix=wait.text) if wait and wait.code == "review" else row
 
 
 def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:

@@ -145,7 +145,8 @@ class Reader:
         if wait == rules.STALLED and facts.now - progress.active < SETTLING:
             wait = rules.Wait("queued", "has just changed")
         if self._has_room(wait.code):
-            rows = self.report.working if wait.code in ("working", "queued") else self.report.stuck
+            is_moving = wait.code in ("working", "queued", "forge")
+            rows = self.report.working if is_moving else self.report.stuck
             row = Waiting(seat=item.assignee or "", **asdict(wait), since=progress.active)
             rows.append(replace(row, key=item.key, title=item.title))
 

@@ -53,7 +53,7 @@ def sections(report: CompanyReport) -> dict[str, list[Line]]:
 
 def need_line(row: Need) -> Line:
     what = {
-        "review": "waits for a review",
+        "review": row.fix or "waits for a review",
         "assigned": f"assigned to {row.handle}",
         "unassigned": "has no assignee",
         "asked": row.question.replace("```", ""),

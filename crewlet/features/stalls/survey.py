@@ -79,7 +79,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
         seats=await states_of(host, (handle for handle in agents if handle in wanted)),
         with_mail=with_mail,
         pending=_of_landings(landings, with_mail) | pending,
-        merging={key: row.seat for row in landings if row.state == "approved" for key in row.keys},
+        merging={key: row.seat for row in landings if row.is_under_way for key in row.keys},
     )
 
 
@@ -89,7 +89,8 @@ def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait
     for row in rows:
         code = row.hold.code if row.hold else "queued"
         if row.waits_for and (code != "unread" or row.seat in with_mail):
-            wait = Wait(code, f"its work waits for {row.waits_for}")
+            subject = (row.has_pull and row.pull and row.pull.url) or "its work"
+            wait = Wait(code, f"{subject} waits for {row.waits_for}")
             found |= {f"{TRACKER}:{key}": wait for key in row.keys}
     return found
 

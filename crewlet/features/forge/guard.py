@@ -1,4 +1,4 @@
-"""Keeps a forge's own events from a seat with `workspace.forge`, whose turns are its items'."""
+"""Takes from a seat with `workspace.forge` the events that must start no turn."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.company import Seat
 from crewlet.company.sections.forge import Address
 from crewlet.events import types
+from crewlet.features.forge.blockers import ask_if_dropped
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.forges import Forges
 from crewlet.sources import Notification
+from crewlet.sources.native import TRACKER
 from crewlet.turns.guard_events import trigger_skipped
 from crewlet.turns.pending import PendingTurn
 
@@ -25,9 +27,12 @@ async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> No
         if event.type != types.EXTERNAL_NOTIFICATION:
             continue
         found = event.value("notification", Notification, None)
-        if found is None or found.source != address.vendor:
-            continue
-        if why := await _why_skipped(forges, found, seat, address):
+        why = ""
+        if found is not None and found.source == address.vendor:
+            why = await _why_skipped(forges, found, seat, address)
+        elif found is not None and (found.source, found.event_type) == (TRACKER, "item.unblocked"):
+            why = await ask_if_dropped(forges.host, seat.handle, found.metadata["key"], event)
+        if why:
             now = forges.host.clock.now()
             skip = trigger_skipped(
                 event, seat.handle, reason=why, turn_id="", completed_at=now, at=now

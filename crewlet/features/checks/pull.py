@@ -1,0 +1,114 @@
+"""What a forge says about a pull request, and what a landing keeps of it. No I/O."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Literal, TypeAlias
+
+from msgspec import Struct
+
+JobState: TypeAlias = Literal["running", "green", "red", "cancelled"]
+Due: TypeAlias = Literal["", "fetch", "check", "merge", "update"]
+
+
+class PullRequest(Struct, frozen=True, kw_only=True):
+    """`head` is a commit and `base` a branch. `merge` is the commit that the merge has made."""
+
+    number: int
+    url: str = ""
+    state: Literal["open", "closed", "merged"] = "open"
+    is_draft: bool = False
+    head: str
+    base: str
+    body: str = ""
+    merge: str = ""
+    merged_by: str = ""
+
+
+class Job(Struct, frozen=True, kw_only=True):
+    """One result of CI. `log` is the id of its log, if the list of results names one."""
+
+    name: str
+    state: JobState
+    description: str = ""
+    url: str = ""
+    log: int = 0
+
+
+class Review(Struct, frozen=True, kw_only=True):
+    """A user's latest verdict: an approval of `commit`, or else a request for changes."""
+
+    by: str
+    commit: str
+    approves: bool
+    text: str = ""
+    is_agents: bool = False
+
+
+class MergeResult(Struct, frozen=True):
+    """`behind`: the forge demands that the branch contain the newest base.
+
+    `later`: the forge is still working out whether it can merge."""
+
+    outcome: Literal["merged", "queued", "behind", "later", "refused"]
+    reason: str = ""
+
+
+class Comparison(Struct, frozen=True, kw_only=True):
+    """What git says about two commits. `doubt` is why the branch's commits need a person."""
+
+    head: str = ""
+    base: str = ""
+    conflicts: bool = False
+    has_ci_files: bool = False
+    doubt: str = ""
+
+
+class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What has become of one `commit` of a pull request, `since` the node first saw it there."""
+
+    commit: str = ""
+    since: datetime | None = None
+    green_since: datetime | None = None
+    queued_since: datetime | None = None
+    is_foreign: bool = False
+    """No turn has pushed it."""
+    was_returned: bool = False
+    is_declined: bool = False
+    waiver: str = ""
+    """The trouble with CI about which a person was asked, and which their yes waives."""
+    earlier: tuple[str, ...] = ()
+    """The heads with the same change, before the node merged the base into them."""
+    update: str = ""
+    """The merge with the base that the node is about to push."""
+
+
+class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A landing's pull request. `merge` is the seat's `workspace.merge` at the last check."""
+
+    state: Literal["wanted", "open", "closed", "merged"] = "wanted"
+    number: int = 0
+    url: str = ""
+    merge: str = "off"
+
+    tries: int = 0
+    """The requests to open it. Each is stored before it is sent."""
+    first_try: datetime | None = None
+    last_try: datetime | None = None
+
+    head: Head = Head()
+    compared: Comparison = Comparison()
+    due: Due = ""
+    """What the node does next, by the last read."""
+
+    has_ci: bool = False
+    rounds: int = 0
+    conflicts: int = 0
+    spoken: int = 0
+    """Grows with each comment of a person on its items."""
+    outranked: str = ""
+    """The code of the hold over which a person has said yes."""
+
+    @property
+    def is_followed(self) -> bool:
+        return self.state in ("wanted", "open")

@@ -1,0 +1,52 @@
+"""Compares a pull request with its base in git. A forge's `mergeable` has other causes too."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from crewlet.agents.workspaces.branch import listed
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.lost import NODE_EMAIL
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.company import Company
+from crewlet.company.sections.forge import CI_FILES
+from crewlet.features.checks.pull import Comparison
+from crewlet.features.checks.pull_rules import FOREIGN
+from crewlet.features.checks.trial import Tips
+from crewlet.features.forge.markup import closed_by
+
+
+async def compare(
+    repository: Repository, tips: Tips, company: Company, issues: Collection[int]
+) -> Comparison:
+    """`issues` are those that the work may close. Raises GitFailed."""
+    return Comparison(
+        head=tips.head,
+        base=tips.base,
+        conflicts=await _conflicts(repository, tips),
+        has_ci_files=bool(await repository.git("ls-tree", tips.base, "--", *CI_FILES)),
+        doubt=await _doubt(repository, tips, company, issues),
+    )
+
+
+async def _conflicts(repository: Repository, tips: Tips) -> bool:
+    """A git before 2.38 always fails here, and the check then finds out."""
+    try:
+        await repository.git("merge-tree", "--write-tree", tips.base, tips.head)
+    except GitFailed:
+        return True
+    return False
+
+
+async def _doubt(
+    repository: Repository, tips: Tips, company: Company, issues: Collection[int]
+) -> str:
+    span = f"{tips.base}..{tips.head}"
+    agents = {seat.email or f"{seat.handle}@crewlet.invalid" for seat in company.agents()}
+    authors = await repository.git("log", "--format=%ae", span, "--")
+    if set(authors.splitlines()) - {*agents, NODE_EMAIL}:
+        return FOREIGN
+    messages = await repository.git("log", "--format=%B", span, "--")
+    if others := sorted(set(closed_by(messages)) - {f"#{number}" for number in issues}):
+        return f"The message of a commit may end the issue {listed(others)}, so a person decides."
+    return ""

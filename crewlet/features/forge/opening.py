@@ -1,0 +1,133 @@
+"""Gives a landing exactly one open pull request.
+
+A forge may accept two requests at once, or one that its sender has given up on. So each try is
+stored first, the next waits and searches, and a twin that still appears is closed.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from msgspec.structs import replace
+
+from crewlet.features.checks import pull_inputs
+from crewlet.features.checks.inputs import Stale
+from crewlet.features.checks.pull import PullRequest
+from crewlet.features.checks.row import ENDED, Item
+from crewlet.features.forge import description, times
+from crewlet.features.forge.links import Link, place_of
+from crewlet.features.forge.markup import printable
+from crewlet.features.forge.visit import Visit
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.tracker.arguments import ListEdit
+from crewlet.features.tracker.commands import UPDATE, CreateItem, UpdateItem
+from crewlet.features.tracker.fields import MAX_TITLE
+from crewlet.sources.native import NODE
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+
+
+async def open_once(visit: Visit) -> None:
+    now = visit.host.clock.now()
+    last = visit.pull.last_try
+    if last is not None and (now - last).total_seconds() < times.SEARCH_AFTER_S:
+        return
+    is_wanted = visit.row.state == "submitted" and not visit.is_in_turn
+    if is_wanted and not visit.row.items:
+        await _file_item(visit)
+    found = await _search(visit) if is_wanted or visit.pull.tries else None
+    if found is None and is_wanted:
+        found = await _reopen(visit) or await _open(visit)
+    if found is not None:
+        await _link(visit, found)
+        await visit.apply(pull_inputs.Opened(found))
+    elif visit.row.state in ENDED:
+        await visit.apply(pull_inputs.Left())
+
+
+async def close_twins(visit: Visit) -> None:
+    if visit.pull.tries < 2:
+        return
+    for one in await _of_branch(visit):
+        is_twin = one.number != visit.pull.number and description.marker_of(visit.row) in one.body
+        if is_twin and one.state == "open":
+            await visit.forge.edit_pull(one.number, state="closed")
+
+
+async def _of_branch(visit: Visit) -> list[PullRequest]:
+    since = visit.pull.first_try or visit.host.clock.now()
+    return await visit.forge.pulls_of(visit.row.branch, since)
+
+
+async def _search(visit: Visit) -> PullRequest | None:
+    """A person may have opened one, or closed that of an earlier try."""
+    marker = description.marker_of(visit.row)
+    found = [
+        one
+        for one in await _of_branch(visit)
+        if one.state == "open" or (visit.pull.tries and marker in one.body)
+    ]
+    return min(found, key=lambda one: (one.state == "closed", one.number), default=None)
+
+
+async def _reopen(visit: Visit) -> PullRequest | None:
+    """A forge refuses this after the branch was deleted or rewritten."""
+    if not (number := visit.pull.number):
+        return None
+    try:
+        await visit.forge.edit_pull(number, state="open")
+    except PostFailed as failure:
+        if not failure.status:
+            raise
+        return None
+    found = await visit.forge.pull(number)
+    return found if found.state == "open" else None
+
+
+async def _open(visit: Visit) -> PullRequest:
+    subjects = await visit.subjects(exact=True)
+    await visit.apply(pull_inputs.Opening(visit.host.clock.now()))
+    row = visit.row
+    title = description.title_of(subjects) or row.branch
+    return await visit.forge.open_pull(
+        row.branch, row.base, title, description.body_of(row, subjects)
+    )
+
+
+async def _link(visit: Visit, found: PullRequest) -> None:
+    address = visit.forge.address
+    for item in reversed([one.item for one in await visit.subjects(exact=True)]):
+        await visit.forges.links.change(
+            item.id, partial(_with_pull, place_of(address), found.number)
+        )
+        await visit.forges.links.attach(address, found.number, item.key)
+        change = UpdateItem(key=item.key, references=ListEdit(add=(found.url,)))
+        await visit.board.write(UPDATE, change, _node(visit))
+
+
+def _with_pull(place: str, number: int, link: Link) -> Link:
+    if link.place != place:
+        link = replace(link, place=place, issue=0, replies_to=0)
+    return replace(link, pull=number)
+
+
+async def _file_item(visit: Visit) -> None:
+    row = visit.row
+    subject = next((one.subject for one in row.work.commits), "")
+    new = CreateItem(
+        title=(subject or row.branch)[:MAX_TITLE],
+        body=printable(f"{row.seat} did this in {row.source.conversation}.\n\n{row.answer}"),
+        project=visit.host.company().project_of(row.seat),
+        assignee=row.seat,
+        state="review",
+        references=(row.branch,),
+    )
+    op_id = visit.board.op_id(row.source.began, row.id, row.source.step)
+    if (item := await visit.board.file(new, _node(visit), op_id)) is None:
+        raise Stale("its item was purged")
+    await visit.apply(pull_inputs.Filed(Item(item.key, item.id, claim="done")))
+
+
+def _node(visit: Visit) -> Author:
+    """A write with the seat and a turn neither wakes that seat nor counts as a person's."""
+    row = visit.row
+    return Author(name=NODE, role=SYSTEM, seat=row.seat, turn=row.source.origin.turn_id or row.id)

@@ -1,0 +1,105 @@
+"""Reads all that the rules need to know about an open pull request."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.checks import retries
+from crewlet.features.checks.claims import can_mend
+from crewlet.features.checks.holds import Holds
+from crewlet.features.checks.inputs import Stale
+from crewlet.features.checks.merge import settings_of
+from crewlet.features.checks.pull import Job, PullRequest, Review
+from crewlet.features.checks.pull_inputs import Seen
+from crewlet.features.checks.row import Landing
+from crewlet.features.feature import Host
+from crewlet.features.forge.client import Forge
+from crewlet.features.forge.description import Subject
+from crewlet.features.forge.markup import end_of_log
+from crewlet.features.forge.people import People
+from crewlet.features.tracker.queries import start_of
+from crewlet.sources.native import NODE
+
+MAX_LOGS: Final = 3
+LOG_CHARS: Final = 4000
+
+
+async def read(
+    host: Host,
+    forge: Forge,
+    row: Landing,
+    found: PullRequest,
+    subjects: Sequence[Subject],
+    *,
+    exact: bool,
+) -> Seen:
+    """With `exact`, it includes each confirmed write to the items, which are read last."""
+    jobs = await forge.jobs(found.head)
+    reviews = await _reviews(People(host.company(), forge), await forge.reviews(found.number))
+    base = await forge.tip(row.base)
+    red = [job for job in jobs if job.state == "red"]
+    base_jobs = await forge.jobs(base) if red or not jobs else []
+    is_new = {job.name for job in red} - {job.name for job in base_jobs if job.state == "red"}
+    has_ended = all(job.state != "running" for job in jobs)
+    goes_back = is_new and has_ended and row.state != "failed" and not found.is_draft
+    logs = [await _log(forge, job, found.head) for job in red[:MAX_LOGS] if goes_back]
+    holds = Holds(host, row.seat, exact=exact)
+    if await holds.lost(row):
+        raise Stale("its item was closed or reassigned")
+    hold = await holds.on_items(row)
+    if (spec := host.company().workspaces.get(row.seat)) is None:
+        raise Stale("the seat's `workspace` was changed")
+    now = host.clock.now()
+    is_checked = row.check and retries.still_holds(
+        row.check, row.head, base, settings_of(spec), now
+    )
+    return Seen(
+        at=now,
+        found=found,
+        base=base,
+        jobs=tuple(jobs),
+        base_jobs=tuple(base_jobs),
+        logs="\n\n".join(logs),
+        reviews=reviews,
+        is_checked=bool(is_checked),
+        hold=hold,
+        spoken=_spoken(subjects, row.seat),
+        doubt=_doubt(subjects),
+        retries=spec.check_retries if can_mend(host.company(), row.seat) else 0,
+    )
+
+
+async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, ...]:
+    """Of a person who may be a writer, only a request for changes counts."""
+    counting = []
+    for one in reviews:
+        standing = await people.standing(one.by)
+        if standing in ("writer", "agent") or (standing == "unknown" and not one.approves):
+            text = end_of_log(one.text, LOG_CHARS)
+            counting.append(replace(one, text=text, is_agents=standing == "agent"))
+    return tuple(counting)
+
+
+async def _log(forge: Forge, job: Job, commit: str) -> str:
+    text = await forge.log(job, commit) or f"{job.description}\n{job.url}"
+    return f"{end_of_log(job.name, 200)}:\n{end_of_log(text, LOG_CHARS)}"
+
+
+def _spoken(subjects: Sequence[Subject], seat: str) -> int:
+    """Return the position of a person's latest comment."""
+    changes = (change for one in subjects for change in one.item.history)
+    comments = (one for one in changes if one.field == "comment" and not one.turn)
+    return max(
+        (start_of(one.position) for one in comments if one.by not in (NODE, seat)), default=0
+    )
+
+
+def _doubt(subjects: Sequence[Subject]) -> str:
+    if any(one.link.is_strangers for one in subjects):
+        return "The issue is a stranger's, so a person decides."
+    if any(one.link.is_discussed for one in subjects):
+        return "A person has commented on the pull request, and decides."
+    return ""

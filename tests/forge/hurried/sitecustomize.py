@@ -1,0 +1,15 @@
+"""Shortens the waits for a forge in a node that starts with this folder on its PYTHONPATH."""
+
+import os
+import sys
+from datetime import timedelta
+
+if "up" in sys.orig_argv:
+    from crewlet.features.checks import snapshot
+    from crewlet.features.forge import times
+
+    times.READ_S = float(os.environ.get("FORGE_READ_S", "2"))
+    times.HASTENED_S = 0.5
+    times.SEARCH_AFTER_S = 4
+    snapshot.GREEN_FOR = timedelta(seconds=1)
+    snapshot.SILENT_AFTER = timedelta(seconds=float(os.environ.get("FORGE_SILENT_S", "900")))

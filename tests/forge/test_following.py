@@ -1,0 +1,125 @@
+"""A node follows pull requests on GitHub's double, in virtual time. Their commits have passed."""
+
+from asyncio import sleep
+
+import httpx
+import pytest
+
+from crewlet.features.checks import inputs
+from crewlet.features.checks.evidence import Work
+from crewlet.features.checks.keeper import Keepers
+from crewlet.features.checks.merge import settings_of
+from crewlet.features.checks.pull import Comparison, Pull
+from crewlet.features.checks.row import Item, Landing
+from crewlet.features.checks.verdict import Finding
+from tests.forge.scene import played
+from tests.wakes.scene import seat
+
+
+async def submit(scene, number=1):
+    """Store the row that a turn leaves."""
+    await scene.new(by=seat("dev"), assignee="dev", state="review", wait_s=0)
+    item = await scene.item(f"ENG-{number}")
+    spec = scene.company.workspaces["dev"]
+    branch = f"crewlet/dev/eng-{number}"
+    tips = {"head": scene.forge.server.git.tip(branch), "base": scene.forge.server.git.tip("main")}
+    now = scene.host.clock.now()
+    check = Finding(verdict="passed", text="Passed.", settings=settings_of(spec), at=now, **tips)
+    row = Landing(
+        repo=spec.repo,
+        work=Work(seat="dev", branch=branch, head=check.head, check=check),
+        state="submitted",
+        base="main",
+        items=(Item(item.key, item.id, "done"),),
+        pull=Pull(merge="auto", compared=Comparison(**tips)),
+    )
+    scene.forge.protect(approvals=1)
+    scene.forge.server.run_workflow(check.head, "success")
+    await scene.host.find(Keepers).latest("dev").apply(row, inputs.Adopted(row))
+
+
+def rows(scene):
+    return list(scene.host.find(Keepers).latest("dev").rows.values())
+
+
+@pytest.mark.long
+@pytest.mark.certifies(1049)
+def test_twenty_quiet_pull_requests_cost_few_requests():
+    async def story(scene, forge):
+        forge.server.lacks.add("Checks")
+        for number in range(1, 21):
+            await submit(scene, number)
+        counted = []
+        for _ in range(2):
+            await sleep(3600)
+            counted.append(forge.server.counted.pop("fixer"))
+        print(f"counted requests in the hour of the openings, and in the next: {counted}")
+        assert ["needs an approval" in row.waits_for for row in rows(scene)] == [True] * 20
+        assert max(counted) <= 500
+        assert scene.asked() == []
+
+    played(story)
+
+
+@pytest.mark.certifies(1044)
+def test_a_rate_limit_is_shown_and_waited_out():
+    sent = []
+
+    def limit(request, send):
+        sent.append(request)
+        return httpx.Response(429, headers={"retry-after": "300"})
+
+    async def story(scene, forge):
+        forge.fault = limit
+        await submit(scene)
+        await sleep(200)
+        assert "limits the rate of requests until" in rows(scene)[0].waits_for
+        assert len(sent) == 1
+        forge.fault = None
+        await sleep(200)
+        assert len(forge.pulls()) == 1
+
+    played(story)
+
+
+def losing_one_opening(forge, lost, *, arrives):
+    def lose(request, send):
+        if request.method != "POST":
+            return send(request)
+        forge.fault = None
+        lost.append(send(request) if arrives else request)
+        raise httpx.ReadError("lost")
+
+    return lose
+
+
+@pytest.mark.certifies(1045)
+def test_a_pull_request_that_was_closed_before_the_node_knew_it_is_not_opened_again():
+    async def story(scene, forge):
+        forge.fault = losing_one_opening(forge, [], arrives=True)
+        await submit(scene)
+        await sleep(30)
+        forge.edit_issue("ada", 1, state="closed")
+        await sleep(200)
+        assert len(forge.pulls()) == 1
+        assert (await scene.item()).state == "dropped"
+
+    played(story)
+
+
+@pytest.mark.certifies(1045)
+def test_the_twin_of_a_late_request_is_closed():
+    async def story(scene, forge):
+        lost = []
+        forge.fault = losing_one_opening(forge, lost, arrives=False)
+        await submit(scene)
+        await sleep(110)
+        assert forge.pulls() == []
+        await sleep(90)
+        forge.server.issues[1]["state"] = "closed"  # so that the double accepts it, as Gitea can
+        forge.send(lost[0])
+        forge.server.issues[1]["state"] = "open"
+        await sleep(70)
+        assert [one["state"] for one in forge.pulls()] == ["open", "closed"]
+
+    played(story)

@@ -1,0 +1,265 @@
+"""What each read of a pull request does to its landing, without git or a forge."""
+
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from random import Random
+
+import pytest
+from msgspec.structs import replace
+
+from crewlet.features.checks import inputs, pull_inputs, rules
+from crewlet.features.checks.evidence import Work
+from crewlet.features.checks.pull import Comparison, Job, MergeResult, PullRequest, Review
+from crewlet.features.checks.row import Ask, AskForHelp, Hold, Item, SetState, Wake, new_landing
+from crewlet.features.checks.verdict import Finding
+from crewlet.turns.runs.request import Verdict
+
+GREEN, RED, RUNNING, CANCELLED = (
+    Job(name=f"{state} job", state=state) for state in ("green", "red", "running", "cancelled")
+)
+APPROVAL = Review(by="bob", commit="a", approves=True)
+VETO = Review(by="eve", commit="old", approves=False)
+
+
+class Story:
+    """A pull request for the commit `a`. `effects` has all since it was opened."""
+
+    def __init__(self, merge="auto"):
+        self.merge, self.effects = merge, []
+        self.now = datetime(2027, 1, 1, tzinfo=UTC)
+        self.row = replace(
+            new_landing("r", "dev", "b"), base="main", items=(Item("E-1", "1", "done"),)
+        )
+        self.push("a")
+        self.give(pull_inputs.Opened(self.found()))
+
+    def give(self, given):
+        row = rules.step(self.row, given)
+        self.effects += row.effects
+        self.row = replace(row, effects=())
+
+    def found(self, **changes):
+        return PullRequest(**{"number": 1, "head": self.row.head, "base": "main", **changes})
+
+    def push(self, head):
+        self.give(inputs.Pushed(Work(seat="dev", branch="b", head=head)))
+        self.passes(in_turn=True)
+        self.fetch(head)
+
+    def passes(self, in_turn=False):
+        found = Finding(verdict="passed", head=self.row.head, text="", tested=f"{self.row.head}+")
+        self.give(inputs.Passed(found, self.merge, in_turn, submits=True))
+
+    def fetch(self, head, **facts):
+        compared = Comparison(**{"head": head, "base": "m", "has_ci_files": True, **facts})
+        self.give(pull_inputs.Fetched(self.row.head, replace(self.row.work, head=head), compared))
+
+    def read(self, times=2, minutes=1, found=None, **facts):
+        facts = {"base": "m", "jobs": (GREEN,), "is_checked": True, "retries": 2, **facts}
+        for _ in range(times):
+            self.now += timedelta(minutes=minutes)
+            self.give(pull_inputs.Seen(at=self.now, found=self.found(**found or {}), **facts))
+        return self.row.pull.due
+
+    def answer(self, word="yes"):
+        verdict = Verdict(answer=word, by="ada", at=self.now)
+        self.give(inputs.Decided(self.row.head, "main", verdict))
+
+    def count(self, kind):
+        return sum(isinstance(one, kind) for one in self.effects)
+
+
+@pytest.mark.certifies(1046)
+def test_ci_must_be_green_in_two_successive_reads():
+    story = Story()
+    assert story.read(times=1) == ""
+    assert story.read(times=1, jobs=(GREEN, RUNNING)) == ""
+    assert story.read(times=3, minutes=0) == ""
+    assert story.read(times=1) == "merge"
+    assert story.count(Wake) == 0
+
+
+@pytest.mark.certifies(1046)
+@pytest.mark.parametrize(
+    ("facts", "due", "wait"),
+    [
+        pytest.param({"found": {"is_draft": True}}, "", "draft", id="draft"),
+        pytest.param({"found": {"base": "next"}}, "", "its base back", id="other base"),
+        pytest.param({"found": {"head": "z"}}, "fetch", "", id="head"),
+        pytest.param({"base": "n"}, "fetch", "", id="moved"),
+        pytest.param({"is_checked": False}, "check", "its check", id="unchecked"),
+        pytest.param({"jobs": (RED, RUNNING)}, "", "CI", id="running"),
+        pytest.param({"jobs": ()}, "", "CI to start", id="silent"),
+        pytest.param({"reviews": (APPROVAL, VETO)}, "", "a new review by eve", id="veto"),
+        pytest.param({"hold": Hold("unread", "the news")}, "", "the news", id="unread"),
+    ],
+)
+def test_what_keeps_even_approved_work_from_its_merge(facts, due, wait):
+    story = Story()
+    story.answer()
+    assert story.read() == "merge"
+    assert story.read(times=1, **facts) == due
+    assert wait in story.row.waits_for
+
+
+@pytest.mark.certifies(1047)
+@pytest.mark.parametrize("cause", ["ci", "review"])
+def test_two_rounds_go_back_and_the_third_asks_once_until_a_person_comments(cause):
+    def fail(head, **more):
+        story.push(head)
+        review = Review(by="qa", commit=head, approves=False, is_agents=True)
+        story.read(**{"jobs": (RED,)} if cause == "ci" else {"reviews": (review,)}, **more)
+
+    story = Story()
+    for head in "abc":
+        fail(head)
+    assert story.count(Wake) == 2
+    assert story.count(AskForHelp) == 1
+    fail("d", spoken=7)
+    assert story.count(Wake) == 3
+
+
+@pytest.mark.certifies(1047)
+def test_red_ci_without_a_new_commit_asks():
+    story = Story()
+    story.read(jobs=(RED,))
+    story.passes(in_turn=True)
+    assert "failed on the forge" in story.row.check.text
+    story.read(jobs=(RED,))
+    assert story.count(Wake) == 1
+    assert story.count(AskForHelp) == 1
+
+
+TROUBLES = [
+    {"jobs": (), "minutes": 15},
+    {"jobs": (GREEN, CANCELLED)},
+    {"jobs": (RUNNING,), "minutes": 120},
+    {"jobs": (RED,), "base_jobs": (RED,)},
+]
+
+
+@pytest.mark.certifies(1047)
+@pytest.mark.parametrize("trouble", TROUBLES)
+def test_only_a_yes_to_that_question_waives_ci(trouble):
+    story = Story()
+    story.answer()
+    assert story.read(times=5, reviews=(APPROVAL,), **trouble) == ""
+    assert story.count(Ask) == 1
+    story.answer()
+    assert story.read(**trouble) == "merge"
+    assert story.read(jobs=(RED,)) == ""
+
+
+@pytest.mark.parametrize("trouble", TROUBLES)
+def test_the_question_is_withdrawn_when_ci_recovers(trouble):
+    story = Story()
+    story.read(**trouble)
+    assert story.read(times=3) == "merge"
+
+
+def test_silence_passes_only_without_any_sign_of_ci():
+    story = Story()
+    story.fetch("a", has_ci_files=False)
+    assert story.read(jobs=()) == "merge"
+    assert story.read(jobs=(), base_jobs=(GREEN,)) == ""
+
+
+@pytest.mark.certifies(1048)
+@pytest.mark.parametrize(
+    ("merge", "review", "due"),
+    [
+        ("ask", APPROVAL, "merge"),
+        ("ask", replace(APPROVAL, commit="old"), ""),
+        ("ask", replace(APPROVAL, is_agents=True), ""),
+        ("off", APPROVAL, ""),
+    ],
+    ids=["writer", "old", "agent", "off"],
+)
+def test_which_review_is_a_yes(merge, review, due):
+    story = Story(merge)
+    story.read()
+    assert story.read(reviews=(review,)) == due
+
+
+@pytest.mark.parametrize(("answer", "due"), [("no", ""), ("expired", "merge")])
+def test_a_no_outranks_a_review(answer, due):
+    story = Story("ask")
+    story.read()
+    story.answer(answer)
+    assert story.read(reviews=(APPROVAL,)) == due
+
+
+@pytest.mark.certifies(1048)
+def test_a_persons_commit_is_checked_and_needs_a_new_yes():
+    story = Story()
+    story.answer()
+    story.fetch("z")
+    assert story.read() == "check"
+    story.passes()
+    story.read()
+    assert story.row.state == "waiting"
+
+
+def test_a_review_carries_over_three_updates():
+    story = Story("ask")
+    dues = []
+    for _ in range(4):
+        assert story.read(reviews=(APPROVAL,)) == "merge"
+        story.give(pull_inputs.Postponed(story.now, MergeResult("behind")))
+        dues.append(story.row.pull.due)
+        story.fetch(f"{story.row.head}+")
+        story.passes()
+    assert dues.count("update") == 3
+
+
+def test_conflicts_use_no_round_and_the_eleventh_asks():
+    story = Story()
+    for head in "abcdefghijk":
+        story.push(head)
+        story.fetch(head, conflicts=True)
+        assert story.read(jobs=(RUNNING,), is_checked=False) == "check"
+        found = Finding(verdict="failed", head=head, text="", reason="conflict")
+        story.give(inputs.Failed(found, "agent", in_turn=False))
+    assert story.count(Wake) == 10
+    assert story.count(AskForHelp) == 1
+
+
+def test_a_merge_queue_gets_two_hours():
+    story = Story()
+    story.read()
+    story.give(pull_inputs.Postponed(story.now, MergeResult("queued")))
+    assert story.read() == ""
+    story.read(minutes=60)
+    assert story.row.hold.code == "review"
+
+
+@pytest.mark.certifies(1045)
+def test_the_item_is_done_only_at_the_merge_which_claims_no_check_of_another_commit():
+    story = Story("off")
+    story.read()
+    assert SetState("E-1", "done") not in story.effects
+    story.give(pull_inputs.Ended(story.found(state="merged", head="z", merge="s")))
+    assert SetState("E-1", "done") in story.effects
+    assert story.row.check.text.startswith("Not checked")
+
+
+@pytest.mark.certifies(1046)
+def test_no_order_of_inputs_merges_unchecked_or_red_work_or_lets_the_lander_push():
+    merges = 0
+    for seed in range(60):
+        random = Random(seed)
+        story = Story(random.choice(["auto", "ask"]))
+        acts = {story.push: "abc", story.fetch: "abc", story.passes: (True, False)}
+        acts[story.answer] = ("yes", "no")
+        for act, values in random.choices(list(acts.items()), k=25):
+            with suppress(inputs.Stale):
+                act(random.choice(values))
+                assert story.row.state != "approved"
+                job = random.choice([GREEN, GREEN, RED, RUNNING])
+                if story.read(jobs=(job,)) == "merge":
+                    merges += 1
+                    assert job == GREEN
+                    assert story.row.check.head == story.row.head
+                    assert story.row.work.verdict == "passed"
+                    assert story.merge == "auto" or story.row.approved_by
+    assert merges > 50
