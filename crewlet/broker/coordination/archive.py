@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final, Protocol, runtime_checkable
 
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store, delete_unchanged
 
 OPEN_TURNS: Final = Bucket("open", age_s=30 * 24 * 3600.0, log=OWNERSHIP)
 """The log rows of running turns. They share the log of the leases, so they can be fenced."""
@@ -39,6 +39,17 @@ class Archive(Store, Protocol):
 
         Watches do not report it. Until two minutes after a key was recorded, `record` may not
         accept it again."""
+
+
+async def discard(store: Store, bucket: Bucket, key: str, revision: int) -> None:
+    """`delete_unchanged` without a tombstone, which would slow each later `list`.
+
+    A killed broker may bring the row back, so use it only where the caller would discard it again.
+    """
+    if isinstance(store, Archive):
+        await store.erase(bucket, key, revision)
+    else:
+        await delete_unchanged(store, bucket, key, revision)
 
 
 def selects(selection: str, key: str) -> bool:

@@ -12,6 +12,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import MEMORY, Conflict, Entry
 from crewlet.events.bodies import Signal
 from crewlet.features.feature import Host
@@ -80,7 +81,7 @@ class Episodes:
 
     async def prune(self, handle: str) -> None:
         for entry in (await self._entries(handle))[MAX_EPISODES:]:
-            await self._store.delete(MEMORY, entry.key)
+            await discard(self._store, MEMORY, entry.key, entry.revision)
 
     async def _entries(self, handle: str) -> list[Entry]:
         entries = await self._store.list(MEMORY, f"{handle}.episodes.")

@@ -20,6 +20,7 @@ import msgspec
 import structlog
 
 from actors.failpoints import reached
+from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import MEMORY, Conflict, Entry, delete_unchanged
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import CounterpartyProfileUpdated, LessonChanged, SkillRefined
@@ -94,7 +95,7 @@ class Lessons:
             if row is not None and row.proposal is not None:
                 found.append(row)
             elif now - msgspec.json.decode(mark.value, type=datetime) > IN_FLIGHT:
-                await delete_unchanged(self._store, MEMORY, mark.key, mark.revision)
+                await discard(self._store, MEMORY, mark.key, mark.revision)
         return found
 
     async def change(
