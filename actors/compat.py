@@ -208,6 +208,7 @@ NAMES: Final = {
 """Released module: released name: its name in that module's successor, or `module:name`."""
 
 REMOVED: Final[tuple[str, ...]] = (
+    "actors.consumer.leased_mailbox:RECORD_WITHIN_S",
     "actors.box:NEVER_AGAIN",
     "actors.custody:LOOKS_AT_ONCE",
     "actors.fleet_messages:LookAgain",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Container, Mapping, Sequence
 from datetime import datetime
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias, runtime_checkable
 
 from msgspec import Struct
 
@@ -241,6 +241,15 @@ class MailboxLog(Protocol):
 
     async def dead_letter(self, delivery: Delivery, reason: str) -> None:
         """Store the message as a dead letter, once however often it is called."""
+
+
+@runtime_checkable
+class FencedAttempts(Protocol):
+    """An optional part of `MailboxLog`. Such a log stores and returns each record of attempts as
+    the `OwnerRecord` that it is, and drops one whose epoch does not have the claim."""
+
+    async def claim(self, mailbox: Mailbox, epoch: int) -> None:
+        """Give the claim to this epoch, unless a later owner has it."""
 
 
 class Clock(Protocol):

@@ -80,6 +80,8 @@ KINDS: Final = {
     "defer": "the owner requeued the message at the head; `pos` numbers the settlement",
     "dlq": "the broker stored the message as a dead letter",
     "purge": "the broker deleted `seq`; code `lost` if it only confirmed the request",
+    "purge_undone": "a broker that was killed stores `seq` again",
+    "recorded": "a write of attempts that was `sent` then reached the broker",
     "session": "the node wrote its session: `dc` is the epoch, `sent` when the write was sent",
     "session_over": "a node's session was ended; `code` says by whom: `self` or `peer`",
     "grant": "`seat` was taken: `fence` is the row's revision, `dc` its epoch, `pos` the session",

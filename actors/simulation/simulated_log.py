@@ -9,8 +9,8 @@ from functools import partial
 from typing import Final
 
 from actors.delivery import Delivery, Mailbox
-from actors.machines.mailbox_order import Attempts, Removal
-from actors.ports import LogState, StoredMessage, Unavailable
+from actors.machines.mailbox_order import Attempts, OwnerRecord, Removal
+from actors.ports import FencedAttempts, LogState, StoredMessage, Unavailable
 from actors.simulation.history import ATTEMPTS_LOST, REQUEUED
 from actors.simulation.host import Host
 from actors.simulation.network import run_at_once
@@ -136,6 +136,10 @@ class SimulatedLog:
         remove = partial(self._storage.remove, mailbox, removal, self._host.name, self._inc)
         await self._connection.ask(remove, late)
 
+    async def claim(self, mailbox: Mailbox, epoch: int) -> None:
+        if isinstance(log := self._storage.log, FencedAttempts):
+            await self._connection.ask(partial(log.claim, mailbox, epoch), late)
+
     async def load_attempts(self, mailbox: Mailbox) -> Sequence[Attempts]:
         record = await self._connection.ask(partial(self._storage.log.load_attempts, mailbox), late)
         await self.failpoint("after_reclaim")
@@ -166,11 +170,13 @@ class SimulatedLog:
     async def _store_attempts(
         self, mailbox: Mailbox, record: Sequence[Attempts], sent: float
     ) -> None:
-        """At the broker's end. The row has no fence, so a late write replaces a newer one."""
-        if sent < self._storage.attempts_sent.get(mailbox, 0.0):
+        """At the broker's end. The fence does not order the writes of one owner."""
+        writer = mailbox, OwnerRecord.of(record).epoch
+        if sent < self._storage.attempts_sent.get(writer, 0.0):
             self._attempts_lost(mailbox)
-        self._storage.attempts_sent[mailbox] = sent
+        self._storage.attempts_sent[writer] = sent
         await self._storage.log.save_attempts(mailbox, record)
+        self._add("recorded", mailbox, sent=sent)
 
     def _attempts_lost(self, mailbox: Mailbox) -> None:
         self._add("note", mailbox, code=ATTEMPTS_LOST)

@@ -1,4 +1,4 @@
-"""The broker's end of the leased mailboxes: their log, a replica that lags, and lost purges."""
+"""The broker's end of the leased mailboxes: their log, a replica that lags, and undone purges."""
 
 from __future__ import annotations
 
@@ -20,6 +20,9 @@ STALE_CHANCE: Final = 0.2
 
 LAGS_S: Final = (0.01, 0.05, 2.0)
 """How far that replica is behind. Up to 44 ms were measured on a healthy cluster."""
+
+MAY_RETURN: Final = 200
+"""Of this many latest deletions, a broker that is killed undoes about half."""
 
 
 class _Change(Struct, frozen=True):
@@ -57,8 +60,9 @@ class Storage:
         """By node: called with the topic and the position of each stored message."""
         self.loses_purge: set[str] = set()
         """Seats whose next purge is confirmed and not carried out."""
-        self.attempts_sent: dict[Mailbox, float] = {}
-        """When the stored record of attempts was sent."""
+        self.attempts_sent: dict[tuple[Mailbox, int], float] = {}
+        """By mailbox and epoch: when the stored record of attempts was sent."""
+        self._purged: deque[tuple[Mailbox, StoredMessage]] = deque(maxlen=MAY_RETURN)
         self._world = world
         self._history = history
         self._chance = Random(world.random.getrandbits(32))  # noqa: S311 - not a secret
@@ -123,8 +127,17 @@ class Storage:
         for position in sorted(before.difference(self.positions(mailbox))):
             if (message := self._read.pop(position, None)) is not None:
                 self._changed(mailbox.topic, position, message)
+                self._purged.append((mailbox, message))
             if seat:
                 self._history.add("purge", node=node, inc=inc, seat=seat, seq=position)
+
+    def undo_purges(self, put_back: Callable[[Mailbox, StoredMessage], None]) -> None:
+        """Bring deleted messages of inboxes back, unannounced, as a killed nats-server does."""
+        for mailbox, message in self._purged:
+            if (seat := self.seat_of(mailbox)) and self._chance.getrandbits(1):
+                put_back(mailbox, message)
+                self._history.add("purge_undone", seat=seat, seq=message.position)
+        self._purged.clear()
 
     def _changed(self, topic: str, position: int, removed: StoredMessage | None = None) -> None:
         now = self._world.now

@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 
 from actors.consumer.leased_mailbox import LeasedMailboxes
+from actors.machines.ranges import Ranges
 from actors.ports import LogState, StoredMessage, Unavailable
 from crewlet import topics
 
@@ -29,6 +30,7 @@ class Storage:
     def __init__(self):
         self.history = [(0, ())]
         self.attempts = ()
+        self.claim = 0
         self.settled = set()
         """Positions for which an owner gave a final verdict. Only these may be deleted."""
         self.faults = Counter()
@@ -52,6 +54,13 @@ class Storage:
         position = self.last + 2  # the gaps stand for messages of other mailboxes
         self.history.append((position, (*self.stored, position)))
         return position
+
+    def record(self, record):
+        if record.epoch == self.claim:
+            self.attempts = record
+            wrong = {one for one in self.stored if one in Ranges(record.settled)} - self.settled
+            if wrong:
+                self.errors.append(f"{sorted(wrong)} are recorded as settled, and are not")
 
     def meets(self, fault):
         if self.faults[fault]:
@@ -119,6 +128,10 @@ class ScriptedLog:
             storage.history.append((storage.last, left))
         storage.fail_at("remove_unconfirmed")
 
+    async def claim(self, mailbox, epoch):
+        await self._travel()
+        self.storage.claim = max(self.storage.claim, epoch)
+
     async def load_attempts(self, mailbox):
         await self._travel()
         self.storage.fail_at("read_fails")
@@ -127,12 +140,12 @@ class ScriptedLog:
     async def save_attempts(self, mailbox, record):
         await self._travel()
         self.storage.fail_at("save_fails")
-        self.storage.attempts = tuple(record)
+        self.storage.record(record)
         self.storage.fail_at("save_unconfirmed")
 
     def send_attempts(self, mailbox, record):
         if not self.storage.meets("send_lost"):
-            self.storage.attempts = tuple(record)
+            self.storage.record(record)
 
     async def dead_letter(self, delivery, reason):
         await self._travel()

@@ -12,7 +12,7 @@ from tests.conformance.scripted_log import MAILBOX, ScriptedLog, Storage
 async def fetched_by_new_owner(storage):
     node = ScriptedLog(storage)
     node.announce()
-    attachment = await node.leased.attach(MAILBOX, epoch=1)
+    attachment = await node.leased.attach(MAILBOX, epoch=storage.claim + 1)
     deliveries = await node.leased.fetch(attachment, 10, 1.0)
     await node.leased.begin(deliveries)
     return node, attachment, deliveries
@@ -38,7 +38,8 @@ def test_a_release_that_waits_for_a_purge_leaves_the_next_owners_attempts():
 
 
 @pytest.mark.parametrize(("purge_s", "expected"), [(0, 1), (30, 2)])
-def test_only_a_prompt_purge_is_followed_by_a_write_of_attempts(purge_s, expected):
+@pytest.mark.certifies(1102)
+def test_the_write_of_attempts_after_a_purge_is_fenced(purge_s, expected):
     async def play():
         storage = Storage()
         storage.publish()

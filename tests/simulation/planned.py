@@ -166,6 +166,29 @@ def restarting(seed: int, faults_s: float) -> Plan:
     return _planned(seed, knobs, [Decision(faults_s - 1.0, "broker_restart", -1, 3.0)])
 
 
+def undone(seed: int, faults_s: float) -> Plan:
+    """Dead letters are common. The broker is killed and undoes purges, and a node dies with it."""
+    chance, knobs = _begin("undone", seed, poison_chance=0.5, turn_s=0.05, publish_rate=0.5)
+    happens: list[Decision] = []
+    for t in range(10, int(faults_s), 6):
+        happens.append(Decision(float(t), "broker_restart", -1, 0.2))
+        happens.append(Decision(float(t), "crash", chance.randrange(3), 0.5))
+    return _planned(seed, knobs, happens)
+
+
+def overwritten(seed: int, faults_s: float) -> Plan:
+    """A node pauses beyond its session while its turns fail. It resumes just before its successors
+    are killed, so its late writes of attempts are the last."""
+    chance, knobs = _begin(
+        "overwritten", seed, seats=12, poison_chance=0.5, turn_s=1.0, hold_back=6, linger_s=0.0
+    )
+    happens = [Decision(0.5, "slow", 0, faults_s, 200.0)]
+    at = chance.uniform(10.0, 15.0)
+    happens.append(Decision(at, "pause", 0, 35.0, 0.0))
+    happens += [Decision(at + 35.0, "crash", node, 2.0) for node in (1, 2)]
+    return _planned(seed, knobs, happens)
+
+
 PLANS: Final[Mapping[str, Callable[[int, float], Plan]]] = {
     "braked": braked,
     "busy": busy,
@@ -180,6 +203,8 @@ PLANS: Final[Mapping[str, Callable[[int, float], Plan]]] = {
     "commanded": commanded,
     "belated": belated,
     "restarting": restarting,
+    "undone": undone,
+    "overwritten": overwritten,
 }
 
 

@@ -13,6 +13,7 @@ from actors.simulation.checkers.liveness import Liveness
 from actors.simulation.checkers.messages import Messages
 from actors.simulation.checkers.order import Order
 from actors.simulation.checkers.ownership import Ownership
+from actors.simulation.checkers.settled import StaysSettled
 from actors.simulation.checkers.starvation import Starvation
 
 __all__ = [
@@ -30,6 +31,7 @@ __all__ = [
     "Retained",
     "Rules",
     "Starvation",
+    "StaysSettled",
     "Violation",
     "all_checkers",
 ]
@@ -44,6 +46,7 @@ FAMILIES: Sequence[type[Checker]] = (
     Liveness,
     Starvation,
     Choices,
+    StaysSettled,
 )
 
 

@@ -39,8 +39,8 @@ class _Holder(Struct):
 
 
 class Liveness(Checker):
-    """`excuses` are the settled messages whose purge the broker lost. They may stay until the
-    next purge or the next owner."""
+    """`excuses` are the settled messages whose purge the broker lost or undid. They may stay
+    until the next purge or the next owner."""
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
@@ -137,6 +137,9 @@ class Liveness(Checker):
             self._excused += 1
         else:
             self.excuses.discard((record.seat, record.seq))
+
+    def on_purge_undone(self, record: Record) -> None:
+        self.excuses.add((record.seat, record.seq))
 
     def on_turn_letter(self, record: Record) -> None:
         """Times the first turn after a release, if its message was waiting by then."""

@@ -153,6 +153,10 @@ class Messages(Checker):
             self._holds[record.seat] -= 1
             message.gone = record.t
 
+    def on_purge_undone(self, record: Record) -> None:
+        self._holds[record.seat] += 1
+        self._message(record).gone = None
+
     def _by_id(self, record: Record) -> Message | None:
         seq = self._seq.get((record.seat, record.msg))
         return None if seq is None else self._at.get((record.seat, seq))

@@ -10,9 +10,11 @@ import msgspec
 import structlog
 from msgspec import Struct, field
 
+from actors.delivery import Mailbox
 from actors.failpoints import reached
 from actors.fleet.lease import NODE, SEAT, WORKER, Lease, LeaseConflict, LeaseListener
 from actors.ports import Unavailable
+from crewlet import topics
 from crewlet.broker.coordination.store import LEASES, Conflict, Entry, Store, Watch, lease_key
 from crewlet.broker.coordination.store import Heard as EntryListener
 from crewlet.errors import StoreUnavailable
@@ -53,6 +55,12 @@ class BucketLeases:
         with _lease_errors():
             entry = await self._store.get(LEASES, lease_key(resource))
         return None if entry is None else _lease(entry)
+
+    async def is_current(self, mailbox: Mailbox, epoch: int) -> bool:
+        """Whether the lease of the mailbox's seat has this epoch."""
+        handle = topics.handle_of(mailbox.topic)
+        lease = await self.read(SEAT + handle) if handle else None
+        return lease is not None and lease.epoch == epoch
 
     async def list(self) -> Sequence[Lease]:
         """All readable leases. Seats and singletons are read before nodes."""

@@ -1,12 +1,14 @@
 """Deletes the messages of the seats' stream that no leased owner deletes.
 
 These are messages that a shared reader settled in the seat's own group, and messages on a topic
-that has no seat's mailbox: other groups have their copies of those.
+that has no seat's mailbox: other groups have their copies of those. A server that was killed may
+also have brought deleted messages back.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Iterable
 from typing import Final
 
@@ -15,6 +17,7 @@ import structlog
 from actors.delivery import Mailbox
 from actors.machines.mailbox_order import Removal
 from actors.ports import NotLive, Unavailable
+from crewlet import topics
 from crewlet.broker.jetstream.api import ApiError
 from crewlet.broker.jetstream.seat_stream import SeatStream
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
@@ -29,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 
 class SeatCleanup:
-    """Works in one background task, which runs only while there is something to delete."""
+    """Works in background tasks, which run only while there is something to do."""
 
     def __init__(self, stream: SeatStream) -> None:
         self._stream = stream
@@ -37,6 +40,14 @@ class SeatCleanup:
         self._unowned: dict[str, int] = {}
         self._void: set[tuple[str, int]] = set()
         self._task: asyncio.Task[None] | None = None
+        self._search: asyncio.Task[None] | None = None
+
+    def look_for_returned(self) -> None:
+        """Delete the settled messages that are stored again. No owner would hand them out, but
+        listings count them."""
+        if self._search is not None:
+            self._search.cancel()
+        self._search = asyncio.create_task(self._search_until_done())
 
     def settled(self, topic: str, position: int) -> None:
         """A reader of the seat's durable has settled this message for good."""
@@ -50,6 +61,7 @@ class SeatCleanup:
         """The stream's positions may name other messages now. Drop the pending deletions, and
         those that will follow from the deliveries in flight, given as topic and position."""
         self.close()
+        self.look_for_returned()
         self._void.update(in_flight)
 
     def unowned(self, topic: str, position: int) -> None:
@@ -67,9 +79,9 @@ class SeatCleanup:
             await asyncio.wait({self._task}, timeout=wait_s)
 
     def close(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-        self._task = None
+        for task in filter(None, (self._task, self._search)):
+            task.cancel()
+        self._task = self._search = None
         self._settled.clear()
         self._unowned.clear()
 
@@ -92,6 +104,20 @@ class SeatCleanup:
             if errors and not failed:
                 log.warning("seat_cleanup_retried", error=str(errors[0]))
             failed = bool(errors)
+
+    async def _search_until_done(self) -> None:
+        with contextlib.suppress(NotLive):
+            while True:
+                await asyncio.sleep(RETRY_S)  # also at first: the seats' own requests go before
+                with contextlib.suppress(ApiError, Unavailable):
+                    return await self._remove_returned()
+
+    async def _remove_returned(self) -> None:
+        _, counts = await self._stream.counts(topics.AGENT)
+        for mailbox in filter(None, map(mailbox_of, counts)):
+            if positions := await self._stream.returned(mailbox):
+                await self._stream.remove_from(mailbox.topic, Removal(0, positions))
+                log.info("settled_messages_removed", mailbox=str(mailbox), count=len(positions))
 
     async def _remove_settled(self, topic: str) -> None:
         # No purge: it would empty the durable's queue of redeliveries (nats-server 2.15.1).

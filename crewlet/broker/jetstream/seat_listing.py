@@ -51,7 +51,8 @@ async def peek_seat(api: Api, stream: SeatStream, mailbox: Mailbox, most: int) -
         tried = box.order.tried
         settled = box.order.settled
     else:
-        tried = frozenset(one.position for one in await stream.load_attempts(mailbox))
+        attempts, _ = await stream.rows.load(mailbox)
+        tried = frozenset(one.position for one in attempts)
         settled = frozenset()
     return await peek_from(api, names.AGENT, mailbox.topic, 1, most, tried, settled)
 
@@ -59,7 +60,8 @@ async def peek_seat(api: Api, stream: SeatStream, mailbox: Mailbox, most: int) -
 async def _state(stream: SeatStream, mailbox: Mailbox, stored: int) -> MailboxState:
     if (box := stream.leased.get(mailbox)) is not None and box.opened:
         return box.state(stored)
-    tried = [one.position for one in await stream.load_attempts(mailbox)]
+    attempts, _ = await stream.rows.load(mailbox)
+    tried = [one.position for one in attempts]
     if tried:  # the record is not rewritten when its messages are purged
         oldest = await stream.read(mailbox, 0, 1, leader=False, wait_s=WAIT_S)
         tried = [one for one in tried if oldest and one >= oldest[0].position]

@@ -104,6 +104,8 @@ class MemoryMailbox:
         self.last_position = 0
         self.attempts: Sequence[Attempts] = ()
         """What the owner of a leased mailbox recorded last."""
+        self.claim = 0
+        """The epoch of the owner that may record attempts."""
         self._fresh: deque[Mail] = deque()
         self._again: deque[int] = deque()
         self._held: dict[int, Held] = {}
@@ -146,6 +148,10 @@ class MemoryMailbox:
         self._fresh.append(mail)
         self.last_position = mail.position
         self.serve()
+
+    def put_back(self, mail: Mail) -> None:
+        """Undo the removal of a message."""
+        self._fresh = deque(sorted((*self._fresh, mail), key=lambda one: one.position))
 
     def take(self, most: int) -> list[Delivery]:
         """Deliver up to `most` messages."""

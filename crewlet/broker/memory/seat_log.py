@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 
 from actors.delivery import Delivery, Mailbox
-from actors.machines.mailbox_order import Attempts, Removal
+from actors.machines.mailbox_order import Attempts, OwnerRecord, Removal
 from actors.ports import LogState, StoredMessage
+from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.memory.server import MemoryServer
+from crewlet.broker.memory.store import MemoryStore
 
 
 class MemorySeatLog:
@@ -23,6 +25,7 @@ class MemorySeatLog:
         self._server = server
         self._reach = reach
         self._connected = connected
+        self._leases = BucketLeases(MemoryStore(server.shelves, connected))
 
     @property
     def connected(self) -> bool:
@@ -54,6 +57,14 @@ class MemorySeatLog:
         if (box := self._server.find(mailbox)) is not None:
             box.remove(removal)
 
+    async def claim(self, mailbox: Mailbox, epoch: int) -> None:
+        await self._reach()
+        if (box := self._server.find(mailbox)) is None:
+            return
+        # Epochs begin anew if the leases are lost.
+        if epoch >= box.claim or await self._leases.is_current(mailbox, epoch):
+            box.claim = epoch
+
     async def load_attempts(self, mailbox: Mailbox) -> Sequence[Attempts]:
         await self._reach()
         box = self._server.find(mailbox)
@@ -64,8 +75,10 @@ class MemorySeatLog:
         self.send_attempts(mailbox, record)
 
     def send_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
-        if self.connected and (box := self._server.find(mailbox)) is not None:
-            box.attempts = tuple(record)
+        owned = OwnerRecord.of(record)
+        box = self._server.find(mailbox)
+        if self.connected and box is not None and box.claim == owned.epoch:
+            box.attempts = owned
 
     async def dead_letter(self, delivery: Delivery, reason: str) -> None:
         await self._reach()

@@ -7,9 +7,9 @@ from typing import Any
 from actors.consumer import leased_mailbox
 from actors.consumer.leased_mailbox import LeasedMailbox, LeasedMailboxes
 from actors.machines import mailbox_order
-from actors.machines.mailbox_order import Attempts, MailboxOrder, Removal
+from actors.machines.mailbox_order import Attempts, MailboxOrder, OwnerRecord, Removal
 from crewlet.broker.memory.seat_log import MemorySeatLog
-from tests.mutants.catalogue.cases import memory
+from tests.mutants.catalogue.cases import memory, seeds
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("leased")
@@ -141,3 +141,31 @@ def owner_deletes_for_every_group(patch: Patches) -> None:
             box.remove(removal)
 
     patch.set(MemorySeatLog, "remove", everywhere)
+
+
+@TIER.fault(seeds("S27", "undone", 2), lines=(1100,))
+def a_deletion_is_trusted(patch: Patches) -> None:
+    """A new owner takes each stored message for an open one."""
+    patch.set(MailboxOrder, "inherit_settled", lambda order, ranges: None)
+
+
+@TIER.fault(seeds("S27", "undone", 6), lines=(1100,))
+def a_dead_letter_is_purged_unrecorded(patch: Patches) -> None:
+    """A dead letter is recorded as settled only when the seat's next turn begins."""
+    apply = LeasedMailbox.apply
+
+    def unrecorded(box: LeasedMailbox, delivery: Any, verdict: Any, now: float) -> None:
+        apply(box, delivery, verdict, now)
+        box._record_first = False
+
+    patch.set(LeasedMailbox, "apply", unrecorded)
+
+
+@TIER.fault(seeds("S11", "overwritten", 4), lines=(1102,))
+def attempts_have_no_fence(patch: Patches) -> None:
+    """A node that wakes from a freeze overwrites what the seat's next owner has recorded."""
+
+    def unfenced(log: MemorySeatLog, mailbox: Any, record: Any) -> None:
+        log._server.mailbox(mailbox).attempts = OwnerRecord.of(record)
+
+    patch.set(MemorySeatLog, "send_attempts", unfenced)
