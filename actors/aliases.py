@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial, wraps
 from importlib import import_module
 from importlib.machinery import ModuleSpec
@@ -21,6 +23,9 @@ class AliasFinder:
     module to `{released name: target}`, where the target is a name in the successor or
     `module:name`. `removed` lists internals without a successor, as `module` or `module:name`.
     A target is imported on first use.
+
+    `imported` has the lines of the package's generated `compat.txt`, by module: the names that a
+    released module only imported, and imports no longer.
     """
 
     def __init__(
@@ -32,11 +37,17 @@ class AliasFinder:
         self.modules = modules
         self.names = names
         self.removed = removed
+        self.imported: dict[str, str] = {}
         parents = {path.rpartition(".")[0] for path in modules}
         self._extended = {*names, *parents, *(entry.partition(":")[0] for entry in removed)}
 
     def install(self, package: str) -> None:
         """Start serving the table. Call this from the `__init__` of `package`."""
+        table = os.path.join(sys.modules[package].__path__[0], "compat.txt")  # noqa: PTH118
+        # Without pathlib, whose import would slow each command.
+        with suppress(OSError), open(table, encoding="utf-8") as lines:  # noqa: PTH123
+            self.imported = dict(line.split(" ", 1) for line in lines if line[0] != "#")
+        self._extended.update(self.imported)
         sys.meta_path.insert(0, self)
         if package in self._extended:
             self.extend(sys.modules[package])
@@ -89,6 +100,10 @@ class AliasFinder:
         path = module.__name__
         if name == "__all__":
             return self._public_names(module)
+        for entry in self.imported.get(path, "").split():
+            if entry.startswith(f"{name}="):
+                home, _, original = entry.removeprefix(f"{name}=").partition(":")
+                return getattr(import_module(home), original or name)
         if f"{path}:{name}" in self.removed:
             raise AttributeError(_removed(f"{path}.{name}"))
         if name in self.names.get(path, {}) or (path in self.modules and not name.startswith("__")):

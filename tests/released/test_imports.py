@@ -18,6 +18,7 @@ import pytest
 import actors.compat
 import crewlet.compat
 from actors.aliases import AliasFinder
+from tests.released.checkout import checkout
 from tests.released.list_names import defined, documented
 
 ROOT = Path(__file__).parents[2]
@@ -175,6 +176,30 @@ def test_importing_crewlet_loads_no_alias_target():
         "crewlet.compat",
         "crewlet.version",
     }
+
+
+@pytest.mark.parametrize(
+    ("module", "name", "home"),
+    [
+        ("crewlet.node.verbs.notes", "Fates", "crewlet.turns.notes"),
+        ("crewlet.node.verbs.notes", "NoteQueue", "crewlet.turns.notes"),
+        ("crewlet.turn", "AskRefused", "crewlet.errors"),
+        ("crewlet.node.workshop", "Company", "crewlet.company"),
+        ("crewlet.node.parts", "RunFolder", "crewlet.agents.programs.run_folder"),
+    ],
+)
+def test_a_name_that_a_released_module_only_imported_is_still_there(module, name, home):
+    assert getattr(import_module(module), name) is getattr(import_module(home), name)
+
+
+@pytest.mark.long
+def test_the_lists_of_such_names_are_current(tmp_path: Path):
+    checkout(tmp_path / "release")  # skips without the history
+    command = [sys.executable, "-m", "tests.released.list_imports", tmp_path]
+    subprocess.run(command, cwd=ROOT, check=True)
+    for path in (f"{package}/compat.txt" for package in TABLES):
+        is_current = (ROOT / path).read_text() == (tmp_path / path).read_text()
+        assert is_current, "run `python -m tests.released.list_imports`"
 
 
 def test_unknown_names_fail_as_usual():
