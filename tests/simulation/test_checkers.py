@@ -228,6 +228,10 @@ BAD: dict[str, tuple[str, list[Line]]] = {
     "fetched by the next owner after its purge": ("S7", [*worked(1), *taken_over(1)]),
     "purged while it waits for a retry": ("S25", [*FAILED, *purged(1)]),
     "purged although it was never fetched": ("S25", [*published(1), *purged(1)]),
+    "fetched although it was recorded as settled": (
+        "S27", [*worked(1), at(9.0, "recorded", **n1(seat="dev", sent=9.0)),
+                at(10.0, "purge_undone", seat="dev", seq=1), *taken_over(1)],
+    ),
     "charged for a turn that never began": (
         "S26", [*published(1), *delivered(1), *taken_over(2, inherited=1)],
     ),
