@@ -46,6 +46,7 @@ def edit(change):
     Path("company.yaml").write_text(yaml.safe_dump(keys))
 
 
+@pytest.mark.certifies(1024)
 def test_init_asks_for_one_token_and_writes_the_rest(forge, init, crewlet, monkeypatch):
     forge.protect()
     monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
@@ -71,6 +72,7 @@ def test_a_repository_without_tests_still_gets_pull_requests(forge, init):
 
 
 @pytest.mark.parametrize("token", ["", "wrong-0123456789"])
+@pytest.mark.certifies(1024)
 def test_init_says_that_it_could_not_read_the_server(init, token):
     assert "The server could not be read" in init(token)
     assert "forge:" not in Path("company.yaml").read_text()
@@ -88,6 +90,7 @@ def test_a_server_without_the_api_still_gives_a_check(forge, init, status, said)
     assert company().workspaces["dev"].check == "make test"
 
 
+@pytest.mark.certifies(1025)
 def test_doctor_fails_if_merge_meets_a_protected_branch(forge, init, crewlet):
     init()
     edit(lambda keys: (keys["workspace"].pop("forge"), keys.pop("routes")))
@@ -102,6 +105,7 @@ def test_doctor_warns_of_required_approvals(forge, init, crewlet):
     assert "main needs 1 approval, which ada as the author" in findings(crewlet, "warning")
 
 
+@pytest.mark.certifies(1025)
 def test_doctor_names_the_right_that_a_token_lacks(forge, init, crewlet):
     init()
     forge.fault = answering("/issues", 403)
@@ -114,6 +118,7 @@ def test_doctor_fails_for_an_account_that_may_only_read(forge, init, crewlet):
     assert "triage may not push" in findings(crewlet, "failed")
 
 
+@pytest.mark.certifies(1025)
 def test_doctor_fails_if_a_tool_server_has_the_persons_token(init, crewlet):
     init()
     server = {"command": ["true"], "env": {"TOKEN": "${GIT_TOKEN}"}, "read": ["*"]}

@@ -124,6 +124,7 @@ def output_of(tmp_path, script, **keys):
     ids=["with a password", "without one", "without TLS", "on this machine"],
     indirect=True,
 )
+@pytest.mark.certifies(1023)
 def test_pip_downloads_from_the_mirror(tmp_path, origin, mirror):
     assert output_of(tmp_path, PIP, read=[]).endswith(f"{WHEEL}\n[exit code 0]")
 
@@ -160,6 +161,7 @@ def test_go_reads_from_the_mirror(tmp_path, origin, mirror):
 @needs_bwrap
 @pytest.mark.real
 @pytest.mark.parametrize("keys", [{"read": []}, {"read": ["~"]}, {}])
+@pytest.mark.certifies(1023)
 def test_the_password_stays_out_of_the_sandbox(tmp_path, origin, mirror, home, keys):
     everything = f"env; find ~ {home} -type f | xargs cat"
     script = f"({everything}) 2>&1 | grep -c -e {PASSWORD[:6]} -e {PAIR[:8]}"
@@ -168,6 +170,7 @@ def test_the_password_stays_out_of_the_sandbox(tmp_path, origin, mirror, home, k
 
 @needs_bwrap
 @pytest.mark.real
+@pytest.mark.certifies(1023)
 def test_the_password_neither_publishes_nor_opens_other_paths(
     tmp_path, origin, mirror, monkeypatch
 ):
@@ -179,6 +182,7 @@ def test_the_password_neither_publishes_nor_opens_other_paths(
 
 @needs_bwrap
 @pytest.mark.real
+@pytest.mark.certifies(1023)
 def test_a_file_without_the_entry_does_not_reach_the_mirror(tmp_path, origin, mirror):
     script = f"curl -s -w '%{{http_connect}}' {mirror}/npm/tiny; echo $PIP_INDEX_URL"
     assert output_of(tmp_path, script, network=["open"]).startswith("403\n")
@@ -192,6 +196,7 @@ def test_a_file_without_the_entry_does_not_reach_the_mirror(tmp_path, origin, mi
         *((line, "") for line in ("GET /ab", "GET /a/-/npm/v1/tokens", "POST /a/b", "DELETE /a/b")),
     ],
 )
+@pytest.mark.certifies(1023)
 def test_only_a_download_gets_the_password(line, login):
     assert login_for(*line.split(), [Mirror("https://m.test/a/simple/", Secret(LOGIN))]) == login
 

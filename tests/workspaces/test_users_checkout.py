@@ -44,6 +44,7 @@ def test_submodules_come_from_the_users_checkout(tmp_path, origin, site, url, op
 
 @needs_bwrap
 @pytest.mark.parametrize("check", ["cat vendor/lib/README", "true"])
+@pytest.mark.certifies(1022)
 def test_a_verdict_names_a_missing_submodule(tmp_path, origin, site, check):
     app = users_clone(origin, site, options="")
     keys = {"repo": str(app), "network": [], "check": check, "check_retries": 0}

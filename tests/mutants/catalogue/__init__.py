@@ -43,6 +43,7 @@ from tests.mutants.catalogue import (
     protocol,
     queue,
     record,
+    repositories,
     retries,
     revisions,
     router,
@@ -115,6 +116,7 @@ TIERS = (
     derived,
     wakes,
     workspaces,
+    repositories,
     checks,
     landings,
 )
