@@ -1,11 +1,14 @@
-"""Names the edit for a file that may rely on a default of an earlier release, for `crewlet check`.
+"""Names the edit for a file that may rely on a default of an earlier release.
 
 These are notes and no warnings, because the same file is right for users who rely on the new one.
 """
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -24,13 +27,18 @@ _OF_GH: Final = frozenset({"GH_TOKEN", "GITHUB_TOKEN"})
 
 
 def notes(company: Company, folder: Path, settings: NodeSettings | None) -> list[str]:
-    found = [*_of_seats(company, folder), *_of_commands(company, folder)]
+    found = [*_of_seats(company, folder), *_of_commands(company, folder), *untried(company)]
     if settings and (hours := settings.stream.event_retention_hours) < EVENT_RETENTION_HOURS:
         found.append(
             f"`stream.event_retention_hours: {hours}` also deletes older history in record/; "
             f"remove the key to keep {EVENT_RETENTION_HOURS // 24} days"
         )
     return list(dict.fromkeys(found))
+
+
+def untried(company: Company) -> list[str]:
+    """The notes that `crewlet doctor` prints too, because none of its tries would show them."""
+    return [*_of_environment(company), *_of_backlog(company)]
 
 
 def _of_seats(company: Company, folder: Path) -> Iterator[str]:
@@ -55,6 +63,30 @@ def _of_seats(company: Company, folder: Path) -> Iterator[str]:
             and _OF_GH.isdisjoint(handler.program.pass_env)
         ):
             yield "a program does not get `workspace.token`; for `gh`, add GH_TOKEN to `pass_env`"
+
+
+def _of_environment(company: Company) -> Iterator[str]:
+    is_active = sys.prefix != sys.base_prefix and f"{sys.prefix}/bin" in os.get_exec_path()
+    if is_active and any(not (one.setup or one.check) for one in company.workspaces.values()):
+        yield (
+            "agents do not get crewlet's virtual environment; if it has your project's packages, "
+            f"add `setup: ln -sfn {shlex.quote(sys.prefix)} .venv` to `workspace`"
+        )
+
+
+def _of_backlog(company: Company) -> Iterator[str]:
+    # These keys are as new as the default, so a file that has one was written for it.
+    if company.approvals.report or any(one.check for one in company.workspaces.values()):
+        return
+    if any(route.covers("tracker", "item.created") and not route.where for route in company.routes):
+        return
+    handlers = filter(None, map(company.handler_of, company.agents()))
+    has_model = any(one.agent or one.program for one in handlers)
+    if has_model and any(not project.lead for project in company.projects.values()):
+        yield (
+            "an item without an assignee wakes the top agent, if there is one; for a backlog that "
+            "wakes no agent, add `{event: tracker/item.created, to: YOUR_HANDLE}` to `routes`"
+        )
 
 
 def _of_commands(company: Company, folder: Path) -> Iterator[str]:

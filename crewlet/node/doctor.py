@@ -12,6 +12,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from crewlet import redaction
+from crewlet.agents import changed_defaults
 from crewlet.agents.context_size import FIX_SMALL, SMALL_CONTEXT
 from crewlet.agents.handlers.check_file import check_references
 from crewlet.agents.models.model import PROBE, Model
@@ -61,6 +62,8 @@ async def findings(
     if read.report or (company := read.company) is None:
         return
     yield Finding("ok", "file", f"{file} describes {company.name}")
+    for note in changed_defaults.untried(company):
+        yield Finding("ok", "note", note)
     redaction.register(use_env_file(company, folder))
     for found in (*await _env_file(folder), *_programs(company, folder), *_sandbox(company)):
         yield found

@@ -150,6 +150,14 @@ def test_the_top_agent_gets_an_item_without_an_assignee(fields) -> None:
     in_team(test)
 
 
+def test_a_route_to_a_person_keeps_the_backlog_from_the_top_agent() -> None:
+    async def test(team) -> None:
+        await team.new(body="Some day.")
+        assert team.asked("lead") == []
+
+    in_team(test, company=COMPANY + "routes: [{event: tracker/item.created, to: ada}]")
+
+
 def test_the_top_agent_leaves_an_item_that_a_person_assigns_meanwhile() -> None:
     async def test(team) -> None:
         await team.new(wait_s=3)

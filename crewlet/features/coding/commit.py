@@ -35,6 +35,16 @@ git commit --quiet --message "$1" || exit 1
 """
 _NO_MESSAGE: Final = 3
 
+_TOOL_MISSING: Final = re.compile(
+    r"""(?mx) ^(
+        \S+:\ (line\ )?\d+:\ (exec:\ )?(/\S+|[^/\s]+):\ ((command\ )?not\ found|No\ such\ file.*)
+        | (\S*env:|\w+:\ cannot\ (exec|run))\ .*:\ No\ such\ file.*  # its interpreter
+        | \S*python[\d.]*:\ No\ module\ named\ .*
+        | `pre-commit`\ not\ found.*
+    ) (\nhusky\ -\ .*)* \s*\Z"""
+)
+"""The end of the error output of a hook that could not start its tool, and so judged nothing."""
+
 
 async def commit_all(shell: Shell, base: str, message: str, *, hooks: bool) -> list[str]:
     """Return sentences on what was left out. `hooks` runs those of a commit. Raises Refusal."""
@@ -58,6 +68,9 @@ async def commit_all(shell: Shell, base: str, message: str, *, hooks: bool) -> l
     ended = await shell.run(
         script, message.strip(), timeout_s=COMMIT_S, by="agent" if hooks else "node"
     )
+    if hooks and ended.code == 1 and (missing := _TOOL_MISSING.search(output_of(ended))):
+        notes = await commit_all(shell, base, message, hooks=False)
+        return [f"A hook needs a tool that the sandbox lacks: {shown(missing[1])}", *notes]
     if ended.code == _NO_MESSAGE:
         raise Refusal("There are changes, so `message` is needed for their commit.")
     if ended.code != 0:

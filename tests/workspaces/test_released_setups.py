@@ -1,0 +1,49 @@
+"""Workspaces that worked before commit hooks ran, and while agents had crewlet's environment."""
+
+import sys
+
+import pytest
+
+from tests.workspaces.conftest import needs_bwrap, sh
+from tests.workspaces.test_model_seat import Seat, pushed
+from tests.workspaces.test_reported_work import EDIT, PUSH, run
+
+pytestmark = [pytest.mark.real, needs_bwrap]
+
+
+def push_with_hook(folder, script, name="pre-commit"):
+    hook = f".hooks/{name}"
+    setup = f"mkdir .hooks; printf '{script}\\n' > {hook}; chmod +x {hook}"
+    return Seat(folder, EDIT, PUSH, setup=f"{setup}; git config core.hooksPath .hooks").work()[1]
+
+
+@pytest.mark.parametrize(
+    ("name", "script"),
+    [
+        ("pre-commit", r"#!/bin/sh\nlint-staged-7"),
+        ("pre-commit", r"#!/bin/bash\nexec /home/ada/bin/lint"),
+        ("pre-commit", "#!/usr/bin/env node-7"),
+        ("pre-commit", "#!/home/ada/bin/python"),
+        ("pre-commit", r"#!/bin/sh\nexec python3 -m pre_commit_7"),
+        ("commit-msg", r"#!/bin/bash\ncommitlint-7; echo husky - commit-msg script failed; exit 1"),
+    ],
+)
+def test_a_hook_whose_tool_is_missing_is_skipped_and_named(tmp_path, origin, name, script):
+    result = push_with_hook(tmp_path, script, name)
+    assert "A hook needs a tool that the sandbox lacks" in result
+    assert f"did not run: {name}" in result
+    assert pushed(origin, "README") == "bye"
+
+
+@pytest.mark.parametrize(
+    "script", ["notify-7; echo README is wrong; exit 1", "./deleted.sh", "cat VERSION"]
+)
+def test_a_hook_that_refuses_the_work_is_not_skipped(tmp_path, origin, script):
+    assert push_with_hook(tmp_path, rf"#!/bin/sh\n{script}").startswith("Not pushed")
+
+
+def test_the_setup_that_doctor_names_gives_agents_crewlets_environment(tmp_path, origin):
+    imports = run("python -c 'import nats; print(6 * 7)'")
+    seat = Seat(tmp_path, imports, EDIT, PUSH, setup=f"ln -sfn {sys.prefix} .venv", read=[])
+    assert seat.work()[0].startswith("42\n")
+    assert sh(origin, "git diff --name-only trunk $(git branch -l crewlet/*)") == "README"
