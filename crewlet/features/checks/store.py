@@ -20,6 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from crewlet.agents.log_store import digest_of
+from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import LANDINGS, MERGES, Entry, Store
 from crewlet.errors import StoreUnavailable
 from crewlet.features.checks.row import ENDED, Landing
@@ -77,11 +78,15 @@ class LandingStore:
         await self._copy_for_items(old, new)
         key = f"branch.{new.id}"
         value = msgspec.json.encode(new)
-        may_expire = not new.items and new.state not in ("waiting", "approved")
+        may_expire = _may_expire(new)
         bucket = _WITHOUT_ITEM if may_expire else LANDINGS
         if old is None:
             return await self._store.create(bucket, key, value)
-        return await self._store.update(bucket, key, value, revision)
+        written = await self._store.update(bucket, key, value, revision)
+        # The log keeps earlier values, and one of them would be the row once this has expired.
+        if not new.is_open or (may_expire and not _may_expire(old)):
+            await discard(self._store, LANDINGS, key, revision)
+        return written
 
     async def _copy_for_items(self, old: Landing | None, new: Landing) -> None:
         before = set() if old is None else _ids(old)
@@ -93,7 +98,8 @@ class LandingStore:
             await self._store.put(LANDINGS, key, msgspec.json.encode(copy))
 
     async def unlist(self, seat: str, id: str) -> None:
-        await self._store.delete(LANDINGS, f"open.{seat}.{id}")
+        if entry := await self._store.get(LANDINGS, f"open.{seat}.{id}"):
+            await discard(self._store, LANDINGS, entry.key, entry.revision)
 
     async def unlist_all(self, seat: str) -> None:
         """For a retired seat. Its rows stay, for the next assignee of each item."""
@@ -103,16 +109,25 @@ class LandingStore:
     async def purge(self, item_id: str) -> None:
         """A branch that is also for other items keeps its row."""
         for entry in await self._store.list(LANDINGS, _item_prefix(item_id)):
-            row = await self.get(_decoded(entry).id)
+            row, revision = await self.read(_decoded(entry).id)
             if row is not None and _ids(row) == {item_id}:
-                await self._store.delete(LANDINGS, f"branch.{row.id}")
-            await self._store.delete(LANDINGS, entry.key)
+                await self._erase(f"branch.{row.id}", revision)
+            await self._erase(entry.key, entry.revision)
+
+    async def _erase(self, key: str, revision: int) -> None:
+        """The tombstone outlasts a kill of the broker, which may bring the values back."""
+        await self._store.delete(LANDINGS, key)
+        await discard(self._store, LANDINGS, key, revision)
 
     async def add_merge(self, row: Landing) -> None:
         check = row.check and replace(row.check, output="")
         work = replace(row.work, commits=(), files=(), check=check)
         value = msgspec.json.encode(replace(row, work=work, answer="", effects=()))
         await self._store.put(MERGES, f"{_day_prefix(row.changed_at)}{row.id}.{row.head}", value)
+
+
+def _may_expire(row: Landing) -> bool:
+    return not row.items and row.state not in ("waiting", "approved")
 
 
 def _ids(row: Landing) -> set[str]:
