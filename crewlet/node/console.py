@@ -25,7 +25,7 @@ from crewlet.features.domains.verbs import READ, DomainCall
 from crewlet.node.node import Node
 from crewlet.sources import vendors
 from crewlet.turns.runs.actions import action_of
-from crewlet.turns.runs.publication import publication_of
+from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 from crewlet.wording import counted
 
@@ -117,21 +117,35 @@ class Progress:
     def event(self, topic: str, event: Event) -> None:
         if event.type == types.AGENT_TURN_COMPLETED:
             self._turn(event)
-        elif event.type == WorkChecked.TYPE and (checked := event.read(WorkChecked)).sent_back:
-            back = (
-                f"the work failed its check {counted(checked.sent_back, 'time')} and was sent back"
-            )
-            self._console.step(
-                event.timestamp, checked.agent_role, "check", f"{' '.join(checked.items)} {back}"
-            )
+        elif event.type == WorkChecked.TYPE:
+            self._checked(event.timestamp, event.read(WorkChecked))
         elif event.type == types.A2A_REQUEST:
             sender, to, text = (event.value(k, str, "") for k in ("sender", "recipient", "text"))
             self._console.step(event.timestamp, sender, "asks", f"{to}: {text}")
         elif event.type == types.RUN_CLARIFICATION_REQUESTED:
             run = self._asking(event, "run_id")
             # A turn's own question is shown when the turn has ended, so that it is the last line.
-            if run is not None and (run.request is None or run.request.kind == "loop"):
+            if run is not None and not self._is_asked_in_turn(run):
                 self._question(run)
+
+    def _is_asked_in_turn(self, run: Run) -> bool:
+        if run.request is None or run.request.kind == "loop":
+            return False
+        return run.request.tool != MERGE or self._is_running(run.handle, run.origin.turn_id)
+
+    def _is_running(self, seat: str, turn_id: str) -> bool:
+        return self._node.parts.turns.running(seat, turn_id) is not None
+
+    def _checked(self, at: datetime, checked: WorkChecked) -> None:
+        """A turn's verdict is shown with its answer."""
+        seat = checked.agent_role
+        items = " ".join(checked.items)
+        if not self._is_running(seat, checked.turn_id):
+            self._console.step(at, seat, "work", f"{items} {checked.text}".strip())
+        elif checked.sent_back:
+            times = counted(checked.sent_back, "time")
+            back = f"the work failed its check {times} and was sent back"
+            self._console.step(at, seat, "check", f"{items} {back}")
 
     def _turn(self, event: Event) -> None:
         seat = event.value("agent_role", str, "")

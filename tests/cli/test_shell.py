@@ -488,6 +488,7 @@ def test_the_guide_has_every_reason_of_why():
 
     codes = set(re.findall(r'Reason\(\s*"(\w+)"', Path(module.__file__).read_text()))
     codes |= {health.STORAGE_FULL, health.SERVER_DOWN, *module._REQUESTS.values()}
+    codes.add("landing")  # from `Parts.reasons`
     text = (GUIDE.parents[1] / "reference/troubleshooting.md").read_text()
     rows = text[text.index("| code | meaning |") :].partition("\n\n")[0]
     table = "".join(re.findall(r"^\| (`.*?) \|", rows, re.MULTILINE))
