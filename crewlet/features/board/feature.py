@@ -73,6 +73,9 @@ async def _item_of_branch(turn: Turn) -> str:
         names += [
             one.origin.branch for one in records if conversation_in(turn) in one.pull_requests
         ]
+        for one in records:  # its name may have a suffix, or be that of a former assignee
+            if one.origin.branch in names and one.conversation.startswith(f"{TRACKER}:"):
+                return one.conversation.removeprefix(f"{TRACKER}:")
     for name in map(str, names):
         found = re.search(rf"/(?:{TRACKER}-)?({ITEM_NAME})(?:-\w{{10}})?$", name)
         if found and name in branches_of(handle, f"{TRACKER}:{found[1].upper()}"):
