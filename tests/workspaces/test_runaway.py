@@ -68,6 +68,7 @@ def test_a_command_that_fills_the_disk_is_ended_and_the_edits_stay(tmp_path, dis
     assert int(used.split()[1]) < 10
 
 
+@pytest.mark.certifies(1121)
 def test_large_files_beside_the_flood_stay(tmp_path, disk):
     earlier = "head -c 30M /dev/zero > earlier.log; sleep 0.1"
     flood = "head -c 17M /dev/zero > video; yes > output"

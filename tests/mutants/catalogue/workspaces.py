@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import functools
 
-from crewlet.agents import secrets
+from crewlet.agents import runaway, secrets
 from crewlet.agents.gateway import closed_sandbox, git, turn_gateway
-from crewlet.agents.workspaces import checkout, locks
+from crewlet.agents.workspaces import checkout, locks, written_files
 from crewlet.company import hosts
 from crewlet.features.coding import feature, files
 from crewlet.node import seat_handlers
@@ -18,6 +18,7 @@ TIER = Tier("workspaces")
 FOLLOWING = "tests/workspaces/test_following.py"
 CLOSED = "tests/workspaces/test_closed_sandbox.py"
 RULES = "tests/workspaces/test_gateway_rules.py"
+RUNAWAY = "tests/workspaces/test_runaway.py"
 MODEL = "tests/workspaces/test_model_seat.py"
 
 
@@ -107,3 +108,15 @@ def the_sandbox_is_not_tried(patch: Patches) -> None:
 def the_gateway_ignores_the_fence(patch: Patches) -> None:
     """A turn on a node that has lost its seat still pushes."""
     patch.set(turn_gateway, "check_fence", lambda turn: asyncio.sleep(0))
+
+
+@TIER.fault(f"{RUNAWAY}::test_large_files_beside_the_flood_stay", lines=(1121,))
+def a_runaway_loses_all_that_it_wrote(patch: Patches) -> None:
+    """The clean-up after a full disk takes unpushed work too."""
+    patch.set(written_files, "bulk_of", lambda files, kind_of, taken: list(files))
+
+
+@TIER.fault(f"{RUNAWAY}::test_large_files_beside_the_flood_stay", lines=(1121,))
+def a_runaway_keeps_the_disk(patch: Patches) -> None:
+    """A command fills the disk, and the space never comes back."""
+    patch.set(runaway.Watched, "is_short_of_space", lambda self: False)
