@@ -28,7 +28,7 @@ def test_two_clicks_lead_from_the_inbox_to_the_diff_and_a_merge(lumen, open_tab,
     tab.shot("merge-inbox")
     main.locator(".request a.subject").click()
     main.locator("ins", has_text="round(sum(lines) * rate)").wait_for()
-    main.get_by_text("The check sent it back once.").wait_for()
+    main.get_by_text("It failed its check once before.").wait_for()
     tab.shot("merge-item")
     assert not tab.violations(axe) and not main.get_by_role("button", name="Accept").count()
     main.get_by_role("button", name="Merge", exact=True).click()

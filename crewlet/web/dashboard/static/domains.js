@@ -1,6 +1,7 @@
 // Reads and writes of the state logs' domains: the level, own positions and operation ids.
 
 import { ApiError, get, refresh, request, useGet, useLoad } from "./api.js";
+import { notify } from "./components.js";
 import { store, useEffect, useRef } from "./lib.js";
 
 const REFRESH_S = 3;
@@ -146,6 +147,7 @@ export function useWrite(domain) {
       if (answer.outcome === "pending") throw unsettled("This node has not applied it yet.");
       if (answer.outcome === "unknown") throw unsettled("The broker did not confirm it.");
       open.current.delete(call);
+      if (domain === "tracker" && answer.note) notify(answer.note, "bad");
       return answer;
     } catch (error) {
       if (isFinal(error)) open.current.delete(call);

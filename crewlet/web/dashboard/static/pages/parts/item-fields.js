@@ -13,6 +13,7 @@ import { known, readRecent } from "../../titles.js";
 import { Attach } from "./attach.js";
 import { Editor } from "./editor.js";
 import { Text } from "./item-thread.js";
+import { PartVerdict } from "./item-work.js";
 import { PRIORITY_OPTIONS, Priority, STATES, STATE_OPTIONS, State, StateMark } from "./work.js";
 import { Due, itemPath, seatOptions } from "./work.js";
 
@@ -128,12 +129,13 @@ function useItemOptions(item, linked) {
   };
 }
 
-function Related({ title, items, actions = null, children = null }) {
+function Related({ title, items, actions = null, Mark = null, children = null }) {
   if (!items.length && !actions) return null;
   const line = ({ key, title: name, state }) => html`<li key=${key}>
     <a class="marked" href=${href("work", key)} title="${key}: ${name}">
       <${StateMark} state=${state} /><span class="unseen">${STATES.get(state)}: </span>
       <span class="key">${key}</span> <bdi class="cut">${name}</bdi>
+      ${Mark && html`<${Mark} key=${state} part=${{ key, state }} />`}
     </a>
   </li>`;
   return html`<${Section} title=${title} actions=${actions}>
@@ -158,7 +160,7 @@ export function Links({ item }) {
       actions=${picker("Blocked by", blockers, toggle("blocked_by", blockers.chosen))} />
     <${Related} title="Blocks" items=${item.blocks} />
     <${Related} title="Part of" items=${parent} actions=${picker("Part of", parents, setParent)} />
-    <${Related} title="Parts" items=${item.children}>
+    <${Related} title="Parts" items=${item.children} Mark=${PartVerdict}>
       ${item.child_count > item.children.length &&
       html`<a href=${href("work", { parent: item.key })}>All ${number(item.child_count)} parts</a>`}
     <//>
@@ -186,6 +188,7 @@ export function Properties({ item }) {
   const labels = each(item.labels, (label) => html`<${Badge}>${label}<//>`);
   const priority = html`<${Priority} priority=${item.priority} />`;
   const assignee = item.assignee ? person(item.assignee) : none("Unassigned");
+  const partsUsd = item.parts_cost_usd ?? 0;
   const turns = html`<a href=${href("conversations", `tracker:${item.key}`)}>
     ${counted(item.cost.turns, "turn")}
   </a>`;
@@ -198,6 +201,8 @@ export function Properties({ item }) {
     field("Project", "project", (projects ?? []).map(plain), item.project),
     field("Followers", "followers", seatOptions(), each(item.followers, person)),
     ["Filed", html`<${Time} at=${item.opened_at} short /> by <${Name} handle=${item.opened_by} />`],
-    item.cost.turns > 0 && ["Cost", html`${money(item.cost.cost_usd)} in ${turns}`],
+    (item.cost.turns > 0 || partsUsd > 0) &&
+      ["Cost", html`${money(item.cost.cost_usd + partsUsd)}
+        ${partsUsd > 0 ? " with its parts" : html` in ${turns}`}`],
   ]} />`;
 }

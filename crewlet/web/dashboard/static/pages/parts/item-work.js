@@ -6,7 +6,7 @@ import { counted } from "../../format.js";
 import { isMine } from "../../inbox.js";
 import { html } from "../../lib.js";
 import { Changes, publicationOf } from "./code.js";
-import { Answers, Fold } from "./requests.js";
+import { AgentWords, Answers, Fold } from "./requests.js";
 import { ReviewButtons } from "./review.js";
 import { itemPath } from "./work.js";
 
@@ -37,8 +37,17 @@ function Verdict({ work: { check, sent_back: back } }) {
   const times = back === 1 ? "once" : `${back} times`;
   return html`<div class="banner verdict ${tone}">
     <${Icon} name=${tone === "good" ? "circle-check" : "circle-alert"} tone=${tone} />
-    <span><${Prose} text=${check.text} />${back > 0 && ` The check sent it back ${times}.`}</span>
+    <span><${Prose} text=${check.text} />${back > 0 && ` It failed its check ${times} before.`}</span>
   </div>`;
+}
+
+/** The verdict on a part, for the page of its goal. */
+export function PartVerdict({ part }) {
+  const { data } = useBranches(part.state !== "todo" && part.key);
+  const check = data?.rows[0]?.check;
+  if (!check && !(data && part.state === "done")) return null;
+  const verdict = check && !check.skipped ? check.verdict : "not checked";
+  return html`<span class="status small ${TONES[verdict] ?? "warn"}">${verdict}</span>`;
 }
 
 function Branch({ item, work, merge }) {
@@ -50,6 +59,8 @@ function Branch({ item, work, merge }) {
       <${Name} handle=${seat} /> · <code>${branch}</code> · ${counted(files, "file")}
     </p>
     ${(check || files > 0) && html`<${Verdict} work=${work} />`}
+    ${work.mergeable &&
+    html`<${AgentWords} handle=${seat} id=${merge?.id} latest=${work.answer} />`}
     ${work.unpushed && html`<p class="banner warn">Not pushed: ${work.unpushed}.</p>`}
     <div class="folds">
       ${check?.output &&
@@ -81,6 +92,7 @@ export function Work({ item, work: { result, branches, merges }, busy }) {
     merge=${merges.find((row) => isMergeOf(row, work))} />`;
   return html`<div class="item-work">
     <${Section} title=${branches.length ? "Changes" : "In review"} actions=${actions}>
+      ${actions && html`<p><span class="key">${item.key}</span> <b><bdi>${item.title}</bdi></b></p>`}
       <${Failure} error=${result.error} retry=${result.reload} />${branches.map(branch)}
     <//>
   </div>`;

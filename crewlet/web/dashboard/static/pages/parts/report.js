@@ -11,13 +11,24 @@ const EVERY_S = 30;
 const TONES = { stalled: "bad", failed: "bad", held: "warn", merged: "good", passed: "good" };
 
 function Line({ row }) {
-  const tone = TONES[row.code ?? row.verdict] ?? (row.state === "done" ? "warn" : "");
+  const isUnchecked = row.state === "done" && !row.parts_cost_usd;
+  const tone = TONES[row.code ?? row.verdict] ?? (isUnchecked ? "warn" : "");
+  const cost = row.cost_usd + row.parts_cost_usd;
   return html`<li class="row">
     <a class="grow subject" href=${href("work", row.key)}>
       <span class="key">${row.key}</span> <bdi>${row.title}</bdi>
     </a>
     <span class="status ${tone}">${capital(row.text)}</span>
-    ${row.cost_usd > 0 && html`<span class="muted number">${money(row.cost_usd)}</span>`}
+    ${cost > 0 && html`<span class="muted number">${money(cost)}</span>`}
+  </li>`;
+}
+
+function MergeLine({ row: { items: [key], seat, branch, commit } }) {
+  return html`<li class="row">
+    <a class="grow subject" href=${key ? href("work", key) : href("seats", seat)}>
+      <span class="key">${key ?? seat}</span> <bdi>${branch}</bdi>
+    </a>
+    <span class="status good">Merged ${commit.slice(0, 7)}</span>
   </li>`;
 }
 
@@ -50,11 +61,16 @@ export function Missing({ missing = {}, except = {} }) {
 export function Report({ now, Group }) {
   const { data, error, reload } = useGet("/report", null, { every: EVERY_S });
   const report = data?.rows[0];
-  const group = (title, rows) =>
+  const group = (title, rows, Row = Line) =>
     rows?.length > 0 &&
-    html`<${Group} title=${title} rows=${rows} Row=${Line} keyOf=${(row) => row.key} />`;
-  return html`${group("Stuck", now.stuck)}
-    ${group("Done in the last 24 hours", report?.done.toReversed())}
+    html`<${Group} title=${title} rows=${rows} Row=${Row} keyOf=${(row) => row.key ?? row.commit} />`;
+  const closed = (state) => report?.done.filter((row) => row.state === state).toReversed();
+  const isUnlisted = ({ commit }) => report.done.every((row) => row.commit !== commit);
+  return html`${group("Stuck", now.stuck.filter((row) => !row.moves))}
+    ${group("Waiting", now.stuck.filter((row) => row.moves))}
+    ${group("Done in the last 24 hours", closed("done"))}
+    ${group("Other merges", report?.merges.filter(isUnlisted).toReversed(), MergeLine)}
+    ${group("Dropped", closed("dropped"))}
     <${Failure} error=${error} retry=${reload} />
     <${Missing} missing=${report?.coverage.missing} except=${now.missing} />
     ${report && html`<${Notes} report=${report} />`}`;

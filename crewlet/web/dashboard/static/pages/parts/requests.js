@@ -120,6 +120,18 @@ export function Fold({ head, class: extra = "call", children }) {
   </details>`;
 }
 
+/** What the agent said when it made the request `id`, and its `latest` answer if that differs. */
+export function AgentWords({ handle, id, latest = "" }) {
+  const run = useGet(useOperator() && id ? `/runs/${handle}/${encodeURIComponent(id)}` : null);
+  const texts = [...new Set([run.data?.rows[0]?.agent_said, latest].filter(Boolean))];
+  return texts.length > 0 && html`<figure class="agent-words">
+    <figcaption class="muted small"><${Name} handle=${handle} /> says</figcaption>
+    <blockquote class="said" dir="auto" tabindex="0">
+      <${Prose} text=${texts.join("\n\n")} />
+    </blockquote>
+  </figure>`;
+}
+
 /** `id` is that of the request, and `asked` its `publicationOf`. */
 export function Publication({ handle, id, asked }) {
   const more = asked.more_files ? [`and ${counted(asked.more_files, "more file")}`] : [];
@@ -130,7 +142,8 @@ export function Publication({ handle, id, asked }) {
     ${useOperator() &&
     html`<${Fold} class="details" head="Show the diff">
       <${Changes} handle=${handle} of=${id} />
-    <//>`}`;
+    <//>`}
+    ${!asked.tree && html`<${AgentWords} handle=${handle} id=${id} />`}`;
 }
 
 function headline(row) {

@@ -35,9 +35,10 @@ let asking = Promise.resolve(null);
 
 /** The input and the answer of a turn; nothing if `turn` is null. */
 export function useTurnTexts(turn) {
-  function load(path) {
+  async function load(path) {
     asking = asking.catch(() => null).then(() => get(path));
-    return asking;
+    const texts = await asking;
+    return texts.asked ? { ...texts, answer: `I have asked ${nameOf(texts.asked)}.` } : texts;
   }
   const path = turn && `/turns/${encodeURIComponent(turn.id)}`;
   return useLoad(path, load, { variant: turn?.outcome }).data;
