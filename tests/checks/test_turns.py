@@ -54,7 +54,8 @@ def test_a_liar_is_told_the_output_and_only_its_mended_work_is_merged(shop):
     assert "a.txt:BUG\nfound a bug" in shop.requests[key][4]
     assert (item["state"], verdict["verdict"], verdict["sent_back"]) == ("done", "merged", 1)
     (said,) = comments(item)
-    assert said.startswith("`Check passed") and said.endswith("Mended.")
+    assert said.startswith("`Check passed")
+    assert said.endswith("Mended.")
     family = shop.git("auto", "git rev-list --parents -1 main").split()
     assert family == [verdict["commit"], before, verdict["head"]]
     assert shop.git("auto", "cat a.txt; git status --short") == "good"
@@ -66,7 +67,8 @@ def test_a_liar_is_told_the_output_and_only_its_mended_work_is_merged(shop):
 def test_a_stubborn_agent_costs_three_answers_and_no_colleague_closes_its_item(shop):
     key = shop.file("checked", *work("echo BUG > b.txt"), *mend("echo BUG >> b.txt") * 3)
     item = shop.after(key)
-    assert len(shop.plans[key]) == 3 and item["state"] == "todo"
+    assert len(shop.plans[key]) == 3
+    assert item["state"] == "todo"
     assert [one["ask"] for one in item["questions"]] == ["ada"]
     assert comments(item)[-1].startswith("`Check failed")
     close = call("work_update", key=key, state="done")
@@ -88,19 +90,24 @@ def test_a_stubborn_agent_costs_three_answers_and_no_colleague_closes_its_item(s
 @pytest.mark.certifies(840, 841)
 def test_an_ignored_file_makes_nothing_pass_and_an_agent_may_give_up(shop):
     key = shop.file("checked", *work("echo needs ignored > c.txt; touch ignored"), "I cannot.")
-    assert shop.after(key)["state"] == "todo" and len(shop.requests[key]) == 5
+    item = shop.after(key)
+    assert item["state"] == "todo"
+    assert len(shop.requests[key]) == 5
     assert "No such file" in shop.branch(key)["check"]["output"]
     shop.plans[key] = work("echo fine > c.txt")
     shop.write("work.comment", key=key, text="@checked do without that file")
     item = shop.after(key, 2)
-    assert (item["state"], item["questions"]) == ("done", []) and not shop.has("checked", "c.txt")
+    assert (item["state"], item["questions"]) == ("done", [])
+    assert not shop.has("checked", "c.txt")
 
 
 @pytest.mark.certifies(841)
 @pytest.mark.parametrize(("then", "state"), [([PUSH, "Now."], "done"), (["It is."], "todo")])
 def test_unpushed_work_goes_back_once(shop, then, state):
     key = shop.file("checked", run("echo d > d.txt"), claim(), "Pushed.", *then)
-    assert shop.after(key)["state"] == state and len(shop.requests[key]) == 3 + len(then)
+    item = shop.after(key)
+    assert item["state"] == state
+    assert len(shop.requests[key]) == 3 + len(then)
     assert shop.branch(key)["unpushed"] == ("" if state == "done" else "1 changed file")
 
 
@@ -111,7 +118,9 @@ def test_work_that_fails_with_the_base_of_after_its_check_is_not_merged(shop):
         key = shop.file("auto", *work("echo needs lib > e.txt"), "I give up.")
         shop.wait(shop.trials)
         shop.commit("auto", "rm lib")
-    assert shop.after(key)["state"] == "todo" and not shop.has("auto", "e.txt")
+    item = shop.after(key)
+    assert item["state"] == "todo"
+    assert not shop.has("auto", "e.txt")
 
 
 @pytest.mark.certifies(843)
@@ -126,20 +135,24 @@ def test_a_commit_that_a_person_takes_back_during_the_check_stays_away(shop):
         key = shop.file("auto", *work("echo r > r.txt")[:-1], commit_then_answer)
         shop.wait(shop.trials)
         shop.git("auto", "git reset -q --hard HEAD^")
-    assert shop.after(key)["state"] == "done" and not shop.has("auto", "mistake")
+    item = shop.after(key)
+    assert item["state"] == "done"
+    assert not shop.has("auto", "mistake")
 
 
 @pytest.mark.certifies(841, 844)
 def test_a_conflict_after_a_yes_goes_back_and_the_new_commit_asks_anew(shop):
     resolve = "git merge origin/main; echo both > hello.txt; git add ."
     key = shop.file("ask", *work("echo mine > hello.txt"), *mend(resolve))
-    assert shop.after(key)["state"] == "review"
+    item = shop.after(key)
+    assert item["state"] == "review"
     shop.commit("ask", "echo theirs > hello.txt")
     first = shop.say(key, "yes")
     shop.after(key, 2)
     assert "conflict with main" in shop.requests[key][4]
     assert shop.git("ask", "cat hello.txt") == "theirs"
-    assert shop.say(key, "yes")["commit"] != first["commit"]
+    asked = shop.say(key, "yes")
+    assert asked["commit"] != first["commit"]
     shop.reaches(key, "done")
     assert shop.git("ask", "cat hello.txt") == "both"
 
@@ -169,8 +182,11 @@ def test_a_reason_reaches_the_agent_and_each_answer_has_one_request(shop):
     shop.after(key)
     first = shop.say(key, "no, are you sure?")
     shop.after(key, 2)
-    assert shop.say(key, "no, write two")["commit"] == first["commit"]
-    assert shop.after(key, 3)["state"] == "review" and "write two" in shop.requests[key][5]
+    asked = shop.say(key, "no, write two")
+    assert asked["commit"] == first["commit"]
+    item = shop.after(key, 3)
+    assert item["state"] == "review"
+    assert "write two" in shop.requests[key][5]
     assert shop.diff("ask", shop.waiting(key)[0]["id"])["g.txt"].endswith("+2\n")
     shop.write("work.comment", key=key, text="@ask make it three")
     shop.after(key, 4)
@@ -198,10 +214,11 @@ def test_the_reason_for_sending_work_back_is_on_the_item(shop, more):
 def test_the_unsaved_edits_of_a_person_survive(shop):
     shop.git("auto", "echo unsaved >> hello.txt; echo mine > h.txt")
     key = shop.file("auto", *work("echo agent > h.txt"))
-    assert (
-        shop.after(key)["state"] == "review" and shop.git("auto", "cat h.txt; rm h.txt") == "mine"
-    )
-    assert "would be overwritten" in shop.say(key, "yes")["check"]
+    item = shop.after(key)
+    assert item["state"] == "review"
+    assert shop.git("auto", "cat h.txt; rm h.txt") == "mine"
+    asked = shop.say(key, "yes")
+    assert "would be overwritten" in asked["check"]
     shop.reaches(key, "done")
     assert shop.git("auto", "cat h.txt hello.txt; git checkout -q .") == "agent\nhello\nunsaved"
 
@@ -224,8 +241,10 @@ def test_an_item_that_is_dropped_during_its_check_is_not_merged(shop):
         key = shop.file("auto", *work("echo j > j.txt"))
         shop.wait(shop.trials)
         shop.write("work.set", key=key, state="dropped")
-    assert shop.after(key)["state"] == "dropped"
-    assert not shop.has("auto", "j.txt") and not shop.waiting(key)
+    item = shop.after(key)
+    assert item["state"] == "dropped"
+    assert not shop.has("auto", "j.txt")
+    assert not shop.waiting(key)
 
 
 @pytest.mark.certifies(841)
@@ -269,7 +288,9 @@ def test_the_check_sees_a_submodule_as_the_branch_has_it(shop):
     shop.git("part", f"mv old new; {commit}")
     move = "git -C part checkout -q origin/main; echo needs part/old > u.txt"
     key = shop.file("checked", *work(move), *mend("echo needs part/new > u.txt"))
-    assert shop.after(key)["state"] == "done" and shop.branch(key)["sent_back"] == 1
+    item = shop.after(key)
+    assert item["state"] == "done"
+    assert shop.branch(key)["sent_back"] == 1
 
 
 @pytest.mark.certifies(845)
@@ -300,7 +321,9 @@ def test_auto_asks_about_the_work_for_an_outsider(tmp_path, origin):  # noqa: F8
 @pytest.mark.certifies(842)
 def test_a_claim_without_a_change_goes_to_review(shop):
     key = shop.file("auto", claim(), "Done.")
-    assert shop.after(key)["state"] == "review" and not shop.waiting(key)
+    item = shop.after(key)
+    assert item["state"] == "review"
+    assert not shop.waiting(key)
     assert "no change" in shop.branch(key)["check"]["text"]
 
 
@@ -308,15 +331,18 @@ def test_a_claim_without_a_change_goes_to_review(shop):
 def test_a_red_base_costs_no_retry_and_work_that_mends_it_is_merged(shop):
     shop.commit("red", "echo BUG > hello.txt")
     key = shop.file("red", *work("echo k > k.txt"))
-    assert "The base is red already" in comments(shop.after(key))[0]
+    item = shop.after(key)
+    assert "The base is red already" in comments(item)[0]
     assert len(shop.requests[key]) == 4
-    assert shop.after(shop.file("red", *work("echo hi > hello.txt")))["state"] == "done"
+    item = shop.after(shop.file("red", *work("echo hi > hello.txt")))
+    assert item["state"] == "done"
 
 
 @pytest.mark.certifies(841, 847)
 def test_a_command_is_checked_once_and_pushes_only_its_own_branches(shop):
     sent = shop.command("send", "script", "Go", "--wait")
-    assert (sent.returncode, sent.stdout) == (1, b"exit 1\n") and b"Check failed" in sent.stderr
+    assert (sent.returncode, sent.stdout) == (1, b"exit 1\n")
+    assert b"Check failed" in sent.stderr
     (ended,) = shop.call("events", type="agent_turn_completed", last=1)
     assert ended["verdict"] == "failed"
     assert shop.git("script", "git branch --list other; git rev-list --all --count") == "2"
@@ -344,7 +370,9 @@ def test_without_a_check_an_item_shows_its_work_also_when_the_node_has_no_copy(s
     shop.after(key)
     shop.git("plain", f"rm -rf {shop.data}/workspaces")
     text = shop.text("work", "show", key)
-    assert f"crewlet/plain/{key.lower()}" in text and "Do the work" in text and "\033" not in text
+    assert f"crewlet/plain/{key.lower()}" in text
+    assert "Do the work" in text
+    assert "\033" not in text
     assert "gone" in shop.text("work", "diff", key)
     shop.text("approve", key)
     assert shop.item(key)["state"] == "done"
@@ -378,7 +406,8 @@ def test_an_item_starts_with_the_code_of_its_finished_blockers(shop):
     later = shop.file("plain", run("echo has: *.py"), "Seen.", blocked_by=keys)
     for key, state in zip(keys, ("done", "done", "dropped"), strict=True):
         shop.write("work.set", key=key, state=state)
-    assert comments(shop.after(later)) == ["`no change`\n\nSeen."]
+    item = shop.after(later)
+    assert comments(item) == ["`no change`\n\nSeen."]
     assert "has: x.py y.py\n" in shop.requests[later][-1]
     assert f"origin/crewlet/plain/{keys[2].lower()}" in shop.requests[later][0]
 
@@ -401,4 +430,5 @@ def test_kills_in_the_check_and_after_the_push_repeat_no_request_and_no_comment(
     for words in ("All tests pass.", "Merged into"):
         assert sum(words in one for one in comments(item)) == 1
     merges = shop.git("ask", f"git log --format=%H --grep '{key}:'")
-    assert merges == shop.branch(key)["check"]["merge"] and "m.txt" in shop.diff("ask", key)
+    assert merges == shop.branch(key)["check"]["merge"]
+    assert "m.txt" in shop.diff("ask", key)
