@@ -232,7 +232,7 @@ async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Findi
     trials = Trials(job_of(turn, is_trusted=True), spec)
     ran = await trials.run_on_base(await trials.fetch(workspace.branch))
     check = f"check of {turn.seat.handle}"
-    lines = [line.rstrip()[-SHOWN_CHARS:] for line in ran.output.split("\n") if line.strip()]
+    lines = [line.rstrip()[:SHOWN_CHARS] for line in ran.output.split("\n") if line.strip()]
     output = "\n".join(lines[-SHOWN_LINES:]) or "no output"
     if lacking := " ".join(workspaces_of(turn).checkout_of(workspace).unfilled.values()):
         result = ran.failure or f"{named(spec.check)} passes"
@@ -245,4 +245,7 @@ async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Findi
     if not ran.failure:
         return Finding("ok", check, f"{named(spec.check)} passes on {workspace.base}\n{output}")
     detail = f"{workspace.base} is red already: {ran.failure}\n{output}"
-    return Finding("failed", check, detail, f"mend {workspace.base}, or correct `workspace.check`")
+    fix = f"mend {workspace.base}, or correct `workspace.check`"
+    if spec.is_closed:
+        fix += "; if it passes in your shell, a test needs what `network` or `read` closes"
+    return Finding("failed", check, detail, fix)

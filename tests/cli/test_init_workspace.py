@@ -125,6 +125,18 @@ def test_doctor_names_a_mirror_that_the_sandbox_does_not_use(crewlet):
     assert "the sandbox does not use https://npm.test/" in crewlet("doctor", "--offline")[1]
 
 
+@needs_bwrap
+def test_doctor_blames_a_missing_submodule_and_not_the_base(crewlet):
+    modules = '[submodule "data"]\npath = data\nurl = ../gone\n'
+    commit({"Makefile": "test:\n\tcat data/cases\n", ".gitmodules": modules})
+    git("-C", "app", "update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},data")
+    git("-C", "app", "commit", "-qm", "Add")
+    row = examined(crewlet)["check of dev"]
+    assert row["state"] == "failed"
+    assert "The submodule data was not updated" in row["detail"]
+    assert "mend" not in row["fix"]
+
+
 def test_init_lets_the_sandbox_use_the_users_mirror(crewlet):
     commit({"package.json": "{}"})
     (Path.home() / ".npmrc").write_text("registry=https://ada:sesame@npm.test/")
