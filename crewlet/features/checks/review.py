@@ -155,8 +155,10 @@ class AnswerReview:
         repository = await self._merger.trials.repository()
         for other in await LandingStore(self._host.store).of_item(row.made_for):
             is_former = other.made_for == row.made_for and other.id != row.id and not other.is_aside
-            head = tips.refs.get(HEADS + other.branch) if is_former else None
-            if head and other.has_work and not await repository.contains(tips.head, head):
+            if not (is_former and other.has_work and other.repo == row.repo):
+                continue
+            head = (await repository.fetch(other.branch)).get(HEADS + other.branch)
+            if head and not await repository.contains(tips.head, head):
                 return f"It lacks the item's work on {other.branch}, so a person decides."
         return ""
 
