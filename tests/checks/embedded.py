@@ -43,10 +43,10 @@ class EmbeddedShop(shop.Shop):
 
 
 @contextlib.contextmanager
-def embedded(seats):
+def embedded(seats, **top):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(shop, "Shop", EmbeddedShop)
-        with shop.running(seats) as one:
+        with shop.running(seats, **top) as one:
             yield one
 
 

@@ -86,7 +86,8 @@ class Shop(Site):
         company = {"name": "Shop", "project": "ENG", "roles": roles, "answers": "post"}
         company["models"] = {"m": {**model, "price": {"input": 3, "output": 15}}}
         company["handler"] = {"agent": {"models": ["m"], "rounds": 40}}
-        super().__init__(folder, json.dumps(company | top), node)
+        stated = {key: value for key, value in (company | top).items() if value is not None}
+        super().__init__(folder, json.dumps(stated), node)
 
     def _answer(self, asked):
         text = "\n".join(one["text"] for one in asked.messages)

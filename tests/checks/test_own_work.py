@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from itertools import chain, cycle
 
 import pytest
 
@@ -252,10 +253,19 @@ def test_an_item_keeps_its_work_from_assignee_to_assignee(shop):
 
 
 @pytest.mark.certifies(988)
-def test_an_agent_hands_its_item_on_before_it_has_pushed(shop):
-    hand_on = call("work.set", key="ENG-1", assignee="second")
-    key = shop.file("dev", run(A), hand_on, PUSH, "Please add docs.", *work("cp a.txt docs.txt"))
-    assert merged(shop, key) == ["a.txt", "docs.txt"]
+def test_an_agent_hands_its_item_on_before_it_has_pushed(start):  # noqa: F811
+    hand_on = call("work_update", key="ENG-1", assignee="second")
+    first = iter([run(A), hand_on, PUSH, "Please add docs."])
+    second = chain([run("cp a.txt docs.txt"), PUSH], cycle([claim()("ENG-1"), "Done."]))
+
+    def answer(asked):
+        is_second = any("addressed: second" in one["text"] for one in asked.messages)
+        return next(second if is_second else first, "Thanks.")
+
+    with start({"dev": AUTO, "second": AUTO}, answers=None) as shop:
+        shop.plans["ENG-1"] = answer
+        shop.write("work.new", title="Some work", assignee="dev")
+        assert merged(shop, "ENG-1") == ["a.txt", "docs.txt"]
 
 
 @pytest.mark.certifies(988)

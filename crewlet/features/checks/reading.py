@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime
 
 from crewlet.agents.log import ConversationLog
 from crewlet.features.checks.holds import Holds
-from crewlet.features.checks.inputs import Read
+from crewlet.features.checks.inputs import Read, Stale
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.row import Item
 from crewlet.features.feature import Host
@@ -43,4 +44,6 @@ async def note_reading(keeper: Keeper, turn: Turn, log: ConversationLog) -> None
             read = await holds.read_by(turn, item, began(log))
             if read > item.read:
                 words = await holds.words(item.key, item.read)
-                await keeper.apply(row, Read(item.key, read, any(one <= read for one in words)))
+                had_words = any(one <= read for one in words)
+                with suppress(Stale):  # a new assignee has taken the row
+                    await keeper.apply(row, Read(item.key, read, had_words))
