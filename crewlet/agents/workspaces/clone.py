@@ -119,18 +119,27 @@ class BareClone:
         return decoded(content, errors="replace").rstrip() if kind == b"blob" else ""
 
     async def _create(self, url: str, env: Mapping[str, str]) -> None:
-        """`git clone` takes over the repository's hash format. The folder appears when complete."""
+        """`git clone` takes over the repository's hash format. HEAD appears last."""
         new = self.path.with_suffix(".new")
         await asyncio.to_thread(remove_tree, new)
         options = ("--quiet", "--bare", "--no-local", "--template=")
         await self._ask(url, env, "clone", *options, "--", url, str(new))
         await salvage(self.path, new)
+        await asyncio.to_thread(self._replace_by, new)
+
+    def _replace_by(self, new: Path) -> None:
+        """The folder itself stays, because the sandboxes that still run have mounted it."""
         old = new.with_suffix(".old")
-        await asyncio.to_thread(remove_tree, old)
-        with suppress(FileNotFoundError):
-            self.path.rename(old)
-        new.rename(self.path)
-        await asyncio.to_thread(remove_tree, old)
+        remove_tree(old)
+        old.mkdir()
+        self.path.mkdir(exist_ok=True)
+        (self.path / "HEAD").unlink(missing_ok=True)
+        for entry in list(self.path.iterdir()):
+            entry.rename(old / entry.name)
+        for entry in sorted(new.iterdir(), key=lambda one: one.name == "HEAD"):
+            entry.rename(self.path / entry.name)
+        new.rmdir()
+        remove_tree(old)
 
     async def _refs(self, prefixes: list[str]) -> dict[str, str]:
         listed = await git(
