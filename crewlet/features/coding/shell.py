@@ -24,7 +24,13 @@ from crewlet.turns.contract.turn import Turn
 _KEPT_BYTES: Final = 64 * 1024
 _HEAD_CHARS: Final = 2000
 
-_VARIABLES: Final = {"GIT_TERMINAL_PROMPT": "0", "GIT_EDITOR": "true", "TERM": "dumb", "CI": "true"}
+_VARIABLES: Final = {
+    "GIT_TERMINAL_PROMPT": "0",
+    "GIT_ATTR_NOSYSTEM": "1",
+    "GIT_EDITOR": "true",
+    "TERM": "dumb",
+    "CI": "true",
+}
 
 _CREDENTIALS: Final = (
     *(".ssh", ".gnupg", ".netrc", ".git-credentials", ".config/git/credentials", ".config/gh"),
