@@ -1,8 +1,13 @@
 """The check with the real agent programs, and merges on a real Gitea."""
 
 # ruff: noqa: F401, F811 - fixtures of other files
+import asyncio
+
 import pytest
 
+from crewlet.agents.workspaces.credentials import credentials
+from crewlet.agents.workspaces.repository import try_push
+from crewlet.errors import SeatBlocked
 from tests.checks.shop import running, work
 from tests.real.gitea import gitea, gitea_server
 from tests.real.parts import program
@@ -48,6 +53,7 @@ def test_auto_lands_on_an_open_branch_and_a_protected_one_asks_once(gitea, monke
     with running({"dev": dev}) as shop:
         key = shop.file("dev", *work("echo a > a.txt"))
         assert shop.after(key)["state"] == "done"
+        assert "The repository said" not in shop.verdicts(key)[0]["text"]
         merged = shop.verdicts(key)[0]["commit"]
         shop.wait(lambda: main() == merged)
         gitea.api("ada", "POST", "branch_protections", {"rule_name": "main", "enable_push": False})
@@ -67,3 +73,15 @@ def test_auto_lands_on_an_open_branch_and_a_protected_one_asks_once(gitea, monke
         shop.say(key, "yes")
         shop.reaches(key, "done")
         assert len(shop.requests[key]) == 4
+
+
+@pytest.mark.certifies(984)
+def test_a_trial_push_tells_a_token_that_writes_from_one_that_reads(gitea):
+    def try_with(scope):
+        token = gitea.new_token("fixer", scope)
+        asyncio.run(try_push(gitea.clone_url, credentials(gitea.clone_url, token)))
+
+    try_with("write:repository")
+    with pytest.raises(SeatBlocked) as refused:
+        try_with("read:repository")
+    assert "the right to write" in refused.value.fix
