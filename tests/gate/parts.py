@@ -93,10 +93,10 @@ PARTS = (
     Part("thespian", minutes=3, lane=1, commands=("python -m tests.thespian.run",)),
     Part(
         "night",
-        minutes=5,
+        minutes=8,
         lane=1,
-        commands=("python -m tests.night",),
-        needs=(SANDBOX, "python -m tests.real.parts node claude"),
+        commands=("python -m tests.night", "python -m tests.night.forge"),
+        needs=(SANDBOX, "python -m tests.real.parts node claude gitea"),
     ),
     Part(
         "mutants",
