@@ -73,6 +73,7 @@ def inputs_for(row):
         yield "an answer", answered(claim)
     yield "another base", answered("done", base="other")
     yield from _checks(row)
+    yield from _reviews(row)
     yield "a hold", inputs.Held(HOLD)
     yield "yes", decided(row, "yes")
     yield "an outdated yes", decided(row, "yes", head="other")
@@ -84,6 +85,15 @@ def inputs_for(row):
     yield "the repository refuses", inputs.Refused(row.head, "Refused.")
     if row.state in ("held", "waiting", "declined", "approved"):
         yield "the base has it", inputs.Merged(finding("merged", row.head), row.in_turn)
+
+
+def _reviews(row):
+    """test_reviewer_rules.py follows a verdict through the other states."""
+    if row.state in ("pushed", "held", "failed") and row.claims and not row.approved_by:
+        passed = inputs.Passed(finding("passed", row.head), "auto", True, reviewer="critic")
+        yield "a pass with a `reviewer`", passed
+    if row.open_review:
+        yield "the reviewer's no", inputs.Reviewed(replace(row.opinion, verdict="no"), rounds=1)
 
 
 def _checks(row):
@@ -152,6 +162,8 @@ def _plain(row):
         requests=int(bool(row.needs_person)),
         mender=row.mender if row.state == "failed" else "agent",
         send_backs=0,
+        opinion=row.open_review,
+        rejections=0,
         rechecks=0,
         effects=(),
     )

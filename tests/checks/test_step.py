@@ -90,7 +90,7 @@ def test_a_yes_approves_passed_work_also_after_a_no_or_in_a_hold():
 @pytest.mark.certifies(844)
 def test_only_a_reason_or_a_failure_wakes_the_agent():
     names = {one.name for one in each(lambda one: "Wake" in one.effects)}
-    assert names == {"a reason", "a failure, for the agent"}
+    assert names == {"a reason", "a failure, for the agent", "the reviewer's no"}
 
 
 @pytest.mark.certifies(844)

@@ -10,6 +10,8 @@ from crewlet.turns.contract.turn import Turn, state_of
 
 
 async def allows_push(turn: Turn, spec: WorkspaceSpec, ref: str) -> bool:
+    if state_of(turn).reviews:
+        return False
     if spec.pushes is None:
         return True
     handle = turn.seat.handle

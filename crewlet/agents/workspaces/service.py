@@ -372,7 +372,9 @@ class Workspaces:
             self._may_push.add((spec.repo, spec.token))
         blockers = state_of(turn).blockers
         start, waited = await start_after(repository, fetched.refs, fetched.base, blockers)
-        notes = await self._prepare(checkout, structs.replace(fetched, start=start))
+        notes = await self._prepare(
+            checkout, structs.replace(fetched, start=state_of(turn).reviews or start)
+        )
         return fetched, notes + waited
 
     async def _fetch(

@@ -17,10 +17,12 @@ from crewlet.features.checks.items import ItemWriter
 from crewlet.features.checks.row import (
     Ask,
     AskForHelp,
+    AskReviewer,
     CloseQuestion,
     Comment,
     Effect,
     EndRequest,
+    EndReview,
     Landing,
     Post,
     Record,
@@ -32,6 +34,7 @@ from crewlet.features.checks.store import LandingStore
 from crewlet.features.checks.verdict import Finding
 from crewlet.features.feature import Host
 from crewlet.features.outbound.poster import Poster
+from crewlet.features.tracker.reviews import options_for
 from crewlet.storage.statelog.operation_id import derived_op_id
 
 POST_WITHIN_S = 600.0
@@ -52,17 +55,24 @@ async def carry_out(host: Host, row: Landing, effect: Effect, fence: Fence | Non
             await requests.ask(host, row, fence)
         case EndRequest(run_id=run_id):
             await requests.end(host, row.seat, run_id, is_taken=run_id == row.answered)
-        case Wake(verdict=verdict):
-            await requests.wake(host, row, verdict)
+        case Wake(verdict=verdict, text=text):
+            await requests.wake(host, row, verdict, text)
         case AskForHelp():
             assert row.check is not None
             person = next(iter(host.company().approvers_of(row.seat)), None)
             text = sentences.for_person(row.check, row.seat)
             for key in row.keys:
                 await items.ask(key, person, text, _op_id(row, key, text))
+        case AskReviewer(opinion=asked):
+            text = sentences.please_review(row)
+            question = {"ask": asked.reviewer, "options": options_for(asked.commit)}
+            await items.comment(_op_id(row, text), key=asked.key, text=text, **question)
+        case EndReview(opinion=asked):
+            await items.close_question(asked.key, sentences.REVIEW_ENDED, only=asked.reviewer)
         case CloseQuestion(text=text):
+            reviewer = row.open_review.reviewer if row.open_review else ""
             for key in row.keys:
-                await items.close_question(key, text)
+                await items.close_question(key, text, but=reviewer)
         case SetState(key=key, state=state):
             await items.set_state(key, state)
         case Reopen(key=key):

@@ -17,6 +17,7 @@ from crewlet.features.tracker.lookup import item_of, note_id, read_item
 from crewlet.features.tracker.queries import ItemHistory, Show, start_of
 from crewlet.features.tracker.questions import HISTORY, SHOW
 from crewlet.features.tracker.results import CommentView, Detail, Entry
+from crewlet.features.tracker.reviews import for_the_node
 from crewlet.features.tracker.schema import STREAM, token
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE, POSITION, TRACKER
@@ -49,6 +50,10 @@ class Holds:
             if item is None or item.id != known.id or not is_work_of(item, self._seat):
                 lost.append(known.key)
         return tuple(lost)
+
+    async def thread(self, key: str) -> Detail:
+        """Return the item with its latest comments."""
+        return await self._read(SHOW, Show(key=key))
 
     async def first(self, row: Landing) -> Hold | None:
         """The items are read last, because a merge follows at once."""
@@ -99,7 +104,7 @@ class Holds:
             return []
         comments = (await self._read(SHOW, Show(key=key))).comments
         numbers = {one.new for one in changes if one.field == "comment"}
-        aside = {
+        aside = for_the_node(comments) | {
             str(one.number)
             for one in comments
             if str(one.number) in numbers

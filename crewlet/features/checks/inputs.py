@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from crewlet.errors import CrewletError
 from crewlet.features.checks.evidence import Work
-from crewlet.features.checks.row import Hold, Item, Landing, Mender, Source
+from crewlet.features.checks.row import Hold, Item, Landing, Mender, Opinion, Source
 from crewlet.features.checks.verdict import Finding
 from crewlet.turns.runs.request import Verdict
 
@@ -72,13 +72,21 @@ class Answered(Input, frozen=True, kw_only=True):
 
 
 class Passed(Input, frozen=True):
-    """`merge` is the seat's `workspace.merge` now. It `submits` work if it has a `forge`."""
+    """`merge` and `reviewer` are the seat's now. It `submits` work if it has a `forge`."""
 
     found: Finding
     merge: str
     in_turn: bool
     hold: Hold | None = None
     submits: bool = False
+    reviewer: str = ""
+
+
+class Reviewed(Input, frozen=True):
+    """A review has its verdict. The work may go back to its agent in that many `rounds`."""
+
+    opinion: Opinion
+    rounds: int
 
 
 class Failed(Input, frozen=True):

@@ -82,9 +82,10 @@ class ItemWriter:
         if (item := await self.own(key)) is not None:
             await self.comment(op_id, key=key, text=text, ask=person, answers=_question(item))
 
-    async def close_question(self, key: str, text: str) -> None:
+    async def close_question(self, key: str, text: str, *, only: str = "", but: str = "") -> None:
+        """`only` and `but` name a seat that was asked."""
         item = await read_item(self._logs, key, stale=True)
-        if item is not None and (number := _question(item)):
+        if item is not None and (number := _question(item, only, but)):
             await self.comment("", key=key, text=text, answers=number)
 
     async def comment(self, op_id: str, **fields: Any) -> None:
@@ -110,5 +111,6 @@ def code_block(text: str) -> str:
     return f"```\n{text}\n```"
 
 
-def _question(item: Detail) -> int | None:
-    return next((one.comment for one in item.questions if one.by == NODE), None)
+def _question(item: Detail, only: str = "", but: str = "") -> int | None:
+    own = (one for one in item.questions if one.by == NODE and one.ask != but)
+    return next((one.comment for one in own if only in ("", one.ask)), None)

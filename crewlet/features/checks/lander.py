@@ -22,7 +22,7 @@ from crewlet.agents.job import Job
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.errors import CrewletError
-from crewlet.features.checks import answers, inputs, pull_inputs, retries, upgrade
+from crewlet.features.checks import answers, inputs, pull_inputs, retries, reviewer, upgrade
 from crewlet.features.checks.claims import can_mend
 from crewlet.features.checks.holds import Holds
 from crewlet.features.checks.keeper import Keeper
@@ -109,6 +109,11 @@ class Lander:
             await keeper.apply(row, inputs.Withdrawn(lost))
         elif row.state == "waiting":
             await self._hold(row)
+        elif (asked := row.open_review) and asked.reviewer == spec.reviewer:
+            if opinion := await reviewer.verdict_on(self._host, row, asked):
+                rounds = spec.check_retries if can_mend(self._host.company(), self._seat) else 0
+                await keeper.apply(row, inputs.Reviewed(opinion, rounds))
+                keeper.changed.set()
         elif row.id not in self._tasks and await self._is_due(row, is_full=is_full):
             self._start(row)
 
@@ -132,6 +137,8 @@ class Lander:
         if any(turn.conversation == row.source.conversation for turn in turns):
             self._free_since.pop(row.id, None)
             return False
+        if row.state == "reviewing":
+            return True
         if row.state == "held":
             return await self._is_free(row)
         if row.state != "failed" or row.check is None or row.check.reason != "base":
@@ -188,7 +195,7 @@ class Lander:
         merger = Merger(self._keeper, job_for(self._keeper, row), row, in_turn=False, report=report)
         if row.state == "approved":
             await self._attempt(merger)
-        elif row.state in ("held", "failed"):
+        elif row.state in ("held", "reviewing", "failed"):
             async with self._rechecks:
                 await self._attempt(merger)
 

@@ -170,7 +170,9 @@ class Merger:
         if lost := await holds.lost(self.row):
             self.row = await apply(inputs.Withdrawn(lost))
         hold = await holds.first(self.row) if spec.merges else None
-        passed = inputs.Passed(found, spec.merge, self._in_turn, hold, submits=bool(spec.forge))
+        passed = inputs.Passed(
+            found, spec.merge, self._in_turn, hold, submits=bool(spec.forge), reviewer=spec.reviewer
+        )
         self.row = await apply(passed)
         return self.row.check or found
 
@@ -226,7 +228,10 @@ class Merger:
     async def _if_merged(self, tips: Tips) -> Finding | None:
         """Return the verdict on offered work that the base has by now, as after a crash."""
         row = self.row
-        if row.state not in ("held", "waiting", "declined", "approved") or row.check is None:
+        if (
+            row.state not in ("held", "reviewing", "waiting", "declined", "approved")
+            or row.check is None
+        ):
             return None
         repository = await self.trials.repository()
         if not await repository.contains(tips.base, row.head):

@@ -153,7 +153,8 @@ def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
     new = submitted(with_new_work(row, given.work))
     if commit == old.update:
         head = Head(commit=commit, earlier=(*old.earlier, row.head), is_foreign=old.is_foreign)
-        return with_pull(replace(new, approved_by=row.approved_by), head=head)
+        opinion = None if row.open_review else row.opinion
+        return with_pull(replace(new, approved_by=row.approved_by, opinion=opinion), head=head)
     return with_head(replace(new, needs_person=FOREIGN), is_foreign=True)
 
 

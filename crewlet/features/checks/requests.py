@@ -91,12 +91,12 @@ async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
         await host.runs.finish(run)
 
 
-async def wake(host: Host, row: Landing, verdict: Verdict | None) -> None:
+async def wake(host: Host, row: Landing, verdict: Verdict | None, text: str = "") -> None:
     """The message has the form of a run's end, so it resumes the turn that did the work."""
     request = replace(_request(row), verdict=verdict)
     if verdict is not None:
         text = outcome(request, verdict)
-    else:
+    elif not text:
         assert row.check is not None
         text = sentences.for_agent(row.check, row.base, in_turn=False)
     run = Run(

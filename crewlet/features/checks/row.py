@@ -21,6 +21,7 @@ State: TypeAlias = Literal[
     "failed",
     "passed",
     "held",
+    "reviewing",
     "waiting",
     "declined",
     "approved",
@@ -30,7 +31,14 @@ State: TypeAlias = Literal[
 ]
 
 ENDED: Final[tuple[State, ...]] = ("merged", "withdrawn")
-MERGEABLE: Final[tuple[State, ...]] = ("passed", "held", "waiting", "declined", "submitted")
+MERGEABLE: Final[tuple[State, ...]] = (
+    "passed",
+    "held",
+    "reviewing",
+    "waiting",
+    "declined",
+    "submitted",
+)
 """The states in which a person's yes counts."""
 
 Mender: TypeAlias = Literal["agent", "node", "person"]
@@ -55,6 +63,19 @@ class Hold(Struct, frozen=True):
 
     code: str
     text: str
+
+
+class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The review of `commit` for which `reviewer` is asked on the item `key`.
+
+    Its `verdict` is empty while it is open. It is given `by` the reviewer or a person."""
+
+    reviewer: str
+    key: str
+    commit: str
+    verdict: Literal["", "yes", "no", "none"] = ""
+    by: str = ""
+    reason: str = ""
 
 
 class Source(Struct, frozen=True, kw_only=True):
@@ -84,6 +105,14 @@ class EndRequest(Struct, frozen=True, tag=True):
 
 class AskForHelp(Struct, frozen=True, tag=True):
     """Ask a person on each item what the agent should do about the failure."""
+
+
+class AskReviewer(Struct, frozen=True, tag=True):
+    opinion: Opinion
+
+
+class EndReview(Struct, frozen=True, tag=True):
+    opinion: Opinion
 
 
 class CloseQuestion(Struct, frozen=True, tag=True):
@@ -117,15 +146,18 @@ class Record(Struct, frozen=True, tag=True):
 
 
 class Wake(Struct, frozen=True, tag=True):
-    """Start a turn with a person's `verdict`, or else with the failure."""
+    """Start a turn with a person's `verdict`, with `text`, or else with the failure."""
 
     verdict: Verdict | None = None
+    text: str = ""
 
 
 Effect: TypeAlias = (
     Ask
     | EndRequest
     | AskForHelp
+    | AskReviewer
+    | EndReview
     | CloseQuestion
     | SetState
     | Reopen
@@ -169,6 +201,10 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     send_backs: int = 0
     in_turn: bool = False
     """The turn that checked the work lands it too, and not the lander."""
+
+    opinion: Opinion | None = None
+    rejections: int = 0
+    """How often a review has sent the work back."""
 
     mender: Mender = "agent"
     rechecks: int = 0
@@ -221,6 +257,10 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_offered(self) -> bool:
         return bool(self.claims) or not self.needs_claim
+
+    @property
+    def open_review(self) -> Opinion | None:
+        return None if self.opinion is None or self.opinion.verdict else self.opinion
 
     @property
     def is_mergeable(self) -> bool:

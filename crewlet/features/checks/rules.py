@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from crewlet.features.checks import inputs, pull_rules, sentences
+from crewlet.features.checks import inputs, pull_rules, reviewer_rules, sentences
 from crewlet.features.checks.inputs import Input, Stale
 from crewlet.features.checks.row import (
     ENDED,
@@ -70,7 +70,7 @@ def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
         row = replace(row, work=replace(row.work, unpushed=work.unpushed))
         return row if row.state in ENDED else _with_items(row, given.items)
     if not given.in_turn:
-        _expect(row, "approved", "held", "failed")
+        _expect(row, "approved", "held", "reviewing", "failed")
         row = replace(row, base=given.new_base or row.base)
         return held(with_new_work(row, work), Hold("check", "a check of its new commit"))
     if row.state == "merged":
@@ -136,6 +136,8 @@ def _passed(row: Landing, given: inputs.Passed) -> Landing:
         return judged(row, found if given.merge == "off" else found.held_by(sentences.CLOSED))
     if row.state != "approved":
         row = owing(row, CloseQuestion(sentences.no_answer_needed(found)))
+    if (unreviewed := reviewer_rules.held_back(row, given)) is not None:
+        return unreviewed
     if given.submits:
         return pull_rules.passed(row, given)
     row = replace(row, pull=None)
@@ -274,7 +276,7 @@ def _moved(row: Landing, given: inputs.Moved) -> Landing:
 
 
 def _refused(row: Landing, given: inputs.Refused) -> Landing:
-    _expect(row, "approved")
+    _expect(row, "approved", "reviewing")
     _expect_head(row, given.head)
     if row.check is None:
         return held(row, Hold("check", "a check of its new commit"))
@@ -298,7 +300,7 @@ def _expect_check(row: Landing, found: Finding, *, in_turn: bool) -> None:
     """The lander's check is void if a turn or a person has acted meanwhile."""
     _expect_head(row, found.head)
     if not in_turn:
-        _expect(row, "approved", "held", "failed", "submitted")
+        _expect(row, "approved", "held", "reviewing", "failed", "submitted")
 
 
 def _expect(row: Landing, *states: str) -> None:
@@ -318,6 +320,7 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Read: _read,
     inputs.Answered: _answered,
     inputs.Passed: _passed,
+    inputs.Reviewed: reviewer_rules.reviewed,
     inputs.Failed: _failed,
     inputs.Unchanged: _unchanged,
     inputs.Held: _held,

@@ -7,8 +7,9 @@ from typing import Final
 from crewlet.agents.prompt import fenced
 from crewlet.agents.tools.limits import cut
 from crewlet.features.checks.items import REASON_CHARS, code_block
-from crewlet.features.checks.row import Landing
-from crewlet.features.checks.verdict import Finding
+from crewlet.features.checks.row import Landing, Opinion
+from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.features.tracker.reviews import options_for
 from crewlet.turns.runs.request import Verdict
 
 QUESTION_CHARS: Final = 1500
@@ -91,3 +92,46 @@ def progress(row: Landing, doing: str) -> str:
     if doing:
         return f"the merge of {name} {doing}"
     return f"the work on {name} waits for {row.waits_for}"
+
+
+# -- the reviewer ----------------------------------------------------------------------
+
+REVIEW_ENDED: Final = "The node no longer waits for this review."
+
+
+def please_review(row: Landing) -> str:
+    return f"Please review {row.head[:7]}, the work of {row.seat}, before it is merged."
+
+
+def for_reviewer(row: Landing, asked: Opinion, comment: int) -> str:
+    yes, no = options_for(asked.commit)
+    return (
+        f"Review the work of {row.seat} on {asked.key}. Your checkout has its commit "
+        f"{row.head[:7]}, and you cannot push. Look for what tests cannot see, such as a "
+        "hard-coded answer or work that misses the item's point. Then call `work_comment` with "
+        f'answers {comment} and choice "{yes}" or "{no}", and your reason as its text. '
+        f"After the first the node goes on to the merge. After the second {row.seat} gets your "
+        "reason, so say what to change. Do not change the item's state."
+    )
+
+
+def rejected(opinion: Opinion) -> str:
+    return (
+        f"Your work was not merged. {opinion.by} reviewed {opinion.commit[:7]} and sent it back:\n"
+        f"{opinion.reason}\n\nMend it, push, and answer again. If you disagree, say why without a "
+        "new commit; a person then decides."
+    )
+
+
+def opinion_of(opinion: Opinion) -> str:
+    """The item's thread has the whole reason."""
+    reason = one_line(opinion.reason, 300)
+    if opinion.verdict == "yes":
+        return f'{opinion.by} has approved it: "{reason}"'
+    if opinion.verdict == "no":
+        return f'{opinion.by} has not approved it, so a person decides: "{reason}"'
+    return f"{opinion.reviewer} has given no verdict, so it waits for a person's review."
+
+
+def reviews_only_items(reviewer: str) -> str:
+    return f"{reviewer} reviews only the work on items, so a person decides."

@@ -15,6 +15,7 @@ from crewlet.features.checks.row import (
     Comment,
     Effect,
     EndRequest,
+    EndReview,
     Hold,
     Landing,
     Post,
@@ -34,9 +35,11 @@ def owing(row: Landing, *effects: Effect) -> Landing:
 
 
 def entered(row: Landing, state: State) -> Landing:
-    """Change the state, and end the request of the state before."""
+    """Change the state, and end the request or review of the state before."""
     if row.request and row.state in ("waiting", "approved"):
         row = owing(row, EndRequest(row.request))
+    if row.open_review is not None:
+        row = owing(replace(row, opinion=None), EndReview(row.open_review))
     return replace(row, state=state, hold=None, in_turn=False)
 
 
@@ -82,13 +85,15 @@ def offered(row: Landing, found: Finding) -> Landing:
         approved_by="",
         needs_person=row.needs_person or sentences.ASKED_BEFORE,
     )
+    if row.opinion is not None:
+        found = found.held_by(f"{sentences.opinion_of(row.opinion)} {found.obstacle}".strip())
     reviews = (SetState(key, "review") for key in row.claims)
     return judged(owing(row, *reviews, Ask()), found)
 
 
 def approved(row: Landing, *, in_turn: bool) -> Landing:
     """A request with a yes stays until the merge, so that an earlier version could make it."""
-    if row.request != row.answered:
+    if row.request != row.answered or row.open_review:
         row = entered(row, "approved")
     return replace(row, state="approved", hold=None, in_turn=in_turn)
 
@@ -109,7 +114,7 @@ def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
         by = f"Approved by {row.approved_by}." if row.approved_by else ""
         row = posted(row, with_work(by, found.text))
     starts = (*row.starts, found.head)
-    row = replace(row, needs_person="", must_claim=False, starts=starts)
+    row = replace(row, needs_person="", must_claim=False, rejections=0, starts=starts)
     return _shortened(settled(row, "done"))
 
 
@@ -126,7 +131,9 @@ def _shortened(row: Landing) -> Landing:
 def with_new_work(row: Landing, work: Work) -> Landing:
     """Neither a verdict nor a yes holds for another change."""
     work = replace(work, check=None)
-    return replace(entered(row, "pushed"), work=work, request="", approved_by="", rechecks=0)
+    return replace(
+        entered(row, "pushed"), work=work, request="", approved_by="", rechecks=0, opinion=None
+    )
 
 
 def why_auto_asks(row: Landing) -> str:

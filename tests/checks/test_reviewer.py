@@ -1,0 +1,135 @@
+"""`workspace.reviewer` on a real node."""
+
+import contextlib
+
+import pytest
+
+from tests.checks.reviewing import Pair, approves, sends_back
+from tests.checks.shop import PUSH, call, mend, run, running, work
+from tests.workspaces.conftest import needs_bwrap
+
+pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
+
+WORKSPACE = {"repo": "dev", "check": "sh check.sh", "merge": "auto", "reviewer": "critic"}
+SEATS = {"dev": WORKSPACE | {"check_retries": 1}, "critic": WORKSPACE}
+
+
+@pytest.fixture(scope="module")
+def shop():
+    with running(SEATS) as shop:
+        yield shop
+
+
+def file(shop, author, critic, **fields):
+    key = shop.file("ada", **fields)
+    shop.plans[key] = pair = Pair(key, author, critic)
+    shop.write("work.set", key=key, assignee="dev")
+    return key, pair
+
+
+@contextlib.contextmanager
+def paused_reviewer(shop):
+    shop.call("seat.pause", handle="critic")
+    try:
+        yield
+    finally:
+        shop.call("seat.resume", handle="critic")
+
+
+def question(shop, key):
+    (asked,) = shop.wait(lambda: shop.item(key)["questions"])
+    return next(one for one in shop.item(key)["comments"] if one["number"] == asked["comment"])
+
+
+def wait_until_idle(shop):
+    shop.wait(lambda: all("idle" in shop.why(seat) for seat in SEATS))
+
+
+@pytest.mark.certifies(1160, 1162)
+def test_the_reviewer_reads_the_commit_and_its_yes_wakes_no_agent(shop):
+    tries = [run("tr a-z A-Z < a.txt; echo x > own.txt"), PUSH]
+    key, pair = file(shop, work("echo ninety > a.txt"), [*tries, *approves()], body="Set a price")
+    shop.reaches(key, "done")
+    wait_until_idle(shop)
+    assert shop.has("dev", "a.txt")
+    for fact in ("Set a price", "All tests pass.", "+ninety"):
+        assert fact in pair.of_critic[0]
+    assert "NINETY" in pair.of_critic[1]
+    assert shop.git("dev", "git log --all --format=%h -- own.txt") == ""
+    assert len(pair.of_author) == 4
+    assert len(pair.of_critic) == 4
+    shop.wait(lambda: {one["seat"] for one in shop.item(key)["turns"]} == {"dev", "critic"})
+
+
+@pytest.mark.certifies(1161)
+def test_a_no_goes_back_with_its_reason_and_the_new_commit_is_reviewed(shop):
+    author = [*work("echo 42 > b.txt"), *mend("echo computed > b.txt")]
+    critic = [*sends_back("42 is hard-coded."), run("tr a-z A-Z < b.txt"), *approves()]
+    key, pair = file(shop, author, critic)
+    shop.reaches(key, "done")
+    wait_until_idle(shop)
+    assert "42 is hard-coded." in pair.of_author[4]
+    assert "COMPUTED" in pair.of_critic[3]
+    assert len(pair.of_author) == 7
+    assert shop.git("dev", "git show main:b.txt") == "computed"
+
+
+@pytest.mark.certifies(1161)
+def test_after_the_last_round_a_person_gets_both_sides(shop):
+    author = [*work("echo 1 > c.txt"), run("echo 2 > c.txt"), PUSH, "The item asks for 2."]
+    key, _ = file(shop, author, [*sends_back("Not 1."), *sends_back("Not 2 either.")])
+    (request,) = shop.wait(lambda: shop.waiting(key))
+    assert "Not 2 either." in request["check"]
+    assert request["answer"] == "The item asks for 2."
+    assert not shop.has("dev", "c.txt")
+    shop.say(key, "yes")
+    shop.reaches(key, "done")
+
+
+@pytest.mark.certifies(1162)
+def test_the_report_names_a_held_reviewer_and_a_person_can_merge_without_it(shop):
+    with paused_reviewer(shop):
+        key, pair = file(shop, work("echo d > d.txt"), [])
+        shop.after(key)
+        assert b"waits for a review by critic" in shop.command("report").stdout
+        assert shop.command("approve", key).returncode == 0
+        assert not shop.reaches(key, "done")["questions"]
+    wait_until_idle(shop)
+    assert pair.of_critic == []
+
+
+@pytest.mark.certifies(1161)
+def test_a_moved_base_and_a_restart_need_no_second_review(shop):
+    with paused_reviewer(shop):
+        key, pair = file(shop, work("echo e > e.txt"), approves())
+        shop.after(key)
+        shop.commit("dev", "echo moved > moved.txt")
+        shop.restart()
+    shop.reaches(key, "done")
+    wait_until_idle(shop)
+    assert len(pair.of_critic) == 2
+
+
+@pytest.mark.certifies(1162)
+def test_the_author_cannot_answer_for_the_reviewer(shop):
+    with paused_reviewer(shop):
+        key, pair = file(shop, work("echo f > f.txt"), [])
+        shop.after(key)
+        asked = question(shop, key)
+        yes = {"answers": asked["number"], "choice": asked["options"][0]}
+        pair.author += [call("work_comment", key=key, text="Fine.", **yes), "Approved."]
+        shop.write("work.comment", key=key, text="@dev any news?")
+        shop.after(key, turns=2)
+        assert question(shop, key) == asked
+        assert shop.branch(key)["state"] == "reviewing"
+        shop.write("work.set", key=key, state="dropped")
+
+
+@pytest.mark.certifies(1162)
+def test_praise_without_a_verdict_ends_with_a_person():
+    with running(SEATS, stalled_after_s=5) as shop:
+        key, pair = file(shop, work("echo g > g.txt"), ["Looks good to me!", "Yes, really."])
+        (request,) = shop.wait(lambda: shop.waiting(key))
+        assert "critic has given no verdict" in request["check"]
+        assert not shop.has("dev", "g.txt")
+        assert len(pair.of_author) == 4
