@@ -81,11 +81,11 @@ class Company:
         company["notify"] |= {"alarms_after_s": 3, "report": "* * * * *"}
         file.write_text(yaml.safe_dump(company, sort_keys=False))
 
-    def start(self):
+    def start(self, *options):
         with (self.folder / "node.log").open("ab") as log:
             how = {"cwd": self.folder, "env": self._env, "stdout": log, "stderr": log}
             self.process = psutil.Popen(
-                [*CREWLET, "up"], stdin=subprocess.DEVNULL, start_new_session=True, **how
+                [*CREWLET, "up", *options], stdin=subprocess.DEVNULL, start_new_session=True, **how
             )
         self.until(lambda: self.ask("status"), "the node answers")
 

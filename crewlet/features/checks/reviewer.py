@@ -137,8 +137,10 @@ async def skip_needless(host: Host, work: PendingTurn) -> None:
         if source != TRACKER or POSITION not in facts:
             continue
         host.state_logs.raise_floor(Position.parse(facts[POSITION]))
-        item = await Holds(host, seat, exact=False).thread(key)
-        if why := _why_needless(item, seat, facts[POSITION], facts.get("reason") == FOLLOWED):
+        items = Holds(host, seat, exact=False)
+        item = await items.thread(key)
+        number = await items.comment_at(key, start_of(facts[POSITION]))
+        if why := _why_needless(item, seat, number, facts.get("reason") == FOLLOWED):
             now = host.clock.now()
             await host.queue.record(
                 trigger_skipped(event, seat, reason=why, turn_id="", completed_at=now, at=now)
@@ -146,9 +148,7 @@ async def skip_needless(host: Host, work: PendingTurn) -> None:
             work.finish([message.id])
 
 
-def _why_needless(item: Detail, seat: str, position: str, only_follows: bool) -> str:
-    changes = [one for one in item.history if start_of(one.position) == start_of(position)]
-    number = changes[0].new if [one.field for one in changes] == ["comment"] else ""
+def _why_needless(item: Detail, seat: str, number: str, only_follows: bool) -> str:
     if number in reviews.for_the_node(item.comments):
         return "the node acts on a review, and wakes the author after a no"
     asked = [one for one in item.comments if reviews.is_review(one) and one.ask == seat]
