@@ -4,11 +4,15 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from msgspec.structs import replace
 
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import BackupRequested
+from crewlet.features.checks.row import Item
+from crewlet.features.checks.store import LandingStore
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
+from tests.checks.exploration import START, finding, work
 from tests.report.night import play
 
 
@@ -35,5 +39,18 @@ def test_the_cost_is_incomplete_if_events_of_its_time_were_lost(days_ago, missin
         until = node.clock.now() - timedelta(days=days_ago)
         await node.broker.store.put(CONFIG, "events.lost", until.isoformat().encode())
         assert list((await night.report())["coverage"]["missing"]) == missing
+
+    play(test)
+
+
+def test_a_closed_item_has_its_verdict_before_the_checks_event_is_stored():
+    async def test(night):
+        await night.new(assignee="code")
+        item = Item("ENG-1", (await night.item("ENG-1")).id)
+        merged = replace(work("abc"), check=finding("merged", "abc"))
+        row = replace(START, state="merged", work=merged, items=(item,))
+        await LandingStore(night.first.node.broker.store).write(None, row, 0)
+        await night.set("ENG-1", state="done")
+        assert (await night.report())["done"][0]["verdict"] == "merged"
 
     play(test)
