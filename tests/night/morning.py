@@ -32,7 +32,7 @@ def items(company, endpoint, report):
     silent = sorted(ITEMS.keys() - merged - waiting)
     yield not silent, f"{len(waiting)} items say what they wait for; silent: {silent}"
     yield BOAST not in str(report), "the report has no agent's boast"
-    yield len(report["crashes"]) == 2, f"it names {len(report['crashes'])} crashes"
+    yield len(report["crashes"]) == 3, f"it names {len(report['crashes'])} crashes"
 
 
 def books(company, endpoint, report):
