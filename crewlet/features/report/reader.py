@@ -56,7 +56,7 @@ _ITEM_ORDER: Final = {"asked": 1, "review": 2, "assigned": 3, "unassigned": 4, "
 """Items follow requests and alarms, in the order on which scripts that read `todo` rely."""
 
 _FOR_ITEMS: Final = ("blocked", "parts")
-_PASSING: Final = ("ask", "run", "check")
+_PASSING: Final = ("ask", "run", "check", "unread", "forge")
 """The codes of the waits for other items, and of those that end without a person."""
 
 T = TypeVar("T")
