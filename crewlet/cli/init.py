@@ -112,6 +112,8 @@ def init(yes: bool, out: Output, **given: Any) -> int:
             options = replace(options, **choice)
         elif ask.silent:
             options = replace(options, handler="python")
+            if (options.folder / ".git").exists():
+                note("this company will not work on the repository; that needs `init --repo .`")
     if options.handler in OWN_CODE:
         if options.wants_team:
             flags = "--template, --mission, --repo, --person and --provider"

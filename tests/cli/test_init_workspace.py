@@ -137,6 +137,11 @@ def test_doctor_blames_a_missing_submodule_and_not_the_base(crewlet):
     assert "mend" not in row["fix"]
 
 
+def test_init_without_options_says_that_it_ignores_the_repository(crewlet):
+    commit({"go.mod": ""})
+    assert "that needs `init --repo .`" in crewlet("init", "app", "-y")[2]
+
+
 def test_init_lets_the_sandbox_use_the_users_mirror(crewlet):
     commit({"package.json": "{}"})
     (Path.home() / ".npmrc").write_text("registry=https://ada:sesame@npm.test/")
