@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from tests.released.checkout import (
+    LAST_RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
     ROOT,
@@ -62,6 +63,29 @@ call("restore", "backup")
 with node():
     found = documents()
 """
+
+# And these are those of support_stores.py.
+BUILD_MERGES = """
+with node(killed=True):
+    work()
+    store()
+    found = documents()
+    run("backup", "backup")
+    Path("spent").write_text(str(query("budget ls")[0]["spent"]))
+    reserve()
+"""
+REOPEN_MERGES = """
+with node():
+    use_the_reservation(float(Path("spent").read_text()))
+    found = documents()
+    finish()
+    use_the_saved_checkout()
+    use_the_marks()
+    revoke_the_maker()
+"""
+RESTORE_MERGES = f"""{RESTORE_TEAM}
+    finish()
+"""
 OF_THE_READ = {"position", "lag"}
 
 
@@ -100,9 +124,11 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
     assert like(play(RESTORE, new, today), documents) == like(documents, documents)
 
 
-@pytest.mark.quick
-def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path):
-    released = environment(checkout(tmp_path / "code", RELEASE_WITH_PEOPLE))
+@pytest.mark.parametrize(
+    "commit", [RELEASE_WITH_PEOPLE, pytest.param(LAST_RELEASE, marks=pytest.mark.quick)]
+)
+def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit):
+    released = environment(checkout(tmp_path / "code", commit))
     today = {**os.environ, "PYTHONPATH": str(ROOT)}
     (old := tmp_path / "old").mkdir()
     before = play(BUILD_TEAM, old, released, "support_team")
@@ -116,3 +142,25 @@ def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path):
     shutil.copytree(old / "backup", (new := tmp_path / "new") / "backup")
     shutil.copy(old / "token", new)
     assert like(play(RESTORE_TEAM, new, today, "support_team"), before) == like(before, before)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_the_verdicts_requests_and_checkouts_of_the_last_release_go_on(tmp_path):
+    released = environment(checkout(tmp_path / "code", LAST_RELEASE))
+    today = {**os.environ, "PYTHONPATH": str(ROOT)}
+    (folder := tmp_path / "company").mkdir()
+    before = play(BUILD_MERGES, folder, released, "support_stores")
+    assert before["attachment"] == "Größe: 0\n"
+    assert before["made token works"] == 200
+    assert len(before["requests"]) == 1
+    assert "all is well" in json.dumps(before["items"][0]["branches"])
+    shutil.copytree(folder, tmp_path / "lost", ignore=shutil.ignore_patterns(".crewlet"))
+
+    reopened = play(REOPEN_MERGES, folder, today, "support_stores")
+    assert like(reopened, before) == like(before, before)
+
+    folder.rename(tmp_path / "upgraded")
+    (tmp_path / "lost").rename(folder)
+    restored = play(RESTORE_MERGES, folder, today, "support_stores")
+    assert like(restored, before) == like(before, before)

@@ -55,11 +55,14 @@ class Model(BaseHTTPRequestHandler):
 
     steps = []
     requests = []
+    notices = []
 
     def do_POST(self):
         request = self.rfile.read(int(self.headers["Content-Length"])).decode()
         message = {"role": "assistant", "content": "Finished."}
-        if self.path != "/notices":
+        if self.path == "/notices":
+            self.notices.append(request)
+        else:
             self.requests.append(request)
             step = self.steps.pop(0) if self.steps else None
             if callable(step):
