@@ -69,6 +69,8 @@ class Ownership:
 
     def _was_made_for_item(self, row: Landing) -> bool:
         """The branch of another conversation may have claimed the item."""
+        if row.has_pull:  # its reviews reach the agent in the item's turns
+            return True
         if row.made_for:
             return row.made_for == self._item.id
         return row.branch in branches_of(row.branch.split("/")[1], self._conversation)
