@@ -132,7 +132,7 @@ def test_a_poll_of_the_same_repository_starts_no_second_turn(monkeypatch):
         await scene.polled()
         assert len(scene.asked()) == 2
         [hint] = [one for one in await scene.items() if one.assignee == "ada"]
-        assert hint.title.startswith("Add a role whose `workspace.repo` is acme/web")
+        assert "Add a role whose `workspace.repo` is acme/web" in (await scene.item(hint.key)).body
 
     def client_of(forge):
         def answer(request):

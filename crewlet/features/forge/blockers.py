@@ -14,10 +14,11 @@ async def ask_if_dropped(host: Host, seat: str, key: str, unblocking: Event) -> 
     item = await board.item(key)
     dropped = [one.key for one in item.blocked_by if one.state == "dropped"] if item else []
     person = next(iter(host.company().approvers_of(seat)), None)
+    writer = ItemWriter(host.state_logs, seat, unblocking.id, outsider=False)
     if not dropped or person is None:
+        await writer.close_question(key, "No answer is needed now: its blockers are done.")
         return ""
     why = f"{key} waited for {', '.join(dropped)}, which was dropped"
     question = f"{why}. Should {seat} go on without that work? If not, drop {key}."
-    writer = ItemWriter(host.state_logs, seat, unblocking.id, outsider=False)
     await writer.ask(key, person, question, board.op_id(unblocking.timestamp, unblocking.id))
     return why

@@ -51,21 +51,25 @@ class Board:
         await self.write(CREATE, new, by, op_id)
         return await self.item(await self._newest_with(new.references[0]))
 
-    async def tell_person(self, seat: str, reference: str, title: str, body: str) -> None:
-        """Give the seat's approver an item, once for each reference. The report then lists it."""
+    async def tell_person(
+        self, seat: str, reference: str, title: str, why: str, remedy: str
+    ) -> None:
+        """Give the seat's approver an item that asks for the remedy, once for each reference."""
         if await self._newest_with(reference):
             return
         company = self._host.company()
         person = next(iter(company.approvers_of(seat)), None)
         new = CreateItem(
             title=title[:MAX_TITLE],
-            body=body,
+            body=f"{why}\n\n{remedy} Then close this item.",
+            ask=person,
+            question=remedy if person else "",
             project=company.project_of(seat),
             assignee=person or seat,
             state="todo" if person else "review",
             references=(reference,),
         )
-        await self.write(CREATE, new, Author(name=NODE, role=SYSTEM, seat=seat))
+        await self.write(CREATE, new, Author(name=NODE, role=SYSTEM, seat="" if person else seat))
 
     async def _newest_with(self, reference: str) -> str:
         wanted = Filter(reference=reference, order="newest", limit=1)

@@ -47,9 +47,12 @@ async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address:
     if not isinstance(number := facts.get("number"), int):
         return ""
     if repo.casefold() != address.name.casefold():
-        title = f"Add a role whose `workspace.repo` is {repo}: {seat.handle} cannot work on it"
+        title = f"{seat.handle} cannot work on {repo}"
+        remedy = f"Add a role whose `workspace.repo` is {repo}, and send its events there."
         why = f"{repo}#{number} started no turn, because {seat.handle} works on {address.name}."
-        await Board(forges.host).tell_person(seat.handle, f"{found.source}:{repo}", title, why)
+        await Board(forges.host).tell_person(
+            seat.handle, f"{found.source}:{repo}", title, why, remedy
+        )
         return why
     assignees = [str(one).casefold() for one in facts.get("assignees", ())]
     is_assigned = seat.account(f"{found.source}_login").casefold() in assignees

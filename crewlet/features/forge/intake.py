@@ -205,13 +205,14 @@ class Intake:
         if standing == "unknown":
             vendor = self._address.vendor
             role = f"{{name: {login}, kind: human, contact: {{{vendor}_login: {login}}}}}"
-            title = f"To let {login} direct agents, add this to `roles`: {role}"
-            body = (
-                f"What {login} did on {self._address.name}#{_number(one)} was ignored, because "
-                f"{vendor} tells only an admin's token who may push. Add the role, and ask "
-                f"{login} to do it again."
+            await self._board.tell_person(
+                self._seats[0],
+                reference=f"{vendor}:{login}",
+                title=f"May {login} direct agents?",
+                why=f"What {login} did on {self._address.name}#{_number(one)} was ignored, because "
+                f"{vendor} tells only an admin's token who may push.",
+                remedy=f"If so, add `{role}` to `roles`, and ask them to do it again.",
             )
-            await self._board.tell_person(self._seats[0], f"{vendor}:{login}", title, body)
         return standing == "writer"
 
     def _op_id(self, one: Delivery) -> str:
