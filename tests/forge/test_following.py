@@ -123,3 +123,18 @@ def test_the_twin_of_a_late_request_is_closed():
         assert [one["state"] for one in forge.pulls()] == ["open", "closed"]
 
     played(story)
+
+
+@pytest.mark.certifies(1045)
+def test_another_node_adopts_the_pull_request_and_closes_it_with_its_item():
+    async def story(scene, forge):
+        forge.fault = losing_one_opening(forge, [], arrives=True)
+        await submit(scene)
+        await sleep(10)
+        await scene.crash("n2")
+        await sleep(240)
+        assert [row.pull.number for row in rows(scene)] == [1]
+        await scene.set(state="dropped", wait_s=70)
+        assert [one["state"] for one in forge.pulls()] == ["closed"]
+
+    played(story)

@@ -263,3 +263,11 @@ def test_no_order_of_inputs_merges_unchecked_or_red_work_or_lets_the_lander_push
                     assert story.row.work.verdict == "passed"
                     assert story.merge == "auto" or story.row.approved_by
     assert merges > 50
+
+
+def test_work_is_not_pushed_to_the_base_because_its_seat_has_lost_the_forge():
+    story = Story()
+    story.read(jobs=(RUNNING,))
+    story.give(pull_inputs.Left())
+    story.give(inputs.Passed(story.row.check, "auto", in_turn=False))
+    assert story.row.state == "waiting"

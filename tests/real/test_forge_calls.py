@@ -84,6 +84,12 @@ def test_a_pull_request_is_found_in_each_state(forge):
     assert [one.merge for one in client.pulls_of("work/a", start)] == [client.tip("main")]
 
 
+def test_a_draft_is_seen(forge):
+    pull = opened(forge)
+    forge.set_draft(pull.number, True)
+    assert Client(forge).pull(pull.number).is_draft
+
+
 def test_a_red_job_on_the_last_page_is_seen(forge):
     head = opened(forge).head
     for number in range(104):

@@ -1,6 +1,7 @@
 """From a labelled issue to a merged pull request, on the real Gitea and on GitHub's double."""
 
 import threading
+from contextlib import suppress
 
 import httpx
 import pytest
@@ -55,7 +56,8 @@ def test_an_issue_survives_red_ci_a_requested_change_and_a_conflict(forge):
         assert len(team.requests[key]) == requests
         spent = team.call("report")[0]["cost_usd"]
         assert team.item(key)["cost"]["cost_usd"] == pytest.approx(spent, abs=1e-4)
-        print(team.text("report"), team.text("work", "show", key), forge.pull(pull)["body"])
+        assert forge.pull(pull)["html_url"] in team.text("work", "show", key)
+        assert "was not given 1 comment" in forge.pull(pull)["body"]
 
 
 @pytest.mark.certifies(1046, 1048)
@@ -99,7 +101,8 @@ def test_a_fault_after_each_kind_of_write_doubles_nothing(forge, fault):
     def surviving(found):
         def is_found():
             if team.process.poll() is not None:
-                team.restart()
+                with suppress(AssertionError):  # the next kill may come during the start
+                    team.restart()
             return found()
 
         return team.wait(is_found)
@@ -243,12 +246,14 @@ def test_a_closed_pull_request_drops_its_item_until_either_is_reopened(forge, re
         team.ci(key)
         team.until_state(key, "done")
         assert len(forge.pulls()) == 1
+        assert team.after(dependent)["questions"] == []
 
 
 def test_work_without_an_item_gets_one(forge):
     with working(forge) as team:
-        team.plans["ENG-1"] = mend("echo 2 >> a.txt")
-        team.text("send", "dev", team.task(*mend("echo 1 > a.txt")), "--wait")
+        team.text(
+            "send", "dev", team.task(*mend("echo 1 > a.txt"), *mend("echo 2 >> a.txt")), "--wait"
+        )
         team.pull("ENG-1")
         team.ci("ENG-1", "failure")
         team.ci("ENG-1")

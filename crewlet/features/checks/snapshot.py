@@ -21,10 +21,12 @@ from crewlet.features.checks.transitions import (
     judged,
     offered,
     owing,
+    posted,
     submitted,
     why_auto_asks,
 )
 from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.wording import with_work
 
 GREEN_FOR: Final = timedelta(seconds=30)
 """Between the two green reads, in which a job that starts late can appear."""
@@ -111,13 +113,13 @@ def _red_ci(row: Landing, seen: Seen) -> Landing | None:
         return None
     if set(red) <= set(_named(seen.base_jobs, "red")):
         return _unless_waived(row, "base", f"CI fails on {row.base} too: {listed(red)}")
-    return _returned(row, seen, f"CI failed on {row.head[:7]}: {listed(red)}.", seen.logs)
+    return _returned(row, seen, f"CI failed on {_place(row)}: {listed(red)}.", seen.logs)
 
 
 def _agents_review(row: Landing, seen: Seen) -> Landing | None:
     if not (objections := _objections(row, seen)):
         return None
-    return _returned(row, seen, f"An agent requests changes to {row.head[:7]}.", objections)
+    return _returned(row, seen, f"An agent requests changes to {_place(row)}.", objections)
 
 
 def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
@@ -178,10 +180,10 @@ def _without_yes(row: Landing, seen: Seen) -> Landing | None:
         return for_person(row, "a person to merge it")
     if approver(row, seen):
         return None
-    if pull.merge == "ask":
-        return offered(row, row.check.held_by(f"It is ready in {pull.url}."))
-    why = pull.compared.doubt or seen.doubt or why_auto_asks(row)
-    return offered(row, row.check.held_by(why)) if why or row.check.doubt else None
+    why = pull.compared.doubt or seen.doubt or (why_auto_asks(row) if pull.merge == "auto" else "")
+    if pull.merge == "auto" and not why and not row.check.doubt:
+        return None
+    return offered(row, row.check.held_by(f"{why} {pull.url} is ready.".strip()))
 
 
 LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
@@ -219,6 +221,10 @@ def approver(row: Landing, seen: Seen) -> str:
 
 def is_outranked(row: Landing, hold: Hold) -> bool:
     return bool(row.approved_by) and hold.code == pull_of(row).outranked
+
+
+def _place(row: Landing) -> str:
+    return f"{row.head[:7]} ({pull_of(row).url})"
 
 
 def _named(jobs: Iterable[Job], state: JobState) -> list[str]:
@@ -276,7 +282,7 @@ def _unless_waived(row: Landing, trouble: str, why: str) -> Landing | None:
         return row
     if row.approved_by and head_of(row).waiver == trouble:
         return None
-    found = row.check.held_by(f"{why}. A yes merges it without CI.")
+    found = row.check.held_by(f"{why}. A yes merges {pull_of(row).url} without CI.")
     return replace(offered(with_head(row, waiver=trouble), found), needs_person=row.needs_person)
 
 
@@ -290,4 +296,5 @@ def _returned(row: Landing, seen: Seen, text: str, output: str) -> Landing:
     row = with_head(judged(row, found), was_returned=True)
     if head.was_returned or head.is_foreign or rounds >= seen.retries:
         return owing(replace(row, mender="person"), AskForHelp())
+    row = posted(row, with_work(f"It goes back: round {rounds + 1} of {seen.retries}.", text))
     return owing(with_pull(replace(row, mender="agent"), rounds=rounds + 1), Wake())

@@ -36,7 +36,7 @@ def view_of(host: Host, row: Landing) -> Work:
         answer=row.answer,
         waits_for=row.waits_for,
         pull_request=row.pull.url if row.pull else "",
-        approved=row.state == "approved" and bool(row.approved_by),
+        approved=row.state in ("approved", "submitted") and bool(row.approved_by),
     )
     return _with_choices(host, work, is_mergeable=row.is_mergeable)
 

@@ -33,6 +33,7 @@ class Checked(Struct, frozen=True):
     failures: int = 0
     send_backs: int = 0
     skipped: bool = False
+    pull_request: str = ""
 
 
 def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
@@ -49,7 +50,8 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
         if (found := row.check) and (found.verdict == "merged" or found.head not in merged):
             failures = max(by_turn[key].total(), row.work.sent_back)
             commit = found.merge or found.head
-            last[key] = Checked(found.verdict, commit, failures, row.send_backs, found.skipped)
+            url = row.pull.url if row.pull else ""
+            last[key] = Checked(found.verdict, commit, failures, row.send_backs, found.skipped, url)
     return last
 
 
@@ -93,6 +95,8 @@ def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Ite
             yield f"failed its check {_times(check.failures)}"
         if check.send_backs:
             yield f"sent back {_times(check.send_backs)}"
+        if check.pull_request:
+            yield f"through {check.pull_request}"
     elif not item.parts:
         yield unchecked
     fates = Counter(_fate(part.state, checks.get(part.key)) or unchecked for part in item.parts)

@@ -10,7 +10,7 @@ import { href } from "../router.js";
 import { Hold, causeOf } from "../states.js";
 import { Alarm } from "./alarms.js";
 import { Answer } from "./parts/answer.js";
-import { useBranches } from "./parts/item-work.js";
+import { PullRequest, useBranches } from "./parts/item-work.js";
 import { Missing, Report } from "./parts/report.js";
 import { Request } from "./parts/requests.js";
 import { ReviewButtons } from "./parts/review.js";
@@ -77,6 +77,7 @@ function ReviewRow({ row: item }) {
   const branches = useBranches(item.key).data?.rows ?? [];
   const mark = MARKS[branches[0]?.check?.verdict] ?? (branches[0]?.unpushed && "not pushed");
   return html`<${ItemRow} row=${item}>
+    ${branches[0] && html`<${PullRequest} work=${branches[0]} />`}
     ${mark && html`<span class="status warn">${mark}</span>`}
     <${ReviewButtons} item=${item} branches=${branches} />
   <//>`;

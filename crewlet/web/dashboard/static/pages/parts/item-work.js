@@ -1,7 +1,7 @@
 // The work on an item: its branch, verdict and diff, and the buttons that decide on it.
 
 import { useGet, useOperator } from "../../api.js";
-import { Failure, Icon, Name, Prose, Section } from "../../components.js";
+import { Failure, Icon, Link, Name, Prose, Section } from "../../components.js";
 import { counted } from "../../format.js";
 import { isMine } from "../../inbox.js";
 import { html } from "../../lib.js";
@@ -50,6 +50,14 @@ export function PartVerdict({ part }) {
   return html`<span class="status small ${TONES[verdict] ?? "warn"}">${verdict}</span>`;
 }
 
+export function PullRequest({ work: { pull_request: url, waits_for: wait, state } }) {
+  if (!url && state !== "submitted") return null;
+  const name = url ? `Pull request ${url.split("/").pop()}` : "The work";
+  return html`<p class="muted">
+    <${Link} url=${url}>${name}<//>${wait && html` waits for <${Prose} text=${wait} />`}
+  </p>`;
+}
+
 function Branch({ item, work, merge }) {
   const { seat, branch, head, commits, commit_count: count, file_count: files, check } = work;
   const commit = ({ id, subject }) =>
@@ -61,6 +69,7 @@ function Branch({ item, work, merge }) {
     ${(check || files > 0) && html`<${Verdict} work=${work} />`}
     ${work.mergeable &&
     html`<${AgentWords} handle=${seat} id=${merge?.id} latest=${work.answer} />`}
+    <${PullRequest} work=${work} />
     ${work.unpushed && html`<p class="banner warn">Not pushed: ${work.unpushed}.</p>`}
     <div class="folds">
       ${check?.output &&
