@@ -6,7 +6,6 @@ Each item is done by a node with a scripted model, and then by a shell. The firs
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import shutil
 import subprocess
@@ -21,16 +20,16 @@ from typing import Final
 from benchmarks.agent_loops import LocalTool
 from benchmarks.agent_servers import LOCAL
 from benchmarks.report import Report
+from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
+from benchmarks.task_counts import count_checks, measure_nights, started
 from benchmarks.task_projects import Project, Registry, projects, serving, sh
 from crewlet import Node
-from crewlet.agents.models.scripted import URL, ModelRequest, ScriptedModel, Step, standing_in
+from crewlet.agents.models.scripted import Step
 from crewlet.agents.workspaces.sandbox import is_confined
-from crewlet.company import parse_company
 from crewlet.features.feature import Host, Parts
 from crewlet.testing.local_company import LocalCompany
 
 ROUNDS: Final = 15
-WITHIN_S: Final = 600.0
 
 _BWRAP: Final = "bwrap --ro-bind / / --dev /dev --proc /proc --unshare-all bash -c true"
 
@@ -39,22 +38,6 @@ _BWRAP: Final = "bwrap --ro-bind / / --dev /dev --proc /proc --unshare-all bash 
 class Times:
     ready_s: float
     merged_s: float
-
-
-class Plan:
-    """The model. It notes when it is asked."""
-
-    def __init__(self) -> None:
-        self.steps: list[Step] = []
-        self.asked_at: list[float] = []
-
-    def __call__(self, request: ModelRequest) -> str | Step:
-        self.asked_at.append(time.perf_counter())
-        return self.steps.pop(0) if self.steps else "Done."
-
-    def follow(self, *steps: Step) -> None:
-        self.steps = list(steps)
-        self.asked_at = []
 
 
 class Person:
@@ -93,18 +76,10 @@ class Person:
 
 async def _item(company: LocalCompany, plan: Plan, project: Project, number: int) -> Times:
     """It ends with the turn, which is after the merge and the comment."""
-    plan.follow(
-        Step("workspace_create", {"path": f"item{number}", "text": "x\n"}),
-        Step("workspace_run", {"command": project.check}),
-        Step("workspace_push", {"message": "Work"}),
-        Step("work_update", {"key": f"ENG-{number}", "state": "done"}),
-    )
-    company.turns.clear()
+    create = Step("workspace_create", {"path": f"item{number}", "text": "x\n"})
+    test = Step("workspace_run", {"command": project.check})
     began = time.perf_counter()
-    await company.ask("state.write", verb="work.new", args={"title": "Work", "assignee": "dev"})
-    async with asyncio.timeout(WITHIN_S):
-        while not company.turns:  # noqa: ASYNC110 - the list has no event
-            await asyncio.sleep(0.01)
+    await finish_item(company, plan, f"ENG-{number}", create, test)
     if "Merged into" not in str(company.turns[0].work):
         raise RuntimeError(f"the item was not merged: {company.turns[0]}")
     return Times(plan.asked_at[0] - began, time.perf_counter() - began)
@@ -130,21 +105,6 @@ def _bare_command_s() -> float:
     return time.perf_counter() - began
 
 
-def _node(folder: Path, project: Project, registry: Registry) -> Node:
-    workspace = {"repo": "node.git", "network": [registry.address], "read": []}
-    company = {
-        "name": "A",
-        "project": "ENG",
-        "models": {"m": {"openai": "m", "base_url": URL, "context_tokens": 200_000}},
-        "handler": {"agent": {"models": ["m"], "rounds": 3 * ROUNDS}},
-        "workspace": workspace | {"setup": project.setup, "check": project.check, "merge": "auto"},
-        "roles": [{"name": "Ada", "kind": "human"}, {"name": "Dev", "memory": False}],
-    }
-    node = Node(parse_company(json.dumps(company)), folder=folder, data=folder / "data", web=False)
-    node.features.append(_local_tool)
-    return node
-
-
 async def _local_tool(host: Host) -> Parts:
     return Parts(tools=(LocalTool(),))
 
@@ -153,19 +113,24 @@ async def _measure(
     report: Report, name: str, project: Project, registry: Registry, folder: Path, items: int
 ) -> None:
     person = Person(folder, project)
-    plan = Plan()
-    model = ScriptedModel(plan)
+    workspace = {"repo": "node.git", "base": "main", "network": [registry.address]}
+    workspace |= {"setup": project.setup, "check": project.check}
     pairs = []
     sent = []
-    with standing_in(model):
-        async with _node(folder, project, registry) as node:
-            company = LocalCompany(node, model)
-            for number in range(1, items + 1):
-                registry.sent.clear()
+    gits = []
+    async with running(folder, workspace, _local_tool) as (company, plan):
+        for number in range(1, items + 1):
+            registry.sent.clear()
+            with started() as commands:
                 times = await _item(company, plan, project, number)
-                sent.append(sum(registry.sent))
-                pairs.append((times, await asyncio.to_thread(person.work, f"item{number}")))
-            await _rounds(report, name, node, plan)
+            sent.append(sum(registry.sent))
+            gits.append(sum(argv[0] == "git" for argv in commands))
+            if number == 1:
+                downloads = registry.sent.count(max(registry.sent))
+            pairs.append((times, await asyncio.to_thread(person.work, f"item{number}")))
+        await _rounds(report, name, company.node, plan)
+    report.add(name, "downloads of a package by the first task", "times", downloads)
+    report.add(name, "git commands of a later task", "commands", median(gits[1:]))
     report.add(name, "downloaded by the first task", "KB", sent[0] / 1000)
     report.add(name, "by a later task", "KB", mean(sent[1:]) / 1000, mean(sent[1:]) / sent[0])
     for metric, field in (("to the first request", "ready_s"), ("to merged", "merged_s")):
@@ -192,4 +157,8 @@ def run(*, quick: bool) -> Report:
             with TemporaryDirectory() as folder:
                 items = 2 if quick else 10
                 asyncio.run(_measure(report, name, project, registry, Path(folder), items))
+    with TemporaryDirectory() as folder:
+        asyncio.run(count_checks(report, Path(folder, "ask")))
+        nights, items = (2, 1) if quick else (10, 30)
+        asyncio.run(measure_nights(report, Path(folder, "auto"), nights, items))
     return report

@@ -1,0 +1,74 @@
+"""What the node itself spends on an item, with a check that does nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+from unittest.mock import patch
+
+from benchmarks.report import Report
+from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
+from benchmarks.task_projects import sh
+from crewlet.agents.models.scripted import Step
+from crewlet.testing.local_company import LocalCompany
+
+NAME: Final = "an empty check"
+CHECK: Final = "true the-check"
+
+
+@contextmanager
+def started() -> Iterator[list[list[str]]]:
+    """Collect the command line of each process that this one starts."""
+    commands: list[list[str]] = []
+    start = subprocess.Popen.__init__
+
+    def noting(process: Any, argv: list[str], *args: Any, **options: Any) -> None:
+        commands.append(list(map(str, argv)))
+        start(process, argv, *args, **options)
+
+    with patch.object(subprocess.Popen, "__init__", noting):
+        yield commands
+
+
+def _workspace(folder: Path, merge: str) -> dict[str, object]:
+    folder.mkdir()
+    commit = "git -c user.name=A -c user.email=a@b commit -qm Start"
+    sh(folder, f"git init -qb main app; cd app; touch a; git add a; {commit}")
+    return {"repo": "app", "base": "main", "check": CHECK, "tests": ["tests"], "merge": merge}
+
+
+async def _item(company: LocalCompany, plan: Plan, number: int) -> None:
+    """Each edits the same file, so that only the history grows."""
+    key = f"ENG-{number}"
+    await finish_item(company, plan, key, Step("workspace_run", {"command": f"echo {key} > a"}))
+    for request in company.approvals:
+        await company.approve(request)
+    async with asyncio.timeout(WITHIN_S):
+        while (await company.work.get(key))["state"] != "done":  # noqa: ASYNC110 - no event
+            await asyncio.sleep(0.05)
+
+
+async def count_checks(report: Report, folder: Path) -> None:
+    async with running(folder, _workspace(folder, "ask")) as (company, plan):
+        with started() as commands:
+            await _item(company, plan, 1)
+    runs = sum(CHECK in " ".join(argv) for argv in commands if argv[0] != "git")
+    report.add(NAME, "checks of an approved item", "runs", runs)
+
+
+async def measure_nights(report: Report, folder: Path, nights: int, items: int) -> None:
+    """The CPU time is that of the node and the processes that it has waited for."""
+    cpu_s = []
+    async with running(folder, _workspace(folder, "auto")) as (company, plan):
+        for night in range(nights):
+            began = sum(os.times()[:4])
+            for number in range(1, items + 1):
+                await _item(company, plan, night * items + number)
+            cpu_s.append((sum(os.times()[:4]) - began) / items)
+    report.add(NAME, "CPU of an item in the second night", "s", cpu_s[1])
+    report.add(NAME, "in the last night", "s", cpu_s[-1], cpu_s[-1] / cpu_s[1])
