@@ -57,7 +57,7 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
     yield "not pushed", [work["unpushed"]]
     if check := work["check"]:
         lines = check["output"].expandtabs().splitlines()
-        if check["verdict"] != "failed" and len(lines) > PASSED_LINES:
+        if check["verdict"] != "failed" and not check.get("doubt") and len(lines) > PASSED_LINES:
             lines = ["...", *lines[-PASSED_LINES:]]
         yield "check", [check["text"], *(f"| {line}" for line in lines)]
     if url := work.get("pull_request"):
