@@ -81,10 +81,13 @@ class Caches:
         self.locks: defaultdict[Path, asyncio.Lock] = defaultdict(asyncio.Lock)
         """For a user that needs a cache alone."""
 
+    def path_of(self, handle: str, kind: Literal["seat", "check"]) -> Path:
+        return self._root / handle / kind
+
     @contextmanager
     def open(self, handle: str, kind: Literal["seat", "check"]) -> Iterator[Path]:
         """Nothing is trimmed from the cache during the block."""
-        cache = self._root / handle / kind
+        cache = self.path_of(handle, kind)
         self._drop_excess(cache)
         if not cache.is_dir():
             cache.unlink(missing_ok=True)

@@ -12,17 +12,9 @@ from typing import Final
 from actors import syscalls
 from crewlet.agents.processes.environment import absolute_path
 from crewlet.agents.processes.run import run_process
-from crewlet.agents.workspaces.caches import digest_of_packages
-from crewlet.agents.workspaces.repository import Repository
 from crewlet.agents.workspaces.tree import remove_tree
 
 COPY_S: Final = 600.0
-
-
-async def packages_digest(repository: Repository, base: str, setup: str) -> str:
-    """It changes when `setup` may need other packages, so that most merges refill nothing."""
-    entries = (await repository.git("ls-tree", "-r", "-z", base)).split("\0")
-    return digest_of_packages(setup, entries)
 
 
 async def copy_cache(cache: Path, to: Path) -> None:

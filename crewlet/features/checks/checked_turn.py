@@ -5,11 +5,13 @@ The answer is a draft in the log until its verdict, so a turn that is run again 
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import timedelta
 
 import structlog
 from msgspec import structs
 
+from crewlet.agents.insiders import from_insiders
 from crewlet.agents.log import ConversationLog
 from crewlet.agents.review import reviewed
 from crewlet.agents.session import agent_session
@@ -18,14 +20,14 @@ from crewlet.agents.workspaces.branch import Branch
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.errors import CrewletError
+from crewlet.errors import CrewletError, SeatBlocked
 from crewlet.features.checks import inputs, upgrade
 from crewlet.features.checks.evidence import work_on
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.reading import note_reading
 from crewlet.features.checks.review import AnswerReview
 from crewlet.features.checks.row import Item, Landing
-from crewlet.features.checks.trial import require_sandbox, workspaces_of
+from crewlet.features.checks.trial import Trials, require_sandbox, workspaces_of
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
@@ -48,6 +50,9 @@ class CheckedTurn:
         if not self._spec.check:
             return await self._recorded(turn)
         require_sandbox(self._spec)  # before a model is paid
+        if self._spec.setup and from_insiders(turn.events, self._host.company()):
+            with suppress(SeatBlocked, GitFailed, OSError):  # the turn's own `setup` reports it
+                await Trials(turn, self._spec).start_seat_cache()
         return await reviewed(self._with_new_deadline, turn, self._review, self._host.runs.programs)
 
     async def _with_new_deadline(self, turn: Turn) -> Outcome | Stopped:

@@ -14,7 +14,6 @@ from typing import Final
 from msgspec import Struct, structs
 
 from crewlet.agents.workspaces.branch import listed, shown
-from crewlet.agents.workspaces.clone import HEADS
 from crewlet.company.sections.workspace import TESTS, WorkspaceSpec, is_test
 from crewlet.features.checks.listing import Listing, restored, texts_of
 from crewlet.features.checks.node_files import changed_node_files
@@ -86,10 +85,9 @@ async def _weakenings(trials: Trials, work: Candidate, tests: Sequence[str]) -> 
 async def _run_old_tests(trials: Trials, work: Candidate, base: Listing, tests: list[str]) -> Ran:
     """New tests are left out too, because importing one could switch an old one off."""
     commit = await restored(await trials.repository(), work.commit, base, tests)
-    refs = {**work.tips.refs, HEADS + work.tips.base_name: commit}
 
     async def run() -> Ran:
-        async with trials.checkout(structs.replace(work.tips, refs=refs)) as checkout:
+        async with trials.checkout(work.tips, commit) as checkout:
             return await trials.run(checkout, work.tips)
 
     ran = await run()
