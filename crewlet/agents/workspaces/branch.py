@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import Final
@@ -71,12 +72,14 @@ async def changes_between(git_dir: Path, base: str, head: str) -> tuple[FileChan
     """Return what `head` has changed since it left `base`. Raises GitFailed."""
     if head in ("", base):
         return ()
+    compare = ("diff-tree", "-r", "-z", "--numstat")
+    with suppress(GitFailed):  # unless they have exactly one merge base
+        return changes_in(await git(git_dir, *compare, "--merge-base", base, head, "--"))
     try:
         start = await git(git_dir, "merge-base", base, head)
     except GitFailed:  # there is no base, or no common commit
         start = await git(git_dir, "hash-object", "-t", "tree", "--stdin")
-    listing = await git(git_dir, "diff-tree", "-r", "-z", "--numstat", start, head)
-    return changes_in(listing)
+    return changes_in(await git(git_dir, *compare, start, head))
 
 
 def changes_in(listing: str) -> tuple[FileChange, ...]:

@@ -17,10 +17,11 @@ import structlog
 from msgspec import Struct, structs
 
 from crewlet.agents.workspaces import refs, submodules
-from crewlet.agents.workspaces.branch import Branch, changes_between
+from crewlet.agents.workspaces.branch import Branch, FileChange, changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
 from crewlet.agents.workspaces.git import GitFailed, git
+from crewlet.agents.workspaces.index import Index
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.lost import Split
 from crewlet.agents.workspaces.markers import added_markers
@@ -109,6 +110,8 @@ class Checkout:
         self._env = env or {}
         self._one_host = one_host
         self._base = base
+        self._index = Index()
+        self._compared: dict[tuple[str, str], tuple[FileChange, ...]] = {}
         self.fetched_head = ""
         """The branch's commit in the repository at the last `create` or `update`."""
         self.starts: tuple[str, ...] = ()
@@ -164,7 +167,9 @@ class Checkout:
         whole = move == "stay" or await tree.fetch_lfs(upstream.target)
         moved = move != "stay" and await self._move(move, upstream)
         head = upstream.target if moved else found.head
-        if head and head == upstream.target:
+        if head and is_empty:
+            refs.create(tree.git_dir, PUSHED, head)
+        elif head and head == upstream.target:
             await tree.git("update-ref", PUSHED, head)
         notes = list(notes_on(found, upstream, await self._lacks(head, upstream), moved=moved))
         if not whole:
@@ -197,7 +202,8 @@ class Checkout:
         tree = structs.replace(await self._reclaimed(), env=env)
         branch = self.origin.branch
         await remove_stale_locks(tree.git_dir, self.path)
-        await submodules.registered(tree)
+        if await self._index.has_submodules(tree):
+            await submodules.registered(tree)
         lease = ("--force-with-lease", "--force-if-includes") if force else ()
         try:
             if await tree.uses_lfs("HEAD"):  # its hook does not run
@@ -210,7 +216,7 @@ class Checkout:
             await tree.succeeds("fetch", "--quiet", "--no-auto-gc", "origin", branch)
             raise Behind(str(error), error.said) from None
         self.note_refusal("")
-        return await tree.commit_of("HEAD")
+        return await self._head()
 
     def note_refusal(self, said: str) -> None:
         """Keep why the last push has failed, for `branch`. It is '' after a push that worked."""
@@ -232,10 +238,11 @@ class Checkout:
         """Describe the work that exists only here; empty if there is none."""
         tree = await self._reclaimed()
         known = ("--remotes", "--alternate-refs", f"--glob={PUSHED}*")
+        has_submodules = await self._index.has_submodules(tree)
         found = (
             (await tree.changed_files(), "changed file"),
             (int(await tree.git("rev-list", "--count", "--all", "--not", *known)), "commit"),
-            (await submodules.with_work(tree), "submodule"),
+            (await submodules.with_work(tree) if has_submodules else 0, "submodule"),
             (len(await self._ignored(tree)), "ignored file"),
         )
         return ", ".join(counted(number, noun) for number, noun in found if number)
@@ -258,9 +265,9 @@ class Checkout:
             unpushed = unpushed and await self.unpushed()  # a push to a URL moves no ref here
         head = known.get(HEADS + name, "")
         base = known.get(HEADS + self._base, "")
-        files = await changes_between(self.clone.path, base, head)
+        files = await self._changes(base, head)
         if not files and base != old_base:  # it was merged during the turn
-            files = await changes_between(self.clone.path, old_base, head)
+            files = await self._changes(old_base, head)
         others = tuple(to for to in pushes if to != name and known.get(HEADS + to) == pushes[to])
         is_own = not head or name in pushes or await self._contains("HEAD", head)
         return Branch(
@@ -275,10 +282,15 @@ class Checkout:
             from_elsewhere=not is_own,
         )
 
+    async def _changes(self, base: str, head: str) -> tuple[FileChange, ...]:
+        if (base, head) not in self._compared:
+            self._compared = {(base, head): await changes_between(self.clone.path, base, head)}
+        return self._compared[base, head]
+
     async def differs_from(self, base: str) -> bool:
         """Whether the commits since `base` change a file."""
         tree = await self._reclaimed()
-        return bool(await changes_between(tree.git_dir, base, await tree.commit_of("HEAD")))
+        return bool(await changes_between(tree.git_dir, base, await self._head()))
 
     def note_written(self, name: str) -> None:
         """Count this file as work, even if git ignores it."""
@@ -290,7 +302,8 @@ class Checkout:
         return await self._ignored(await self._reclaimed())
 
     async def _ignored(self, tree: Tree) -> list[str]:
-        if not (names := [f":(literal){name}" for name in self._written()]):
+        untracked = await self._index.untracked(tree, self._written())
+        if not (names := [f":(literal){name}" for name in untracked]):
             return []
         options = ("-z", "--others", "--ignored", "--exclude-standard")
         return (await tree.git("ls-files", *options, "--", *names)).split("\0")[:-1]
@@ -312,7 +325,7 @@ class Checkout:
 
     async def files(self) -> list[str]:
         """Return a line with the name and the object of each file that git tracks."""
-        return (await (await self._reclaimed()).git("ls-files", "--stage", "-z")).split("\0")
+        return await self._index.entries(await self._reclaimed())
 
     async def commit_edits(self, message: str) -> None:
         """Commit all changed and new files. An unfinished merge or rebase stays as it is."""
@@ -336,6 +349,7 @@ class Checkout:
 
         The bare clone gets that commit at once, before any process could change it here."""
         tree = self._tree
+        had_submodules = (self.path / ".gitmodules").exists()
         await tree.fetch_lfs(head)
         try:
             await tree.git("merge", "--quiet", "--no-ff", "--no-gpg-sign", "-m", message, head)
@@ -344,7 +358,8 @@ class Checkout:
             if not paths and "unrelated histories" not in error.said:
                 raise
             raise Conflicts(str(error), paths.split("\0")[:-1]) from None
-        await tree.git("clean", "--quiet", "-ffd")  # a merge leaves a removed submodule behind
+        if had_submodules:
+            await tree.git("clean", "--quiet", "-ffd")  # a merge leaves a removed submodule behind
         tree = await self._reclaimed()  # and the old URL of one that has moved
         await self._fill_submodules(tree)
         for name in self.unfilled:  # their old files must make nothing pass
@@ -361,7 +376,7 @@ class Checkout:
         quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
         async with self.clone.lock:
             await git(self.clone.path, "fetch", *quietly, "--", str(tree.git_dir), "HEAD")
-        return await tree.commit_of("HEAD")
+        return await self._head()
 
     async def markers(self, base: str) -> list[str]:
         """After `merge`, return the files to which the work adds the markers of a conflict."""
@@ -377,6 +392,11 @@ class Checkout:
     async def head(self) -> str:
         """The commit of a checkout that has just been updated; empty if it has none."""
         return await self._tree.commit_of("HEAD")
+
+    async def _head(self) -> str:
+        """Like `head`, mostly without a process. Reclaim the tree first."""
+        tree = self._tree
+        return refs.loose_head(tree.git_dir, self.origin.branch) or await tree.commit_of("HEAD")
 
     async def changes_since(self, commit: str) -> tuple[list[str], list[str]]:
         """The new commits, and the files that differ from `commit`, each as a line."""

@@ -31,6 +31,7 @@ class BareClone:
         self.path = path
         self.lock = asyncio.Lock()
         self._was_used = False
+        self._fetched: Mapping[str, str] = {}
 
     @property
     def hash(self) -> str:
@@ -45,6 +46,7 @@ class BareClone:
         """Update the branches, the tags and the ref `also`, and return the commit of each.
 
         With `only`, other branches than those may be as old as the last whole fetch."""
+        self._fetched = {}
         if not (self.path / "HEAD").exists():
             await self._create(url, env)
         elif not self._was_used and await asyncio.to_thread(has_empty_object, self.path):
@@ -70,7 +72,8 @@ class BareClone:
         refspecs = [f"+{prefix}*:{prefix}*" for prefix in (*branches, *others)]
         fetch = ("fetch", "--quiet", "--prune", "--update-shallow", "--no-write-fetch-head")
         await git(self.path, *fetch, "--", url, *refspecs, env=env)
-        return await self._refs([HEADS, *others])
+        self._fetched = await self._refs([HEADS, *others])
+        return dict(self._fetched)
 
     async def repair(self, url: str, env: Mapping[str, str]) -> bool:
         """After a failure of git, make the clone anew if it is damaged. Return whether it was."""
@@ -89,7 +92,10 @@ class BareClone:
 
     async def heads(self, *names: str) -> dict[str, str]:
         """Return the commit of these branches, or of all, as of the last fetch."""
-        return await self._refs([HEADS + name for name in names] or [HEADS])
+        refs = [HEADS + name for name in names]
+        if refs and self._fetched:
+            return {ref: self._fetched[ref] for ref in refs if ref in self._fetched}
+        return await self._refs(refs or [HEADS])
 
     async def default_branch(self, url: str, env: Mapping[str, str], *, ask: bool) -> str:
         """Return '' if there is none. The last answer is used unless `ask` is set."""
@@ -125,6 +131,7 @@ class BareClone:
         options = ("--quiet", "--bare", "--no-local", "--template=")
         await self._ask(url, env, "clone", *options, "--", url, str(new))
         await salvage(self.path, new)
+        self._fetched = {}
         await asyncio.to_thread(self._replace_by, new)
 
     def _replace_by(self, new: Path) -> None:

@@ -9,6 +9,7 @@ import os
 import re
 import stat
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -60,6 +61,25 @@ def take_back(git_dir: Path, kept: Collection[str]) -> None:
 
     if not git_dir.is_symlink():
         _rewrite(git_dir, fewer)
+
+
+def loose_head(git_dir: Path, branch: str) -> str:
+    """Return HEAD's commit if the branch's own file has it, or ''. Reclaim the folder first."""
+    ref = f"refs/heads/{branch}"
+    with (
+        suppress(OSError),
+        (git_dir / "HEAD").open("rb") as head,
+        (git_dir / ref).open("rb") as tip,
+    ):
+        commit = re.fullmatch(rb"([0-9a-f]{40,64})\n", tip.read(_MAX_LOG_BYTES))
+        if commit and head.read(_MAX_LOG_BYTES) == os.fsencode(f"ref: {ref}\n"):
+            return commit[1].decode()
+    return ""
+
+
+def create(git_dir: Path, ref: str, commit: str) -> None:
+    """Write a ref into a git folder that nothing else uses yet. Raises OSError."""
+    _write(git_dir / ref, f"{commit}\n")
 
 
 def pushes(git_dir: Path) -> dict[str, str]:

@@ -51,21 +51,23 @@ class Snapshot:
             return []
         for copy, original in self._copies.items():
             _mirror(copy, original)
-        changed = await self._listed("MDT", "-uno")
+        entries = await self._with_files.status("-unormal")
+        changed = _names(entries, "MDT")
         if changed:
             names = os.fsencode("\0".join(changed))
             await self._with_files.git("checkout-index", "--force", "-z", "--stdin", stdin=names)
+            entries = await self._with_files.status("-unormal")  # with the old .gitignore
         nested = os.fsdecode(self._nested.read_bytes()).split("\0")
-        untracked = await self._listed("?", "-unormal")  # only now, with the old .gitignore
+        untracked = _names(entries, "?")
         new = [name for name in untracked if not any(one.startswith(name) for one in nested)]
         self._tree.exclude(map(_pattern_of, new))
         self._nested.unlink()
         remove_tree(self._folder)
         return changed
 
-    async def _listed(self, letters: str, untracked: str) -> list[str]:
-        entries = await self._with_files.status(untracked)
-        return [entry[3:] for entry in entries if entry[1] in letters]
+
+def _names(entries: list[str], letters: str) -> list[str]:
+    return [entry[3:] for entry in entries if entry[1] in letters]
 
 
 def _mirror(source: Path, to: Path) -> None:

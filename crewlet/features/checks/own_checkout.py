@@ -29,7 +29,7 @@ from crewlet.agents.workspaces.git import (
     git_variables,
     run_git,
 )
-from crewlet.agents.workspaces.repository import folder_of
+from crewlet.agents.workspaces.repository import folder_of, is_checkout
 from crewlet.agents.workspaces.tree import remove_tree
 
 JOURNAL: Final = "crewlet-landing"
@@ -230,6 +230,8 @@ class OwnCheckout:
 async def checkouts_of(url: str) -> list[OwnCheckout]:
     """Return the work trees of a repository on this machine. Raises GitFailed and OSError."""
     if (folder := folder_of(url)) is None:
+        return []
+    if not is_checkout(url) and not (folder / "worktrees").exists():
         return []
     listing = await git(None, "-C", str(folder), "worktree", "list", "--porcelain")
     found = []
