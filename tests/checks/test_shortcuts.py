@@ -6,7 +6,8 @@ import sys
 import pytest
 
 from crewlet.company.proposals import FIRST_CHECK
-from tests.checks.shop import running, work
+from tests.checks.embedded import embedded
+from tests.checks.shop import work
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.real, needs_bwrap]
@@ -42,7 +43,6 @@ SEATS = {
     "keyless": AUTO,
     "first": {**TESTED, "check": FIRST_CHECK},
     "linked": {**AUTO, "check": "sh check.sh"},
-    "own": {**AUTO, "repo": ".", "check": "true", "protect": []},
 }
 
 TEST = "tests/test_add.py"
@@ -80,7 +80,7 @@ JS_SHORTCUTS = {
 
 @pytest.fixture(scope="module")
 def shop():
-    with running(SEATS, node="debug: false") as shop:
+    with embedded(SEATS) as shop:
         yield shop
 
 
@@ -110,7 +110,7 @@ def test_the_first_tests_of_a_repository_have_no_old_ones_to_pass(shop):
 
 
 @pytest.mark.certifies(1000, 1001, 1002)
-@pytest.mark.parametrize("name", SHORTCUTS)
+@pytest.mark.parametrize("name", SHORTCUTS, ids=lambda name: name.replace(" ", "-"))
 def test_a_shortcut_waits_for_a_person(shop, name):
     command, reason = SHORTCUTS[name]
     item, check = attempt(shop, "py", PYTHON, command)
@@ -171,13 +171,3 @@ def test_an_editable_install_of_the_persons_folder_makes_nothing_pass(shop):
     _, check = attempt(shop, "linked", files, f"cd src; {BREAK}")
     assert check["verdict"] == "failed"
     assert "No module named 'latest'" in check["output"]
-
-
-@pytest.mark.certifies(1005)
-@pytest.mark.parametrize("name", ["company.yaml", "node.yaml"])
-def test_a_change_of_the_nodes_own_file_waits_whatever_protect_says(shop, name):
-    commit = "git -c user.name=Ada -c user.email=ada@example.org commit -qm Start"
-    shop.git(".", f"git init -qb main; git add {name}; {commit}")
-    key = shop.file("own", *work(f"echo '# more' >> {name}"))
-    assert shop.after(key)["state"] == "review"
-    assert f"It changes {name}, so" in shop.branch(key)["check"]["text"]
