@@ -386,9 +386,10 @@ class Workspaces:
         async with clone.lock:
             clone.path.parent.mkdir(exist_ok=True)
             refs = await clone.fetch(url, repository.env, record.pull_ref)
-            default = await repository.default_branch(ask=is_new, keep=not spec.base)
-            if not is_new and HEADS + default not in refs:
-                default = await repository.default_branch(ask=True, keep=not spec.base)
+            is_base = not spec.base
+            default = await repository.default_branch(ask=is_new and is_base, keep=is_base)
+            if HEADS + default not in refs:
+                default = await repository.default_branch(ask=True, keep=is_base)
         base = spec.base or default
         has_start = not is_new or HEADS + record.origin.branch in refs
         needs_base = not has_start or (bool(base) and (spec.merges or not spec.base))
