@@ -33,7 +33,8 @@ function isMergeOf(row, { seat, head }) {
 
 function Verdict({ work: { check, sent_back: back } }) {
   if (!check) return html`<p class="muted">No check has judged this commit.</p>`;
-  const tone = (!check.obstacle && TONES[check.verdict]) || "warn";
+  const hasWarning = check.obstacle || check.doubt || check.skipped;
+  const tone = (!hasWarning && TONES[check.verdict]) || "warn";
   const times = back === 1 ? "once" : `${back} times`;
   return html`<div class="banner verdict ${tone}">
     <${Icon} name=${tone === "good" ? "circle-check" : "circle-alert"} tone=${tone} />
