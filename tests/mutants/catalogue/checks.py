@@ -7,6 +7,8 @@ from crewlet.features.checks import doubts, trial
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("checks")
+NODE_FILES = "tests/checks/test_node_files.py"
+SHORTCUTS = "tests/checks/test_shortcuts.py"
 PROGRAMS = "tests/checks/test_programs.py"
 TRIES = f"{PROGRAMS}::test_all_tries_of_a_program_share_its_max_cost_usd"
 
@@ -33,3 +35,23 @@ def each_try_gets_a_new_allowance(patch: Patches) -> None:
 def auto_merges_protected_files(patch: Patches) -> None:
     """An agent changes the instructions of later agents, and no person is asked."""
     patch.set(doubts, "protected", lambda changes, spec, files: [])
+
+
+async def _nothing(*_):
+    return []
+
+
+@TIER.fault(f"{SHORTCUTS}::test_a_shortcut_waits_for_a_person[early-return]", lines=(1000,))
+def the_old_tests_are_not_put_back(patch: Patches) -> None:
+    """The second check runs the agent's tests again, so a weakened test lands."""
+    restored = doubts.restored
+    patch.set(doubts, "restored", lambda *given: restored(*given[:-1], []))
+
+
+@TIER.fault(
+    f"{NODE_FILES}::test_a_change_of_the_nodes_own_file_waits_whatever_protect_says[company.yaml]",
+    lines=(1005,),
+)
+def auto_merges_the_company_file(patch: Patches) -> None:
+    """An agent raises its own budget, and no person is asked."""
+    patch.set(doubts, "changed_node_files", _nothing)
