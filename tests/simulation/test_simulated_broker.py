@@ -34,4 +34,6 @@ def test_the_next_owner_skips_a_message_whose_purge_was_lost():
     lose = [Decision(3.0 + n / 10, "redeliver", -1, 0.0, float(n % 3)) for n in range(60)]
     moves = [Decision(9.0, "move", node, 0.0, float(seat)) for node in (0, 1) for seat in range(3)]
     events = seen(*lose, *moves)
-    assert events["purge_lost"] and events["skipped_by_the_ledger"]
+    assert events["purge_lost"]
+    assert events["seat_handed_over"]
+    assert not events["skipped_by_the_ledger"], "the record of what is settled comes first"

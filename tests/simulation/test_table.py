@@ -20,7 +20,7 @@ ROW = re.compile(r"\| ([SL]\d+) \| (.+) \| (`.+`) \|")
 RECORD = re.compile(r"\| `(\w+)` \| (.+) \|")
 NUMBER = re.compile(r"[SL]\d+")
 
-PROMISED = [*(f"S{n}" for n in (*range(1, 22), 25, 26)), *(f"L{n}" for n in range(1, 9))]
+PROMISED = [*(f"S{n}" for n in (*range(1, 22), 25, 26, 27)), *(f"L{n}" for n in range(1, 9))]
 
 
 def told() -> dict[str, set[str]]:

@@ -15,6 +15,10 @@ from tests.mutants.mutant import Patches, Tier
 TIER = Tier("leased")
 
 
+def _forget_what_is_settled(patch: Patches) -> None:
+    patch.set(MailboxOrder, "inherit_settled", lambda order, ranges: None)
+
+
 def model(test: str) -> str:
     return f"tests/conformance/test_leased_model.py::test_{test}"
 
@@ -38,6 +42,7 @@ def settled_above_an_open_one_stays(patch: Patches) -> None:
         await remove(log, mailbox, Removal(removal.through, ()))
 
     patch.set(MemorySeatLog, "remove", purge_only)
+    _forget_what_is_settled(patch)
 
 
 @TIER.fault(memory("leased_a_verdict_after_the_release_reaches_the_successor"), lines=(284,))
@@ -48,6 +53,7 @@ def hand_off_before_the_removal(patch: Patches) -> None:
         pass
 
     patch.set(LeasedMailbox, "flush", at_once)
+    _forget_what_is_settled(patch)
 
 
 @TIER.fault(memory("leased_an_owner_writes_nothing_after_an_abandon"), lines=(280, 284))
@@ -130,6 +136,7 @@ def replicas_answer_every_read(patch: Patches) -> None:
         return await page(box, after, most, leader=False)
 
     patch.set(LeasedMailbox, "_page", from_any)
+    _forget_what_is_settled(patch)
 
 
 @TIER.fault(memory("leased_another_group_gets_every_message_that_the_owner_settles"), lines=(289,))
@@ -146,7 +153,7 @@ def owner_deletes_for_every_group(patch: Patches) -> None:
 @TIER.fault(seeds("S27", "undone", 2), lines=(1100,))
 def a_deletion_is_trusted(patch: Patches) -> None:
     """A new owner takes each stored message for an open one."""
-    patch.set(MailboxOrder, "inherit_settled", lambda order, ranges: None)
+    _forget_what_is_settled(patch)
 
 
 @TIER.fault(seeds("S27", "undone", 6), lines=(1100,))

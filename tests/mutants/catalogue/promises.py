@@ -89,6 +89,7 @@ def a_new_owner_reads_from_a_replica(patch: Patches) -> None:
         box._opened_at = 0
 
     patch.set(LeasedMailbox, "_open", forgetful)
+    patch.set(MailboxOrder, "inherit_settled", lambda order, ranges: None)  # the second guard
 
 
 @TIER.fault(seeds("S14", "busy", 2), lines=(285,))
