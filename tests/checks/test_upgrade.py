@@ -45,8 +45,9 @@ def test_each_open_merge_lands_once_after_the_upgrade(old):
         shop.say(sent_back, "no, make it better")
 
         shop.use(None)
-        shop.restart("after_merge_pushed:1=kill")
-        shop.wait(lambda: shop.process.poll() is not None)
+        with contextlib.suppress(AssertionError):  # the merge may come before the start has ended
+            shop.restart("after_merge_pushed:1=kill")
+        shop.wait(lambda: shop.process.poll() == -9)
         shop.restart()
         shop.reaches(approved, "done")
         shop.say(waiting, "yes")
