@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import assert_never
+from typing import Final, assert_never
 
 import structlog
 
@@ -37,7 +37,7 @@ from crewlet.features.outbound.poster import Poster
 from crewlet.features.tracker.reviews import options_for
 from crewlet.storage.statelog.operation_id import derived_op_id
 
-POST_WITHIN_S = 600.0
+POST_WITHIN_S: Final = 600.0
 """A chat that is down for longer must not hold up the branch."""
 
 log = structlog.get_logger(__name__)
@@ -116,7 +116,7 @@ async def _record(host: Host, row: Landing, found: Finding) -> None:
         verdict=found.verdict,
         commit=found.merge or found.head,
         items=row.keys,
-        sent_back=row.work.sent_back,
+        sent_back=row.source.sent_back,
         head=found.head,
         reason=found.reason,
         text=found.text,

@@ -68,7 +68,6 @@ class Answered(Input, frozen=True, kw_only=True):
     items: tuple[Item, ...] = ()
     must_claim: bool = False
     needs_person: str = ""
-    sent_back: int = 0
 
 
 class Passed(Input, frozen=True):

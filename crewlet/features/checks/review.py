@@ -113,6 +113,7 @@ class AnswerReview:
             began=began(log),
             is_trusted=log.state.insiders,
             posts=posts_answer(company, turn),
+            sent_back=self._note.sent_back,
         )
         return inputs.Answered(
             source=source,
@@ -121,7 +122,6 @@ class AnswerReview:
             items=tuple(items),
             must_claim=await self._must_claim(),
             needs_person=await self._needs_person(tips),
-            sent_back=self._note.sent_back,
         )
 
     async def _must_claim(self) -> bool:

@@ -82,7 +82,7 @@ class Source(Struct, frozen=True, kw_only=True):
     """The last turn that answered for the branch, and the name of its `conversation`.
 
     `step` is equal in all attempts of that turn. `is_trusted`: only insiders woke it. `posts`: its
-    answer is posted."""
+    answer is posted. `sent_back` counts the failures that it got."""
 
     origin: Origin = Origin(turn_id="")
     conversation: str = ""
@@ -90,6 +90,7 @@ class Source(Struct, frozen=True, kw_only=True):
     began: datetime = NEVER
     is_trusted: bool = False
     posts: bool = False
+    sent_back: int = 0
 
 
 # -- effects: each may be repeated -----------------------------------------------------

@@ -113,7 +113,7 @@ def _answered(row: Landing, given: inputs.Answered) -> Landing:
         items=tuple(replace(one, claim=claims.get(one.id, one.claim)) for one in items),
         must_claim=given.must_claim,
         needs_person=row.needs_person or given.needs_person,
-        work=replace(row.work, sent_back=max(row.work.sent_back, given.sent_back)),
+        work=replace(row.work, sent_back=max(row.work.sent_back, given.source.sent_back)),
     )
     if row.state == "merged":
         return new
