@@ -68,6 +68,20 @@ def test_a_yes_puts_nothing_into_the_mailbox():
     in_shop(test)
 
 
+@pytest.mark.certifies(950)
+def test_a_yes_in_a_comment_does_not_wait_for_a_paused_seat():
+    async def test(team):
+        await offer(team)
+        await sleep(2)
+        await team.comment("yes", by=ADA, wait_s=40)
+        assert await state(team) == "approved"
+        await team.first.ask("seat.resume", handle="dev")
+        await sleep(5)
+        assert await team.first.ask("inbox.peek", handle="dev") == []
+
+    in_shop(test)
+
+
 @pytest.mark.long
 def test_a_merge_that_cannot_be_made_for_an_hour_asks_again():
     async def test(team):

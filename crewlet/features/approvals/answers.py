@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
+from contextlib import suppress
+from datetime import timedelta
 from typing import Final
 
 import structlog
 
-from actors.delivery import Defer
+from actors.delivery import MAX_BATCH, Defer
+from actors.fleet.lease import Fence
+from crewlet import topics
 from crewlet.broker.queue.decode import conversation_identity, event_of
-from crewlet.errors import StoreUnavailable
-from crewlet.events import Event, types
+from crewlet.errors import CorruptEvent, StoreUnavailable
+from crewlet.events import Event, decode, types
 from crewlet.events.bodies import NotificationSkipped
 from crewlet.events.ids import derived_id
 from crewlet.features.approvals import wording
@@ -26,6 +30,9 @@ from crewlet.turns.runs.state_machine import IllegalInput, Run
 
 UNRECORDED: Final = "a person's answer could not be recorded"
 AGAIN_S: Final = 1.0
+
+LEFT_TO_SEAT: Final = timedelta(seconds=5)
+"""A free seat takes a newer answer itself."""
 
 log = structlog.get_logger(__name__)
 
@@ -53,6 +60,7 @@ class TakeVerdicts:
         self._clock = host.clock
         self._queue = host.queue
         self._notifier = notifier
+        self._host = host
 
     async def __call__(self, work: PendingTurn) -> Defer | None:
         handle = work.seat.handle
@@ -68,13 +76,35 @@ class TakeVerdicts:
                 return Defer(UNRECORDED, retry_after_s=AGAIN_S)
         return None
 
-    async def _take(self, handle: str, event: Event, act: Act) -> bool:
+    async def take_ahead(self, handle: str, conversations: Set[str], fence: Fence | None) -> None:
+        """Take a yes or no that waits in the mailbox of a paused, held or busy seat.
+
+        Only a conversation's oldest message counts, so that no answer overtakes other words."""
+        host = self._host
+        oldest: dict[str, Event] = {}
+        for message in await host.broker.peek(topics.inbox_of(handle), MAX_BATCH):
+            with suppress(CorruptEvent):
+                event = decode(message.body)
+                if self._clock.now() - message.at >= LEFT_TO_SEAT:
+                    oldest.setdefault(conversation_identity(event), event)
+        for event in (oldest[name] for name in conversations if name in oldest):
+            act = act_of(event, self._company(), if_said=True)
+            if act is None or wording.read_answer(act.said).answer == "text":
+                continue
+            if await self._take(handle, event, act, is_quiet=True):
+                now = self._clock.now()
+                await host.ledger.record(
+                    handle, [event.id], turn_id="", node=host.node_id, at=now, fence=fence
+                )
+
+    async def _take(self, handle: str, event: Event, act: Act, *, is_quiet: bool = False) -> bool:
         waiting = [run for run in self._runs.of(handle) if run.request and not run.over]
         if not waiting or (said := self._said_to(handle, act)) is None:
             return False
         run = next((run for run in waiting if _may_answer(run, event, act, said)), None)
         if run is None or not (said.run_id or _is_only(run, await self._runs.all(), event, said)):
-            await self._say_still_open(waiting, event, act, said)
+            if not is_quiet:
+                await self._say_still_open(waiting, event, act, said)
             return False
         verdict = Verdict(
             answer=said.answer,

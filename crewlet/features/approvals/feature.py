@@ -35,10 +35,11 @@ async def setup(host: Host) -> Parts:
     reminders = Reminders(host, notifier)
     runs.on_request(reminders.watch)
     host.closers.push_async_callback(reminders.stop)
+    verdicts = TakeVerdicts(host, notifier)
     return Parts(
         verbs=VERBS.bound(host),
-        hooks=TurnHooks(answers=(TakeVerdicts(host, notifier),), guards=(LoopGuard(host),)),
-        provides=(notifier,),
+        hooks=TurnHooks(answers=(verdicts,), guards=(LoopGuard(host),)),
+        provides=(notifier, verdicts),
         approver=Approvals(runs, company, clock, host.node_id),
     )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from crewlet.broker.queue.decode import event_of
+from crewlet.features.approvals.answers import TakeVerdicts
 from crewlet.features.checks import inputs, requests, upgrade
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.row import Landing
@@ -51,6 +52,13 @@ async def _decline_if_unasked(keeper: Keeper, row: Landing) -> None:
         if keeper.rows.get(row.id) == row:
             verdict = Verdict(answer="expired", at=keeper.host.clock.now())
             await apply(inputs.Decided(row.head, row.base, verdict, row.request))
+
+
+async def take_ahead(keeper: Keeper) -> None:
+    """Take the answers that people have written as comments or in a chat."""
+    waiting = (row for row in keeper.rows.values() if row.state == "waiting")
+    if conversations := {row.source.conversation for row in waiting}:
+        await keeper.host.use(TakeVerdicts).take_ahead(keeper.seat, conversations, keeper.fence)
 
 
 async def take_published(keeper: Keeper) -> None:

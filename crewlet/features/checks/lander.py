@@ -84,6 +84,7 @@ class Lander:
         with self._logging():
             if is_full and rows:
                 await self._keeper.load()
+                await answers.take_ahead(self._keeper)
             await answers.take_all(self._keeper)
         for row in list(rows.values()):
             if is_full or row.effects or row.state not in _AT_REST:
