@@ -237,15 +237,19 @@ class Checkout:
     async def unpushed(self) -> str:
         """Describe the work that exists only here; empty if there is none."""
         tree = await self._reclaimed()
-        known = ("--remotes", "--alternate-refs", f"--glob={PUSHED}*")
         has_submodules = await self._index.has_submodules(tree)
         found = (
             (await tree.changed_files(), "changed file"),
-            (int(await tree.git("rev-list", "--count", "--all", "--not", *known)), "commit"),
+            (await self._unpushed_commits(tree), "commit"),
             (await submodules.with_work(tree) if has_submodules else 0, "submodule"),
             (len(await self._ignored(tree)), "ignored file"),
         )
         return ", ".join(counted(number, noun) for number, noun in found if number)
+
+    async def _unpushed_commits(self, tree: Tree) -> int:
+        """The clone's branches rarely matter, and git needs another process to read them."""
+        count = ("rev-list", "--count", "--all", "--not", "--remotes", f"--glob={PUSHED}*")
+        return int(await tree.git(*count)) and int(await tree.git(*count, "--alternate-refs"))
 
     async def branch(self, env: Mapping[str, str] | None = None) -> Branch:
         """Return what is on the branch, and what is only here.

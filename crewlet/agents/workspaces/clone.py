@@ -71,7 +71,8 @@ class BareClone:
         # As a pattern, a ref that does not exist is no error.
         refspecs = [f"+{prefix}*:{prefix}*" for prefix in (*branches, *others)]
         fetch = ("fetch", "--quiet", "--prune", "--update-shallow", "--no-write-fetch-head")
-        await git(self.path, *fetch, "--", url, *refspecs, env=env)
+        tidying = "--no-auto-gc" if only else "--auto-gc"  # each turn starts with a whole fetch
+        await git(self.path, *fetch, tidying, "--", url, *refspecs, env=env)
         self._fetched = await self._refs([HEADS, *others])
         return dict(self._fetched)
 
