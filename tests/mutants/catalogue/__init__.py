@@ -20,6 +20,7 @@ from tests.mutants.catalogue import (
     dispatch,
     effects,
     fleet,
+    forge,
     gateway,
     handoff,
     history,
@@ -121,6 +122,7 @@ TIERS = (
     repositories,
     checks,
     landings,
+    forge,
 )
 
 MUTANTS: dict[str, Mutant] = {mutant.name: mutant for tier in TIERS for mutant in tier.TIER.mutants}

@@ -1,0 +1,107 @@
+"""Faults of issues and pull requests."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from crewlet.features.checks import snapshot
+from crewlet.features.forge import api, client, feature, intake, opening, people
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("forge")
+ISSUES = "tests/forge/test_issues.py::test_"
+RULES = "tests/forge/test_rules.py::test_"
+FOLLOWING = "tests/forge/test_following.py::test_"
+KEEPS = f"{RULES}what_keeps_even_approved_work_from_its_merge"
+
+
+def returning(value):
+    async def constant(*args):
+        return value
+
+    return constant
+
+
+def without_line(patch, line):
+    patch.set(snapshot, "LINES", tuple(one for one in snapshot.LINES if one is not line))
+
+
+@TIER.fault(f"{ISSUES}strangers_and_other_labels_cause_no_request", lines=(1041,))
+def a_stranger_directs_the_agent(patch: Patches) -> None:
+    """Each user of the forge counts as a writer."""
+    patch.set(people.People, "standing", returning("writer"))
+
+
+@TIER.fault(
+    f"{ISSUES}words_of_a_person_without_a_role_limit_the_tools[ada-reviewer-False]", lines=(1041,)
+)
+def a_writer_gets_all_tools(patch: Patches) -> None:
+    """A person who may only push can have the agent deploy."""
+    patch.set(feature, "GUESTS_TOOLS", ())
+
+
+@TIER.fault(
+    f"{ISSUES}taking_an_issue_back_drops_its_item_until_it_is_given_again[close]", lines=(1042,)
+)
+def a_closed_issue_is_worked_on(patch: Patches) -> None:
+    """Closing an issue leaves its item open."""
+    patch.set(intake.Intake, "_end", returning(None))
+
+
+@TIER.fault(f"{ISSUES}one_account_is_enough_and_a_lost_response_doubles_no_answer", lines=(1043,))
+def the_node_answers_its_own_posts(patch: Patches) -> None:
+    """On a person's account, the node takes its own posts for that person's."""
+    patch.set(client.Forge, "is_own", returning(False))
+
+
+@TIER.fault(
+    f"{FOLLOWING}a_pull_request_that_was_closed_before_the_node_knew_it_is_not_opened_again",
+    lines=(1045,),
+)
+def a_pull_request_is_opened_twice(patch: Patches) -> None:
+    """After a lost response, the node opens another without a search."""
+    patch.set(opening, "_search", returning(None))
+
+
+@TIER.fault(f"{KEEPS}[head]", lines=(1046,))
+def an_unchecked_head_is_merged(patch: Patches) -> None:
+    """A commit that was pushed after the check is merged under the earlier verdict."""
+    without_line(patch, snapshot._new_commits)
+
+
+@TIER.fault(f"{KEEPS}[unchecked]", lines=(1046,))
+def a_pass_on_an_old_base_is_merged(patch: Patches) -> None:
+    """The base has moved, and the pull request is not checked again."""
+    without_line(patch, snapshot._moved_base)
+
+
+@TIER.fault(f"{KEEPS}[veto]", lines=(1046,))
+def requested_changes_are_ignored(patch: Patches) -> None:
+    """The node leaves a writer's objection to the forge, which may merge in spite of it."""
+    without_line(patch, snapshot._changes_requested)
+
+
+@TIER.fault(f"{RULES}ci_must_be_green_in_two_successive_reads", lines=(1046,))
+def the_first_green_job_is_enough(patch: Patches) -> None:
+    """The node merges before a slower job has appeared."""
+    patch.set(snapshot, "GREEN_FOR", timedelta())
+
+
+@TIER.fault(f"{RULES}red_ci_without_a_new_commit_asks", lines=(1047,))
+def red_ci_wakes_no_agent(patch: Patches) -> None:
+    """A failure of CI reaches neither the agent nor a person."""
+    without_line(patch, snapshot._red_ci)
+
+
+@TIER.fault(
+    f"{RULES}which_review_is_a_yes[old]", f"{RULES}which_review_is_a_yes[agent]", lines=(1048,)
+)
+def any_approval_is_a_yes(patch: Patches) -> None:
+    """The approval of an agent, or of an earlier commit, merges the work."""
+    patch.set(snapshot, "approver", lambda row, seen: "".join(one.by for one in seen.reviews))
+
+
+@TIER.fault(f"{FOLLOWING}twenty_quiet_pull_requests_cost_few_requests", lines=(1049,))
+def each_read_counts_against_the_limit(patch: Patches) -> None:
+    """The node sends no ETag, and uses up the token's requests."""
+    patch.set(api, "CACHE_BYTES", 0)
