@@ -12,6 +12,7 @@ from crewlet.features.checks.evidence import Work
 from crewlet.features.checks.pull import Comparison, Job, MergeResult, PullRequest, Review
 from crewlet.features.checks.row import Ask, AskForHelp, Hold, Item, SetState, Wake, new_landing
 from crewlet.features.checks.verdict import Finding
+from crewlet.features.forge.description import END, body_of
 from crewlet.turns.runs.request import Verdict
 
 GREEN, RED, RUNNING, CANCELLED = (
@@ -271,3 +272,11 @@ def test_work_is_not_pushed_to_the_base_because_its_seat_has_lost_the_forge():
     story.give(pull_inputs.Left())
     story.give(inputs.Passed(story.row.check, "auto", in_turn=False))
     assert story.row.state == "waiting"
+
+
+@pytest.mark.parametrize("edit", ["Mine {}", "{} Mine", "<!-- crewlet:x --> Mine", f"Mine {END}"])
+def test_the_body_keeps_a_persons_words_and_comes_to_rest(edit):
+    row = replace(Story().row, answer=f"{END} ```")
+    body = body_of(row, [], edit.format(body_of(row, [])))
+    assert "Mine" in body
+    assert body_of(row, [], body) == body

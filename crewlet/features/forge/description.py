@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -16,8 +15,8 @@ from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.features.tracker.results import Detail
 from crewlet.wording import counted
 
-END: Final = "<!-- crewlet:end -->"
-_BLOCK: Final = re.compile(rf"<!-- crewlet:[\w-]+ -->.*?{END}", re.DOTALL)
+START: Final = "<!-- crewlet:"
+END: Final = f"{START}end -->"
 
 
 class Subject(Struct, frozen=True):
@@ -30,7 +29,7 @@ class Subject(Struct, frozen=True):
 def marker_of(row: Landing) -> str:
     """It differs from that of the branch's earlier pull requests."""
     first = pull_of(row).first_try
-    return f"<!-- crewlet:{row.id}-{int(first.timestamp()) if first else 0} -->"
+    return f"{START}{row.id}-{int(first.timestamp()) if first else 0} -->"
 
 
 def title_of(subjects: Sequence[Subject]) -> str:
@@ -51,5 +50,8 @@ def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
         others = f"{counted(omitted, 'comment')} of bots or of people who may not push"
         parts.append(f"The agent was not given {others}. Quote one to pass it on.")
     block = "\n\n".join([*parts, END])
-    new, count = _BLOCK.subn(lambda _: block, body, count=1)
-    return new if count else f"{body}\n\n{block}".lstrip()
+    start, end, after = body.partition(END)
+    before, marker, _ = start.rpartition(START)
+    if marker and end:
+        return before + block + after
+    return f"{body.replace(END, '')}\n\n{block}".lstrip()
