@@ -65,7 +65,8 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
     if work.get("state") == "submitted":
         yield "waits for", [work["waits_for"]]
     yield "diff", [f"crewlet work diff {argument(work['request'] or key)}"] if work["files"] else []
-    yield "merge", ["approved; the node is merging it"] if work["approved"] else []
+    if work["approved"]:
+        yield "merge", ["approved" if url else "approved; the node is merging it"]
     if id := work["request"] or (work.get("mergeable") and argument(key)):
         yield "merge", [f"crewlet approve {id}"]
         yield "send back", [f"crewlet refuse {id} REASON"]

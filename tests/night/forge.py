@@ -106,7 +106,9 @@ class Colleagues:
         if head in self.reviewed or self.forge.pull(number)["state"] != "open":
             return
         if key == "ENG-3" and key not in self.reviewed:
-            self.forge.request_changes("reviewer", number, "", [("part3.py", 1, "Add instead")])
+            self.forge.request_changes(
+                "reviewer", number, "Almost", [("part3.py", 1, "Add instead")]
+            )
         else:
             self.forge.approve("reviewer", number)
         self.reviewed |= {head, key}

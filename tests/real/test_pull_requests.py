@@ -33,6 +33,7 @@ def test_an_issue_survives_red_ci_a_requested_change_and_a_conflict(forge):
         assert "test_add expected two" in team.requests[key][-1]
         team.until_waits(key, "approval")
         assert "approval" in team.text("report")
+        assert not team.work(key)["mergeable"]
 
         forge.request_changes("ada", pull, "Not yet", [("hello.txt", 1, "Write three")])
         team.ci(key)
@@ -155,6 +156,7 @@ def test_silent_ci_asks_once_and_a_yes_waives_it(forge):
         team.after_reads(team.pull(key))
         assert team.say(key, "yes")["id"] == asked["id"]
         team.until_state(key, "done")
+        assert "waived CI" in team.work(key)["check"]["text"]
         assert team.on_main("a.txt") == "1"
 
 

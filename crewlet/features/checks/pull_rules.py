@@ -187,6 +187,8 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
     check = check.merged(found.base, found.merge)
     if found.merged_by and given.by_node is None:
         check = check.adding(f"The account {found.merged_by} merged it.")
+    if given.by_node and head_of(row).waiver:
+        check = check.adding("A person has waived CI.")
     row = replace(
         row,
         approved_by=approver(row, given.by_node) if given.by_node else row.approved_by,

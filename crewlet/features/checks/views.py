@@ -38,7 +38,8 @@ def view_of(host: Host, row: Landing) -> Work:
         pull_request=row.pull.url if row.pull else "",
         approved=row.state in ("approved", "submitted") and bool(row.approved_by),
     )
-    return _with_choices(host, work, is_mergeable=row.is_mergeable)
+    needs_forge = row.state == "submitted" and not row.is_under_way  # a yes here would not help
+    return _with_choices(host, work, is_mergeable=row.is_mergeable and not needs_forge)
 
 
 def _with_choices(host: Host, work: Work, *, is_mergeable: bool) -> Work:

@@ -29,6 +29,7 @@ export function ReviewButtons({ item, branches = [] }) {
     await change({ state: "doing", comment: words });
     notify(`Sent ${item.key} back`);
   }
+  if (left?.approved && left.pull_request) return html`<span class="status info">Approved</span>`;
   if (left?.approved) return html`<span class="status info busy">Merging</span>`;
   if (left?.mergeable) return html`<${MergeButtons} item=${item} work=${left} />`;
   const label = left?.merges ? "Close without merging" : "Accept";
