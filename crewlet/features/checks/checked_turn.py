@@ -82,7 +82,7 @@ class CheckedTurn:
             row = await self._keeper.apply(row, inputs.Started(row.base, branch.starts))
         if not (branch.head or branch.unpushed or row.work.unpushed):
             return
-        work = structs.replace(row.work, unpushed=branch.unpushed)
+        work = structs.replace(row.work, unpushed=branch.unpushed_and_why)
         if branch.head != row.head:
             repository = await workspaces_of(turn).repository(self._spec)
             work = await work_on(branch, turn.seat.handle, repository)

@@ -64,7 +64,7 @@ class Work(Struct, frozen=True, kw_only=True):
 
 async def work_on(branch: Branch, handle: str, repository: Repository) -> Work:
     """Raises GitFailed."""
-    work = Work(seat=handle, branch=branch.name, head=branch.head, unpushed=branch.unpushed)
+    work = Work(seat=handle, branch=branch.name, head=branch.head, unpushed=branch.unpushed_and_why)
     if not branch.files:
         return work
     commits, count = await repository.commits(branch.base, branch.head)
