@@ -26,4 +26,4 @@ def each_request_gets_the_mirrors_password(patch: Patches) -> None:
 @TIER.fault(f"{MIRRORS}::test_the_password_stays_out_of_the_sandbox[keys1]", lines=(1023,))
 def the_mirrors_settings_are_readable(patch: Patches) -> None:
     """A sandbox that sees the user's home reads the password in `pip.conf`."""
-    patch.set(closed_sandbox, "files_with_passwords", list)
+    patch.set(closed_sandbox, "files_with_passwords", lambda: ())
