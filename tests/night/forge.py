@@ -3,6 +3,7 @@
 python -m tests.night.forge
 """
 
+import json
 import os
 import re
 import subprocess
@@ -21,7 +22,7 @@ from tests.real.gitea import gitea, gitea_server  # noqa: F401 - fixtures
 from tests.real.parts import install_all
 
 OUTAGE_S = 20
-NIGHT_S = 840
+NIGHT_S = 600
 
 SUITE = """\
 import pathlib, runpy, unittest
@@ -130,7 +131,7 @@ def kill_after(team, path, until):
 
 def outcomes(team):
     [report] = team.call("report")
-    needs = {row["item"]["key"]: str(row) for row in report["needs_you"] if row["item"]}
+    needs = {row["item"]["key"]: json.dumps(row) for row in report["needs_you"] if row["item"]}
     return needs | {row["key"]: row["state"] for row in report["done"]}
 
 
@@ -160,8 +161,10 @@ def play(team, colleagues):
     forge.fault = lambda request, send: httpx.Response(503)
     time.sleep(OUTAGE_S)
     kill_after(team, "/merge", until)
-    until(lambda: is_morning(team))
-    print(team.text("report"))
+    try:
+        until(lambda: is_morning(team))
+    finally:
+        print(team.text("report"))
 
 
 @pytest.mark.real
