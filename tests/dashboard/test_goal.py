@@ -58,6 +58,12 @@ def test_the_title_and_the_agents_words_stand_beside_merge_on_a_phone(open_tab, 
             tab.shot(f"words-{name}")
         tab.page.get_by_text("I have asked Lead.").wait_for()
 
-        shop.say(key, "no, " + "treat both spellings as one client. " * 5)
+        shop.say(key, "no")
+        row = tab.go("/").locator(f"[data-id='{key}']")
+        row.get_by_text(CAUTION).wait_for()
+        tab.shot("words-declined")
+
+        shop.command("refuse", key, "Treat both spellings as one client. " * 5)
+        tab.go(f"/work/{key}")
         reason = tab.page.locator(".bubble blockquote", has_text="both spellings")
         assert reason.evaluate("one => one.scrollWidth <= one.clientWidth")

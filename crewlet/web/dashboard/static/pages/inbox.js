@@ -12,7 +12,7 @@ import { Alarm } from "./alarms.js";
 import { Answer } from "./parts/answer.js";
 import { PullRequest, useBranches } from "./parts/item-work.js";
 import { Missing, Report } from "./parts/report.js";
-import { Request } from "./parts/requests.js";
+import { AgentWords, Request } from "./parts/requests.js";
 import { ReviewButtons } from "./parts/review.js";
 import { focusRow, useRowKeys } from "./parts/row-keys.js";
 import { useSeats } from "./parts/status.js";
@@ -60,7 +60,7 @@ function HeldRow({ row: { handle, code: state } }) {
   </li>`;
 }
 
-function ItemRow({ row: item, children = null }) {
+function ItemRow({ row: item, facts = null, children = null }) {
   return html`<li class="row" data-id=${item.key}>
     <${StateMark} state=${item.state} />
     <a class="grow subject" href=${href("work", item.key)}>
@@ -69,6 +69,7 @@ function ItemRow({ row: item, children = null }) {
     <span class="muted">
       <${Name} handle=${item.changed_by} /> · <${Time} at=${item.changed_at} ago />
     </span>
+    ${facts}
     ${useOperator() && children && html`<div class="actions">${children}</div>`}
   </li>`;
 }
@@ -76,7 +77,9 @@ function ItemRow({ row: item, children = null }) {
 function ReviewRow({ row: item }) {
   const branches = useBranches(item.key).data?.rows ?? [];
   const mark = MARKS[branches[0]?.check?.verdict] ?? (branches[0]?.unpushed && "not pushed");
-  return html`<${ItemRow} row=${item}>
+  const ready = branches.find((work) => work.mergeable);
+  const words = ready && html`<${AgentWords} handle=${ready.seat} latest=${ready.answer} />`;
+  return html`<${ItemRow} row=${item} facts=${words}>
     ${branches[0] && html`<${PullRequest} work=${branches[0]} />`}
     ${mark && html`<span class="status warn">${mark}</span>`}
     <${ReviewButtons} item=${item} branches=${branches} />

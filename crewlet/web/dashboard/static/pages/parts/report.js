@@ -64,13 +64,13 @@ export function Report({ now, Group }) {
   const group = (title, rows, Row = Line) =>
     rows?.length > 0 &&
     html`<${Group} title=${title} rows=${rows} Row=${Row} keyOf=${(row) => row.key ?? row.commit} />`;
-  const closed = (state) => report?.done.filter((row) => row.state === state).toReversed();
+  const closed = report?.done.toReversed() ?? [];
   const isUnlisted = ({ commit }) => report.done.every((row) => row.commit !== commit);
   return html`${group("Stuck", now.stuck.filter((row) => !row.moves))}
     ${group("Waiting", now.stuck.filter((row) => row.moves))}
-    ${group("Done in the last 24 hours", closed("done"))}
+    ${group("Done in the last 24 hours", closed.filter((row) => row.state !== "dropped"))}
     ${group("Other merges", report?.merges.filter(isUnlisted).toReversed(), MergeLine)}
-    ${group("Dropped", closed("dropped"))}
+    ${group("Dropped", closed.filter((row) => row.state === "dropped"))}
     <${Failure} error=${error} retry=${reload} />
     <${Missing} missing=${report?.coverage.missing} except=${now.missing} />
     ${report && html`<${Notes} report=${report} />`}`;
