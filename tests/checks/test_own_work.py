@@ -297,6 +297,7 @@ def test_the_former_assignee_may_not_push_the_branch(shop):
     shop.commit("dev", "echo crewlet/own/eng-1 > to")
     key = begun(shop, seat="own")
     go_on(shop, key, *mend(A), assignee="dev")
+    shop.wait(lambda: history_of(shop, "a.txt", "--branches"), 40)  # `own` has a turn too
     shop.after(shop.file("own"))
     assert history_of(shop, "a.txt", "crewlet/own/eng-1")
 
