@@ -79,6 +79,8 @@ def of_item(
     if is_open and item.assignee in people:
         return replace(row, kind="assigned", people=(item.assignee,))
     if is_open and not (item.assignee or item.waits_for or progress.parts):
+        if facts is not None and _is_being_taken(progress, facts):
+            return None
         return replace(
             row, kind="unassigned", command=f"crewlet work set {argument(item.key)} -a HANDLE"
         )
@@ -93,6 +95,11 @@ def _in_review(row: Need, facts: rules.Facts) -> Need | None:
         return None
     wait = facts.pending.get(row.conversation)
     return replace(row, fix=wait.text) if wait and wait.code == "review" else row
+
+
+def _is_being_taken(progress: OpenItem, facts: rules.Facts) -> bool:
+    """Whether an agent is deciding about a free item, as the lead does with a new goal."""
+    return any(conversation_of(progress) in seat.conversations for seat in facts.seats.values())
 
 
 def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:
