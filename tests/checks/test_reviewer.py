@@ -42,7 +42,7 @@ def question(shop, key):
 
 
 def wait_until_idle(shop):
-    shop.wait(lambda: all("idle" in shop.why(seat) for seat in SEATS))
+    shop.wait(lambda: not any(one["waiting"] or one["in_flight"] for one in shop.call("seats")))
 
 
 @pytest.mark.certifies(1160, 1162)
@@ -80,7 +80,7 @@ def test_after_the_last_round_a_person_gets_both_sides(shop):
     key, _ = file(shop, author, [*sends_back("Not 1."), *sends_back("Not 2 either.")])
     (request,) = shop.wait(lambda: shop.waiting(key))
     assert "Not 2 either." in request["check"]
-    assert request["answer"] == "The item asks for 2."
+    assert shop.branch(key)["answer"] == "The item asks for 2."
     assert not shop.has("dev", "c.txt")
     shop.say(key, "yes")
     shop.reaches(key, "done")

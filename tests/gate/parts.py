@@ -95,7 +95,11 @@ PARTS = (
         "night",
         minutes=8,
         lane=1,
-        commands=("python -m tests.night", "python -m tests.night.forge"),
+        commands=(
+            "python -m tests.night",
+            "python -m tests.night.forge",
+            "python -m tests.night.goal",
+        ),
         needs=(SANDBOX, "python -m tests.real.parts node claude gitea"),
     ),
     Part(
