@@ -126,7 +126,7 @@ def _print_answer(
         text = visible_lines(answer) if sys.stdout.isatty() else answer
         sink.write_text(text.removesuffix("\n") + "\n")
     if out.format == "table" and (work := result.get("work")):
-        from crewlet.agents.workspaces.branch import NO_CHANGE  # only with a workspace
+        from crewlet.turns.contract.branch import NO_CHANGE  # only with a workspace
 
         line = f"{work} in the repository" if work == NO_CHANGE else work
         click.echo(f"crewlet: {visible_lines(line)}", err=True)

@@ -9,12 +9,12 @@ from typing import NamedTuple, get_args
 
 from msgspec.structs import replace
 
-from crewlet.agents.workspaces.branch import FileChange
 from crewlet.events.bodies import WorkItem
 from crewlet.features.checks import inputs, rules
 from crewlet.features.checks.evidence import Work
 from crewlet.features.checks.row import NEVER, Hold, Item, Landing, Source, State, new_landing
 from crewlet.features.checks.verdict import Finding
+from crewlet.turns.contract.branch import FileChange
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
 

@@ -1,71 +1,13 @@
-"""What is on a conversation's branch, and the line in which the node says so."""
+"""Reads from git which files a branch changes."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import Final
-
-from msgspec import Struct
 
 from crewlet.agents.workspaces.git import GitFailed, git
-from crewlet.redaction import redacted_for_storage
-
-NO_CHANGE: Final = "no change"
-NAMED_FILES: Final = 8
-NAME_CHARS: Final = 120
-
-
-class FileChange(Struct, frozen=True):
-    """The counts are lines. They are None for a binary file."""
-
-    path: str
-    added: int | None
-    removed: int | None
-
-    def __str__(self) -> str:
-        counts = "(binary)" if self.added is None else f"+{self.added} -{self.removed}"
-        return f"{shown(self.path)} {counts}"
-
-
-class Branch(Struct, frozen=True, kw_only=True):
-    """`head` and `base` are commits of the repository, or empty. `files` is what `head` changes.
-
-    `unpushed` describes the work that only the checkout has. `others` are further branches that
-    were pushed from the checkout. `from_elsewhere`: another has pushed `head`. `refusal` says
-    why the last push has failed. `starts` are the commits of the base that the checkout was given.
-    """
-
-    name: str
-    head: str = ""
-    base: str = ""
-    files: tuple[FileChange, ...] = ()
-    unpushed: str = ""
-    others: tuple[str, ...] = ()
-    from_elsewhere: bool = False
-    refusal: str = ""
-    starts: tuple[str, ...] = ()
-
-    @property
-    def unpushed_and_why(self) -> str:
-        if not self.refusal:
-            return self.unpushed
-        return f"{self.unpushed}; the push failed: {' '.join(self.refusal.split())}"
-
-    def line(self, before: str = "") -> str:
-        """`before` is the head at the turn's start, so that no turn gets credit for older work."""
-        parts = [f"not pushed: {self.unpushed_and_why}"] if self.unpushed else []
-        if self.others:
-            parts.append(f"pushed to {listed([shown(name) for name in self.others])}")
-        files = listed(self.files) or "no difference from the base"
-        pushed = f"{self.head[:7]} to {self.name}: {files}"
-        if self.head not in ("", before) and (self.files or before) and not self.from_elsewhere:
-            parts.append(f"pushed {pushed}")
-        elif self.files:
-            parts = [*(parts or [NO_CHANGE]), f"earlier pushed {pushed}"]
-        return "; ".join(parts) or NO_CHANGE
+from crewlet.turns.contract.branch import FileChange
 
 
 async def changes_between(git_dir: Path, base: str, head: str) -> tuple[FileChange, ...]:
@@ -98,16 +40,3 @@ def _change(entry: str) -> FileChange:
     if added == "-":
         return FileChange(path, None, None)
     return FileChange(path, int(added), int(removed))
-
-
-def listed(things: Sequence[object], limit: int = NAMED_FILES) -> str:
-    more = f" and {len(things) - limit} more" if len(things) > limit else ""
-    return ", ".join(map(str, things[:limit])) + more
-
-
-def shown(name: str) -> str:
-    """An agent chose the name, so it may have line ends, escape codes or a secret."""
-    name = redacted_for_storage(name)
-    if len(name) > NAME_CHARS:
-        name = f"...{name[-NAME_CHARS:]}"
-    return name if name.isprintable() and ";" not in name else repr(name)

@@ -17,7 +17,7 @@ import structlog
 from msgspec import Struct, structs
 
 from crewlet.agents.workspaces import refs, submodules
-from crewlet.agents.workspaces.branch import Branch, FileChange, changes_between
+from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
 from crewlet.agents.workspaces.git import GitFailed, git
@@ -35,6 +35,7 @@ from crewlet.agents.workspaces.tree import (
     remove_all_but,
     remove_tree,
 )
+from crewlet.turns.contract.branch import Branch, FileChange
 from crewlet.wording import counted
 
 MAX_COMMITS: Final = 50

@@ -6,10 +6,10 @@ import os
 
 from msgspec import structs
 
-from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.lost import LEFT_OUT, NODE_EMAIL, Split
 from crewlet.agents.workspaces.tree import Tree
+from crewlet.turns.contract.branch import listed, shown
 
 
 async def replay(tree: Tree, base: str, head: str, commits: Split) -> str:

@@ -25,7 +25,6 @@ from msgspec import Struct, structs
 from actors.ports import Clock
 from crewlet.agents.origins import log_of_event
 from crewlet.agents.workspaces.blockers import start_after
-from crewlet.agents.workspaces.branch import Branch
 from crewlet.agents.workspaces.caches import Caches
 from crewlet.agents.workspaces.checkout import SAVED, Checkout, Conflicts, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
@@ -45,6 +44,7 @@ from crewlet.errors import SeatBlocked
 from crewlet.events import types
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import adopted_by, conversation_in
+from crewlet.turns.contract.branch import Branch
 from crewlet.turns.contract.turn import SeatView, Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 

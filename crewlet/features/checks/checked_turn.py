@@ -16,7 +16,6 @@ from crewlet.agents.log import ConversationLog
 from crewlet.agents.review import reviewed
 from crewlet.agents.session import agent_session
 from crewlet.agents.turn_steps import CHECK
-from crewlet.agents.workspaces.branch import Branch
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec
@@ -31,6 +30,7 @@ from crewlet.features.checks.trial import Trials, require_sandbox, workspaces_of
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
+from crewlet.turns.contract.branch import Branch
 from crewlet.turns.contract.turn import Outcome, Suspend, Turn, state_of
 from crewlet.turns.hooks import Call
 
@@ -68,7 +68,7 @@ class CheckedTurn:
         state.branch = None
         outcome = await self._call(turn)
         try:
-            if isinstance(branch := state_of(turn).branch, Branch):
+            if (branch := state_of(turn).branch) is not None:
                 await self._record(turn, branch)
             if isinstance(outcome, Suspend) and self._spec.check:
                 await note_reading(self._keeper, turn, (await agent_session(turn)).log)
@@ -99,7 +99,7 @@ class CheckedTurn:
         context = node_context(turn)
         assert context is not None
         state = context.state
-        if not isinstance(branch := state.branch, Branch):
+        if (branch := state.branch) is None:
             # The retry prepares the checkout anew, and holds the seat if that is the cause.
             raise Damaged(f"the work cannot be checked: {state.work}")
         try:

@@ -14,9 +14,10 @@ from typing import BinaryIO, Final
 
 from msgspec import Struct
 
-from crewlet.agents.workspaces.branch import files_in, shown
+from crewlet.agents.workspaces.branch import files_in
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.redaction import redacted_for_storage
+from crewlet.turns.contract.branch import shown
 from crewlet.turns.runs.publication import MAX_FILES
 
 FILE_BYTES: Final = 1024 * 1024

@@ -13,7 +13,6 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.company.sections.workspace import TESTS, WorkspaceSpec, is_test
 from crewlet.features.checks.listing import Listing, restored, texts_of
 from crewlet.features.checks.node_files import changed_node_files
@@ -22,6 +21,7 @@ from crewlet.features.checks.scripts import has_commands
 from crewlet.features.checks.trial import Ran, Tips, Trials
 from crewlet.features.checks.verdict import Finding, one_line
 from crewlet.features.checks.weakening import CONTEXT_LINES, weakening_of
+from crewlet.turns.contract.branch import listed, shown
 from crewlet.wording import counted
 
 MAX_TEST_FILES: Final = 1000

@@ -8,10 +8,10 @@ import msgspec
 from msgspec import Struct, structs
 
 from crewlet.agents.log_store import digest_of
-from crewlet.agents.workspaces.branch import Branch, FileChange, shown
 from crewlet.agents.workspaces.repository import SUBJECT_CHARS, Commit, Repository
 from crewlet.broker.coordination.store import CONVERSATIONS, Entry, Store, update_row
 from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.turns.contract.branch import Branch, FileChange, shown
 from crewlet.turns.runs.publication import MAX_FILES
 
 MAX_SEATS: Final = 5

@@ -58,7 +58,7 @@ class Holds:
     async def comment_at(self, key: str, position: int) -> str:
         """Return the number of the comment at a position, or '' if that change did more."""
         change = await self._read(HISTORY, ItemHistory(key=key, since=token(position - 1), limit=1))
-        fields = {one.field: one.new for one in change.changes if one.field != "followers"}
+        fields = {one.field: one.new or "" for one in change.changes if one.field != "followers"}
         is_there = all(start_of(one.position) == position for one in change.changes)
         return fields["comment"] if is_there and fields.keys() == {"comment"} else ""
 

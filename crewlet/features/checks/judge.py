@@ -6,13 +6,13 @@ from collections.abc import Awaitable, Callable
 
 from msgspec import structs
 
-from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.agents.workspaces.checkout import Conflicts
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.bases import Base
 from crewlet.features.checks.doubts import Candidate, with_doubt
 from crewlet.features.checks.trial import Ran, Tips, Trials, named
 from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.turns.contract.branch import listed, shown
 from crewlet.wording import CHECK_FAILED
 
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from actors.failpoints import reached
 from crewlet.agents.job import Job
-from crewlet.agents.workspaces.branch import Branch, changes_between
+from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed, git
 from crewlet.agents.workspaces.service import origin_of
@@ -27,6 +27,7 @@ from crewlet.features.checks.row import Landing
 from crewlet.features.checks.trial import Ran, Tips, Trials, named
 from crewlet.features.checks.verdict import Finding, one_line
 from crewlet.features.tracker.lookup import read_item
+from crewlet.turns.contract.branch import Branch
 
 LANDINGS: Final = 3
 """The most checks of one head in the queue, if the base moves during each."""

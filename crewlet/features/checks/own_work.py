@@ -9,13 +9,13 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed
 from crewlet.agents.workspaces.lost import LOG_OPTIONS, Split, read_log, split
 from crewlet.features.checks.row import Landing
 from crewlet.features.checks.trial import Tips, Trials
 from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.turns.contract.branch import listed, shown
 from crewlet.wording import CHECK_FAILED, counted
 
 REPLACED: Final = "refs/crewlet/replaced/"

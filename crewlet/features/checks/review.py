@@ -13,7 +13,6 @@ from crewlet.agents.posting import posts_answer
 from crewlet.agents.programs.output import call_rows, stored
 from crewlet.agents.tools.limits import cut
 from crewlet.agents.turn_steps import CHECK
-from crewlet.agents.workspaces.branch import Branch
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.approvals.approvals import origin_of_request
@@ -31,6 +30,7 @@ from crewlet.features.checks.verdict import CheckNote, Finding
 from crewlet.features.tracker.lookup import item_of
 from crewlet.redaction import redacted_for_storage
 from crewlet.turns.context import confirm, node_context
+from crewlet.turns.contract.branch import Branch
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.wording import CHECK_FAILED, argument
 

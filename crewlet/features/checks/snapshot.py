@@ -11,7 +11,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from crewlet.agents.workspaces.branch import listed
 from crewlet.features.checks.pull import Due, Head, Job, JobState, Pull
 from crewlet.features.checks.pull_inputs import Seen
 from crewlet.features.checks.row import AskForHelp, Hold, Landing, SetState, Wake
@@ -26,6 +25,7 @@ from crewlet.features.checks.transitions import (
     why_auto_asks,
 )
 from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.turns.contract.branch import listed
 from crewlet.wording import with_work
 
 GREEN_FOR: Final = timedelta(seconds=30)

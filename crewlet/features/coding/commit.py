@@ -6,9 +6,9 @@ import os
 import re
 from typing import Final
 
-from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.features.coding.files import Refusal
 from crewlet.features.coding.shell import Shell, output_of
+from crewlet.turns.contract.branch import listed, shown
 
 COMMIT_S: Final = 300.0
 

@@ -13,12 +13,12 @@ import structlog
 from crewlet.agents.processes.run import Ended
 from crewlet.agents.services import agents_of
 from crewlet.agents.workspaces import toolchains
-from crewlet.agents.workspaces.branch import listed, shown
 from crewlet.agents.workspaces.caches import digest_of_packages
 from crewlet.agents.workspaces.checkout import SET_UP, Checkout
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.errors import SeatBlocked
 from crewlet.features.coding.shell import Shell, output_of
+from crewlet.turns.contract.branch import listed, shown
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
 

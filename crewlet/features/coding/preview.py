@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from crewlet.agents.workspaces.branch import changes_in, shown
+from crewlet.agents.workspaces.branch import changes_in
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.company.sections.forge import CI_FILES
 from crewlet.features.coding.commit import COMMIT_S
 from crewlet.features.coding.files import Refusal
 from crewlet.features.coding.shell import Shell, output_of
+from crewlet.turns.contract.branch import shown
 from crewlet.turns.contract.workspace import Workspace
 from crewlet.turns.runs.publication import Publication
 

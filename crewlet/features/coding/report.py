@@ -14,7 +14,6 @@ from crewlet.agents.log_state import LogState, calls_of
 from crewlet.agents.rows import Note
 from crewlet.agents.session import agent_session
 from crewlet.agents.turn_workspace import spec_of
-from crewlet.agents.workspaces.branch import Branch, shown
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.push_rule import allows_push
@@ -24,6 +23,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked, TurnStopped
 from crewlet.features.coding import offer
 from crewlet.turns.context import adopted_by, runs_model
+from crewlet.turns.contract.branch import Branch, shown
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 
@@ -98,7 +98,7 @@ async def _read(
 async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
     """See `crewlet.agents.review.Review`."""
     branch = state_of(turn).branch
-    if not isinstance(branch, Branch) or (spec := spec_of(turn)) is None:
+    if branch is None or (spec := spec_of(turn)) is None:
         return ""
     seen = _seen(log)
     may_ask = "push" in spec.approve or bool(spec.forge)

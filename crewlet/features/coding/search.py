@@ -10,11 +10,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from crewlet.agents.workspaces.branch import listed
 from crewlet.features.coding import files
 from crewlet.features.coding.files import MAX_CHARS, Refusal
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.features.coding.source_text import UTF_8
+from crewlet.turns.contract.branch import listed
 
 SEARCH_S: Final = 30.0
 MATCH_CHARS: Final = 300

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from crewlet.agents.workspaces.branch import listed
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.lost import NODE_EMAIL
 from crewlet.agents.workspaces.repository import Repository
@@ -14,6 +13,7 @@ from crewlet.features.checks.pull import Comparison
 from crewlet.features.checks.pull_rules import FOREIGN
 from crewlet.features.checks.trial import Tips
 from crewlet.features.forge.markup import closed_by
+from crewlet.turns.contract.branch import listed
 
 
 async def compare(
