@@ -15,11 +15,8 @@ FOLLOWING = "tests/forge/test_following.py::test_"
 KEEPS = f"{RULES}what_keeps_even_approved_work_from_its_merge"
 
 
-def returning(value):
-    async def constant(*args):
-        return value
-
-    return constant
+async def ready(value):
+    return value
 
 
 def without_line(patch, line):
@@ -29,7 +26,7 @@ def without_line(patch, line):
 @TIER.fault(f"{ISSUES}strangers_and_other_labels_cause_no_request", lines=(1041,))
 def a_stranger_directs_the_agent(patch: Patches) -> None:
     """Each user of the forge counts as a writer."""
-    patch.set(people.People, "standing", returning("writer"))
+    patch.set(people.People, "standing", lambda self, login: ready("writer"))
 
 
 @TIER.fault(
@@ -45,13 +42,13 @@ def a_writer_gets_all_tools(patch: Patches) -> None:
 )
 def a_closed_issue_is_worked_on(patch: Patches) -> None:
     """Closing an issue leaves its item open."""
-    patch.set(intake.Intake, "_end", returning(None))
+    patch.set(intake.Intake, "_end", lambda self, one, item: ready(None))
 
 
 @TIER.fault(f"{ISSUES}one_account_is_enough_and_a_lost_response_doubles_no_answer", lines=(1043,))
 def the_node_answers_its_own_posts(patch: Patches) -> None:
     """On a person's account, the node takes its own posts for that person's."""
-    patch.set(client.Forge, "is_own", returning(False))
+    patch.set(client.Forge, "is_own", lambda self, post: ready(False))
 
 
 @TIER.fault(
@@ -60,7 +57,7 @@ def the_node_answers_its_own_posts(patch: Patches) -> None:
 )
 def a_pull_request_is_opened_twice(patch: Patches) -> None:
     """After a lost response, the node opens another without a search."""
-    patch.set(opening, "_search", returning(None))
+    patch.set(opening, "_search", lambda visit: ready(None))
 
 
 @TIER.fault(f"{KEEPS}[head]", lines=(1046,))
