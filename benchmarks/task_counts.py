@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +14,7 @@ from benchmarks.report import Report
 from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
 from benchmarks.task_projects import sh
 from crewlet.agents.models.scripted import Step
+from crewlet.agents.processes.process import ChildProcess
 from crewlet.testing.local_company import LocalCompany
 
 NAME: Final = "an empty check"
@@ -23,15 +23,15 @@ CHECK: Final = "true the-check"
 
 @contextmanager
 def started() -> Iterator[list[list[str]]]:
-    """Collect the command line of each process that this one starts."""
+    """Collect the command line of each process that the node starts."""
     commands: list[list[str]] = []
-    start = subprocess.Popen.__init__
+    start = ChildProcess.start
 
-    def noting(process: Any, argv: list[str], *args: Any, **options: Any) -> None:
-        commands.append(list(map(str, argv)))
-        start(process, argv, *args, **options)
+    async def noting(child: ChildProcess, argv: Sequence[str], *args: Any) -> None:
+        commands.append(list(argv))
+        await start(child, argv, *args)
 
-    with patch.object(subprocess.Popen, "__init__", noting):
+    with patch.object(ChildProcess, "start", noting):
         yield commands
 
 

@@ -1,0 +1,30 @@
+"""The replay of a history, and the count of an item's checks."""
+
+import asyncio
+import json
+
+import pytest
+
+from benchmarks import replay
+from benchmarks.report import Report
+from benchmarks.task_counts import count_checks
+from tests.checks.shop import make_repository
+from tests.workspaces.conftest import needs_bwrap, sh
+
+pytestmark = [pytest.mark.real, needs_bwrap]
+
+
+def test_each_commit_of_source_code_gets_its_outcome(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(replay.logs, "configure", lambda: None)
+    make_repository(app := tmp_path / "app", "! grep -s BUG a.py")
+    for change in ("touch a.py", "touch notes.md", "touch b.py uv.lock", "echo BUG > a.py"):
+        sh(app, f"{change}; git add .; git commit -qm Change")
+    assert replay.main([str(app), "--check", "sh check.sh", "--json"]) == 0
+    rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+    assert [row["outcome"] for row in rows] == ["unattended", "asked", "failed"]
+
+
+def test_an_approved_item_is_checked_once(tmp_path):
+    report = Report("task")
+    asyncio.run(count_checks(report, tmp_path / "a"))
+    assert [row.value for row in report.rows] == [1]
