@@ -37,7 +37,7 @@ def auto_merges_protected_files(patch: Patches) -> None:
     patch.set(doubts, "protected", lambda changes, spec, files: [])
 
 
-async def _nothing(*_):
+async def _nothing(changes, repository, agents):
     return []
 
 
@@ -45,7 +45,11 @@ async def _nothing(*_):
 def the_old_tests_are_not_put_back(patch: Patches) -> None:
     """The second check runs the agent's tests again, so a weakened test lands."""
     restored = doubts.restored
-    patch.set(doubts, "restored", lambda *given: restored(*given[:-1], []))
+
+    async def unchanged(repository, commit, old, paths):
+        return await restored(repository, commit, old, [])
+
+    patch.set(doubts, "restored", unchanged)
 
 
 @TIER.fault(
