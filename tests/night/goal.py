@@ -49,7 +49,7 @@ class Team:
             return "Nothing to do."
         if "Bash" in asked.tools:
             return self._review(asked, f"{asked.system}\n{text}")
-        key = re.search(r"(?<=tracker:)ENG-\d+|ENG-\d+(?=: )", text)[0]
+        key = re.search(r"(?<=tracker:)ENG-\d+", text)[0]
         plan = self.plans[key]
         if callable(plan):
             return plan(asked)
