@@ -91,7 +91,7 @@ def test_a_story_ends_in_its_state(story, state, reviews, wakes):
     assert count(row, Wake) == wakes
 
 
-@pytest.mark.certifies(1162)
+@pytest.mark.certifies(1160, 1161, 1162)
 @given(st.lists(st.sampled_from(sorted(ACTS)), min_size=8, max_size=30))
 @example(["yes", "push", "pass"])
 @example(["no", "pass-forge", "pass-forge"])

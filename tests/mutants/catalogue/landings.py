@@ -15,6 +15,7 @@ from crewlet.features.checks import (
     inputs,
     keeper,
     retries,
+    reviewer_rules,
     row,
     rules,
     store,
@@ -183,3 +184,29 @@ def a_hanging_check_keeps_its_place(patch: Patches) -> None:
 def a_verdict_expires(patch: Patches) -> None:
     """An item loses its evidence after 30 days."""
     patch.set(store, "LANDINGS", replace(store.LANDINGS, age_s=30 * 86_400.0))
+
+
+REVIEW = "tests/checks/test_reviewer_rules.py::test_"
+NO_YES = f"{REVIEW}no_change_goes_on_without_a_yes_and_no_question_outlasts_its_review"
+
+
+@TIER.fault(NO_YES, lines=(1160,))
+def the_reviewer_is_not_asked(patch: Patches) -> None:
+    """A pass goes on without a review."""
+    patch.set(reviewer_rules, "held_back", lambda old, given: None)
+
+
+@TIER.fault(NO_YES, lines=(1161,))
+def a_review_holds_for_the_next_commit(patch: Patches) -> None:
+    """The reviewer's yes lands a commit that it has not seen."""
+    after(patch, inputs.Pushed, lambda old, new: replace(new, opinion=old.opinion))
+
+
+@TIER.fault(NO_YES, lines=(1162,))
+def any_end_of_a_review_is_a_yes(patch: Patches) -> None:
+    """A no and silence count as the reviewer's yes."""
+
+    def as_yes(old, given):
+        return old, replace(given, opinion=replace(given.opinion, verdict="yes"))
+
+    before(patch, inputs.Reviewed, as_yes)
