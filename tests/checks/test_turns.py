@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from actors.admin import NoAnswer
-from crewlet.agents.workspaces.service import branch_of
 from crewlet.demo.webhooks import post
 from tests.checks.shop import PUSH, call, claim, mend, run, running, work
 from tests.doubles import Answer
@@ -266,17 +265,6 @@ def test_an_item_shows_what_a_stopped_turn_has_not_pushed(shop):
     key = shop.file("plain", run("touch half"), drop)
     shop.after(key)
     assert shop.branch(key)["unpushed"]
-
-
-@pytest.mark.certifies(851)
-def test_a_conversation_of_an_earlier_version_keeps_its_branch(shop):
-    key = shop.file("ada", *work("cp old.txt new.txt"))
-    old = branch_of("plain", f"tracker:{key}")
-    shop.commit("plain", f"git switch -qc {old}; echo old > old.txt")
-    shop.git("plain", "git switch -q main")
-    shop.write("work.set", key=key, assignee="plain")
-    shop.after(key)
-    assert shop.git("plain", f"git show {old}:new.txt") == "old"
 
 
 @pytest.mark.certifies(840)

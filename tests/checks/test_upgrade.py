@@ -4,10 +4,11 @@ import contextlib
 
 import pytest
 
+from crewlet.agents.workspaces.service import branch_of
 from tests.checks.shop import PUSH, mend, run, running, work
 from tests.dashboard import site
 from tests.end_to_end.commands import nats_server
-from tests.released.checkout import checkout
+from tests.released.checkout import RELEASE_WITH_PEOPLE, checkout
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -117,3 +118,17 @@ def test_auto_lands_nothing_that_a_person_refused_on_the_other_version(old, firs
         move(shop, first)
         shop.say(key, "yes")
         assert_merged_once(shop, key)
+
+
+@pytest.mark.certifies(851)
+def test_a_conversation_of_an_earlier_version_keeps_its_branch(tmp_path):
+    earlier = checkout(tmp_path / "code", RELEASE_WITH_PEOPLE)
+    with running({"dev": {"sandbox": "off"}}, code=earlier) as shop:
+        key = shop.file("dev", *mend("echo old > old.txt"), *mend("cp old.txt new.txt"))
+        shop.after(key)
+        shop.use(None)
+        shop.restart()
+        shop.write("work.comment", key=key, text="@dev copy it")
+        branch = branch_of("dev", f"tracker:{key}")
+        shop.wait(lambda: shop.git("dev", f"git ls-tree {branch} new.txt"))
+        assert shop.git("dev", f"git show {branch}:new.txt") == "old"
