@@ -15,8 +15,12 @@ from tests.mutants.mutant import Mutant
 from tests.simulation.planned import played
 from tests.simulation.test_table import PROMISED
 
-TIERS = ("simulation", "promises", "invariants")
-SEEN = [mutant for mutant in MUTANTS.values() if mutant.tier in TIERS]
+TIERS = ("simulation", "promises", "invariants", "leased")
+SEEN = [
+    mutant
+    for mutant in MUTANTS.values()
+    if mutant.tier in TIERS and "test_seeds.py" in mutant.cases[0]
+]
 
 
 def _each() -> list[Any]:
