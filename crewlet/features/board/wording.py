@@ -8,7 +8,7 @@ from typing import Final
 from crewlet.agents.prompt import fenced
 from crewlet.features.board.rules import Rules, sentence_of
 from crewlet.features.tracker.items import OPEN_STATES
-from crewlet.features.tracker.results import Detail
+from crewlet.features.tracker.results import CommentView, Detail
 from crewlet.features.tracker.schema import time_text
 from crewlet.features.tracker.standing import Act
 
@@ -59,7 +59,7 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
     since = time_text(round(rules.item.worked_at.timestamp() * 1e6))
     for comment in item.comments[-MAX_COMMENTS:]:
         if comment.at >= since and comment.by != rules.item.seat and comment.text not in shown:
-            parts.append(f"Comment {comment.number}, by {comment.by}:\n{_quoted(comment.text)}")
+            parts.append(f"Comment {comment.number}, by {comment.by}:\n{_quotation(comment)}")
     return "\n\n".join(parts)
 
 
@@ -70,13 +70,18 @@ def result_of(part: Detail) -> str:
     last = [one for one in part.comments if one.number >= first]
     # The node posts an agent's notices under its name, without a turn.
     said = [one for one in last if one.turn or one.by != part.assignee or not turns]
-    texts = [f"On {part.key}, {one.by} wrote:\n{_quoted(one.text)}" for one in said[-MAX_RESULT:]]
+    texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in said[-MAX_RESULT:]]
     return "\n\n".join(texts) or f"{part.key} has no comment with a result."
 
 
 def parts_of(item: Detail) -> str:
     lines = [f"- {one.key} ({one.state}): {one.title}" for one in item.children]
     return "\n".join([f"The parts of {item.key}:", *lines])
+
+
+def _quotation(comment: CommentView) -> str:
+    choice = f"Choice: {comment.choice}\n" if comment.choice else ""
+    return _quoted(choice + comment.text)
 
 
 def _quoted(text: str) -> str:

@@ -99,6 +99,10 @@ def progress(row: Landing, doing: str) -> str:
 REVIEW_ENDED: Final = "The node no longer waits for this review."
 
 
+def reviewed_first(reviewer: str) -> str:
+    return f"Before that, {reviewer} reviews it and may send it back."
+
+
 def please_review(row: Landing) -> str:
     return f"Please review {row.head[:7]}, the work of {row.seat}, before it is merged."
 
@@ -110,8 +114,9 @@ def for_reviewer(row: Landing, asked: Opinion, comment: int) -> str:
         f"{row.head[:7]}, and you cannot push. Look for what tests cannot see, such as a "
         "hard-coded answer or work that misses the item's point. Then call `work_comment` with "
         f'answers {comment} and choice "{yes}" or "{no}", and your reason as its text. '
-        f"After the first the node goes on to the merge. After the second {row.seat} gets your "
-        "reason, so say what to change. Do not change the item's state."
+        f"If you approve, the node goes on to the merge. If not, {row.seat} gets your reason, so "
+        "say what to change. Do not change the item's state. If you have the tool `reply`, call "
+        "it in the same step as `work_comment`, with only your verdict."
     )
 
 

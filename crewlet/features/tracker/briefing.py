@@ -5,7 +5,7 @@ from __future__ import annotations
 from crewlet.agents.prompt import Told
 from crewlet.company import Company
 from crewlet.sources.native import PART, TRACKER, UNBLOCKED, UNCLAIMED
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 
 def item_told(company: Company, turn: Turn) -> Told:
@@ -13,10 +13,10 @@ def item_told(company: Company, turn: Turn) -> Told:
     source, _, key = turn.conversation.conversation_identity.partition(":")
     if source != TRACKER or company.work_tools.get(handle) in ("read", "none"):
         return Told()
-    text = _task(turn, key)
+    text = "" if state_of(turn).reviews else _task(turn, key)
     if people := company.approvers_of(handle):
         text += f' To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
-    return Told(text)
+    return Told(text.lstrip())
 
 
 def _task(turn: Turn, key: str) -> str:
