@@ -133,3 +133,15 @@ def test_praise_without_a_verdict_ends_with_a_person():
         assert "critic has given no verdict" in request["check"]
         assert not shop.has("dev", "g.txt")
         assert len(pair.of_author) == 4
+
+
+def test_an_item_is_not_stuck_while_its_reviewer_works(shop):
+    working = {}
+
+    def read_report(key, request):
+        working.update({row["key"]: row["text"] for row in shop.call("report")[0]["working"]})
+        return run("true")
+
+    key, _ = file(shop, work("echo h > h.txt"), [read_report, *approves()])
+    shop.reaches(key, "done")
+    assert working.get(key) == "critic is working on it"

@@ -66,8 +66,10 @@ def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
     item = progress.item
     conversation = f"{TRACKER}:{item.key}"
     seat = facts.seats.get(item.assignee or "")
-    if seat is not None and conversation in seat.conversations:
-        yield Wait("working", f"{seat.handle} is working on it")
+    asked = [facts.seats.get(question.ask) for question in item.questions]
+    for worker in (seat, *asked):
+        if worker is not None and conversation in worker.conversations:
+            yield Wait("working", f"{worker.handle} is working on it")
     if conversation in facts.pending:
         yield facts.pending[conversation]
     if item.questions:
