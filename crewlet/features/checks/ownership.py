@@ -1,4 +1,4 @@
-"""Finds the branch of an item before a turn. It stays with the item, whoever is assigned.
+"""Finds the branch of an item before a turn. It stays with the item for a new assignee.
 
 A name alone proves nothing, because a restored backup or another company uses the same keys.
 """
