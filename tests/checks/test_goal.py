@@ -16,7 +16,8 @@ def test_a_goal_of_four_parts_needs_the_person_once():
         shop.wait(lambda: shop.has("dev", "sum.txt") and shop.has("dev", "help.txt"))
         (need,) = shop.call("report")[0]["needs_you"]
         assert need["command"] == "crewlet answer ENG-4 TEXT"
-        assert b"Exact minutes | Up to a quarter hour" in shop.command("report").stdout
+        unwrapped = b" ".join(shop.command("report").stdout.split())
+        assert b"Exact minutes | Up to a quarter hour" in unwrapped
         assert b"a question waits on ENG-4" in shop.command("run", "ls").stderr
 
         assert shop.command("answer", "ENG-4", "Round up to six minutes").returncode == 0
