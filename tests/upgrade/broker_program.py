@@ -1,8 +1,9 @@
 """A program that uses the broker's released interface, run with the code of any version.
 
-    broker_program.py fill|read|start URLS REPLICAS
+    broker_program.py fill|settle|read|start URLS REPLICAS
 
-`fill` stores mailboxes in every state, `read` waits in a fetch, and `start` only starts.
+`fill` stores mailboxes in every state, `settle` works as a second owner, `read` waits in a fetch,
+and `start` only starts.
 """
 
 import asyncio
@@ -76,6 +77,15 @@ async def fill(broker):
     await publish(broker, [NOTES], range(2))
 
 
+async def settle(broker):
+    mailbox = topics.inbox_of("dev")
+    await publish(broker, [mailbox], range(3))
+    attachment = await broker.attach(mailbox, 2)
+    deliveries = await take(broker, attachment, 3)
+    await broker.settle(list(zip(deliveries, (Done(), Retry(3600), Done()), strict=True)))
+    await broker.release(attachment)
+
+
 async def read(broker):
     attachment = await broker.attach(topics.inbox_of("empty"), 0)
     while True:
@@ -88,7 +98,7 @@ async def main(verb, urls, replicas):
     broker = JetStreamBroker(address, replicas=int(replicas), patience_s=60)
     await broker.start()
     if verb != "start":
-        await {"fill": fill, "read": read}[verb](broker)
+        await {"fill": fill, "settle": settle, "read": read}[verb](broker)
     await broker.stop()
 
 
