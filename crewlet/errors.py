@@ -134,13 +134,17 @@ class BudgetExhausted(SeatBlocked):
     """A budget does not admit the next call.
 
     `until` is the end of the window if that is full. `is_over` checks whether the seat can resume.
+    `budget` names the one that is too small or full.
     """
 
     code = "budget_exhausted"
 
-    def __init__(self, reason: str, *, fix: str = "", until: datetime | None = None) -> None:
+    def __init__(
+        self, reason: str, *, fix: str = "", until: datetime | None = None, budget: str = ""
+    ) -> None:
         super().__init__(reason, fix=fix)
         self.until = until
+        self.budget = budget
         self.is_over: Callable[[], Awaitable[bool]] | None = None
 
 

@@ -6,7 +6,7 @@ import re
 import shlex
 from typing import Any, Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 
 class Remedy(Struct, frozen=True):
@@ -54,8 +54,14 @@ def remedy(*words: str) -> Remedy:
     return found
 
 
+def set_secret(name: str) -> Remedy:
+    """Unlike `remedy`, this takes any name that a user chose, even NAME."""
+    command = f"crewlet secret set {shlex.quote(name)}"
+    return structs.replace(remedy("secret", "set", "name"), command=command, args={"name": name})
+
+
 def remedies_in(advice: str) -> tuple[Remedy, ...]:
-    """Read back the remedies of advice that arrives only as text: an outage's, an older node's."""
+    """Read the remedies of advice from outside: that of a user's handler, or of an older node."""
     found = map(remedy_of, dict.fromkeys(_QUOTED.findall(advice)))
     return tuple(filter(None, found))
 

@@ -8,8 +8,7 @@ from typing import Final
 CHECK_FAILED: Final = "Check failed"
 """The start of the node's line about work that has not passed `workspace.check`."""
 
-# Other nodes send these only as text, so their writer and their reader share the words.
-RAISE_THE_BUDGET: Final = "raise the budget"
+# A user's handler passes this on as text, so its writer and its readers share the words.
 ASK_RECEIPT: Final = "asked {handle} on channel {channel}; the answer will wake this seat"
 
 

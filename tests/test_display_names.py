@@ -1,16 +1,23 @@
 """The plain words for wire names, and the remedies that a browser shows as buttons."""
 
 import re
+from datetime import UTC, datetime
 
 import pytest
+from msgspec.structs import replace
 
 from crewlet.display_names import WORDS, word
 from crewlet.events import types
 from crewlet.features.alarms.alarm import CODES
+from crewlet.node.seats import outage_condition
 from crewlet.remedies import remedies_in
 from crewlet.turns import attempt
+from crewlet.turns.contract.outcomes import SmallBudget, WrongKey, outcome_of
+from crewlet.turns.contract.turn import Misconfigured
+from crewlet.turns.outage import Outage
+from crewlet.turns.provider_health import remedies_for
 from crewlet.web.live.frames import LiveSeat
-from crewlet.web.live.seat_states import HELD, with_state
+from crewlet.web.live.seat_states import HELD, with_condition, with_state
 
 
 def test_every_outcome_and_hold_has_words():
@@ -50,3 +57,24 @@ def test_a_used_budget_has_its_button_also_in_the_words_of_an_older_node():
     for command in ("spend --seat dev", "budget ls dev"):
         (remedy,) = remedies_in(f"wait for the reset (`crewlet {command}`)")
         assert (remedy.label, remedy.args) == ("Raise budget", {"handle": "dev"})
+
+
+@pytest.mark.parametrize(
+    ("failure", "labels"),
+    [
+        (WrongKey("401 (a); b", "other words", secrets=("NAME",)), ["Set key", "Try now"]),
+        (SmallBudget("too dear", "other words"), ["Raise budget", "Try now"]),
+        (Misconfigured("401 (a); `crewlet secret set A`", "raise the budget"), ["Try now"]),
+        (
+            Misconfigured("no", "`crewlet secret set A` `crewlet dlq drop 1`"),
+            ["Set key", "Try now"],
+        ),
+    ],
+)
+def test_the_buttons_of_a_held_seat_do_not_depend_on_the_nodes_words(failure, labels):
+    now = datetime(2026, 1, 1, tzinfo=UTC)
+    outage = Outage(since=now, at=now, wait_s=5, hold="setup", reason=failure.reason)
+    outage = replace(outage, fix=failure.fix, remedies=remedies_for(outcome_of(failure), "dev"))
+    seat = with_condition(LiveSeat(handle="dev"), outage_condition(outage))
+    assert [one.label for one in seat.remedies] == labels
+    assert seat.why == failure.reason

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any, Final
 
 import msgspec
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from actors.consumer.seat import INBOX
 from actors.delivery import Mailbox
@@ -28,6 +28,7 @@ from crewlet.node.dead_letters import by_seat
 from crewlet.node.fleet import FleetService
 from crewlet.node.removed_seats import RemovedSeat, removed_seats
 from crewlet.node.revisions.roster import Roster
+from crewlet.turns.condition import Condition, braked
 from crewlet.turns.outage import BUDGET, SETUP, Outage
 from crewlet.turns.provider_health import ProviderHealth
 from crewlet.turns.running import TurnRegistry
@@ -44,7 +45,7 @@ class SeatRow(Struct, frozen=True, kw_only=True):
 
     `waiting` and `in_flight` are the broker's counts, None if it does not answer. `turns` counts
     the turns on this node since its start, None if the seat is on another node. `dead` counts
-    its dead letters."""
+    its dead letters. `condition` has the state as fields, for other nodes and the dashboard."""
 
     handle: str
     name: str
@@ -58,6 +59,7 @@ class SeatRow(Struct, frozen=True, kw_only=True):
     turns: int | None = None
     last_turn: datetime | None = None
     dead: int | None = None
+    condition: Condition | UnsetType = UNSET
 
 
 @dataclass(frozen=True)
@@ -144,17 +146,19 @@ async def rows_of(
 async def why_codes(sources: SeatSources, seats: Sequence[Seat]) -> dict[str, str]:
     """Return the code of `crewlet why` for each of these seats of the node."""
     from crewlet.web.live.frames import LiveSeat  # only alarms and metrics need them
-    from crewlet.web.live.seat_states import with_state
+    from crewlet.web.live.seat_states import with_condition
 
     blank = LiveSeat(handle="", node=sources.node_id)
     rows = await rows_of(sources, seats, {})
-    return {row.handle: with_state(blank, row.state).state for row in rows}
+    return {row.handle: with_condition(blank, row.condition).state for row in rows if row.condition}
 
 
 async def seat_row(sources: SeatSources, seat: Seat) -> dict[str, Any]:
     """Return the row of one seat as a dict."""
     mail = await mail_of(sources.broker, topics.inbox(seat.handle)) or {}
-    return msgspec.structs.asdict(await _row(sources, seat, mail))
+    row = msgspec.structs.asdict(await _row(sources, seat, mail))
+    del row["condition"]
+    return row
 
 
 async def _row(sources: SeatSources, seat: Seat, states: Mapping[Mailbox, MailboxState]) -> SeatRow:
@@ -174,9 +178,11 @@ async def _row(sources: SeatSources, seat: Seat, states: Mapping[Mailbox, Mailbo
     mail = states.get(topics.inbox_of(seat.handle))
     owner = sources.fleet.owner_of(seat.handle) or ""
     tally = sources.turns.tally(seat.handle) if owner in ("", sources.node_id) else None
+    state, condition = await _state(sources, seat)
     return msgspec.structs.replace(
         known,
-        state=await _state(sources, seat),
+        state=state,
+        condition=condition,
         owner=owner,
         waiting=mail.waiting if mail else None,
         in_flight=mail.in_flight if mail else None,
@@ -185,28 +191,54 @@ async def _row(sources: SeatSources, seat: Seat, states: Mapping[Mailbox, Mailbo
     )
 
 
-async def _state(sources: SeatSources, seat: Seat) -> str:
+async def _state(sources: SeatSources, seat: Seat) -> tuple[str, Condition]:
     """Describe whether the seat is working and, if not, what blocks it."""
     owner = sources.fleet.owner_of(seat.handle)
     if owner is not None and owner != sources.node_id:
-        return f"on {owner}"
+        return f"on {owner}", Condition("silent")
     try:
         described = await sources.runtime.describe(seat.handle)
     except TimeoutError:
-        return "silent"
+        return "silent", Condition("silent")
     if described is None:
-        return "absent"
+        return "absent", Condition("absent")
     box = next(box for box in described.boxes if box.box == INBOX)
     if turns := sources.turns.all_of(seat.handle):
         if stuck := next((turn for turn in turns if turn.overdue), None):
-            return f"stuck ({stuck.turn_id}: {stuck.overdue})"
-        return f"working ({', '.join(turn.conversation for turn in turns)})"
+            detail = f"{stuck.turn_id}: {stuck.overdue}"
+            return f"stuck ({detail})", Condition("stuck", detail)
+        detail = ", ".join(turn.conversation for turn in turns)
+        return f"working ({detail})", Condition("working", detail)
+    condition = _condition(box)
     outage = sources.outages.holding(seat.handle)
     if outage is not None and outage.hold in box.holds:
-        return f"{box_state(box)}: {outage_text(outage)}"
-    state = box_state(box)
+        if condition.code == outage.hold:
+            condition = outage_condition(outage)
+        return f"{box_state(box)}: {outage_text(outage)}", condition
     failure = sources.turns.tally(seat.handle).failure
-    return f"failing ({failure})" if failure and state == "idle" else state
+    if failure and condition.code == "idle" and box.state in ("pulling", "idle"):
+        return f"failing ({failure})", Condition("retry", failure)
+    return box_state(box), condition
+
+
+def _condition(inbox: BoxState) -> Condition:
+    """Return the condition of a seat that runs no turn."""
+    if not inbox.attached:
+        return Condition("detached" if inbox.state == "detached" else "idle")
+    if brakes := active_holds(inbox):
+        return braked(inbox.holds, brakes)
+    return Condition("slot" if inbox.running else "idle")
+
+
+def outage_condition(outage: Outage) -> Condition:
+    return Condition(
+        outage.hold,
+        outage_text(outage),
+        since=outage.since,
+        why=outage.reason,
+        advice=outage.fix,
+        remedies=outage.remedies,
+    )
 
 
 def outage_text(outage: Outage) -> str:

@@ -13,6 +13,8 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+from crewlet.remedies import Remedy
+
 PROVIDER: Final = "provider"
 """The name of the hold during a provider outage."""
 
@@ -52,7 +54,7 @@ class Outage(Struct, frozen=True, kw_only=True):
 
     `at` is the time of the last failure and `wait_s` the backoff from then. `spent` counts the
     failed turns, `probes` the failed probes since the last turn. `hold` is one of `HOLDS`, and
-    `fix` says how to correct a wrong set-up.
+    `fix` says how to correct a wrong set-up. `budget` names the one that holds the seat.
     """
 
     since: datetime
@@ -63,6 +65,8 @@ class Outage(Struct, frozen=True, kw_only=True):
     probes: int = 0
     hold: str = PROVIDER
     fix: str = ""
+    remedies: tuple[Remedy, ...] = ()
+    budget: str = ""
 
     @property
     def next_at(self) -> datetime:

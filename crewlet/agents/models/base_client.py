@@ -155,7 +155,7 @@ class BaseClient(ABC):
             if found.fix == FIX_KEY and endpoint.key is not None and endpoint.key.variable:
                 name = endpoint.key.variable
                 fix = f"check `key`; `crewlet secret set {argument(name)}` replaces it"
-                found = structs.replace(found, fix=fix)
+                found = structs.replace(found, fix=fix, secrets=(name,))
             return naming_the_tool(without_key(found, self._key), names)
         return normalised(found, names, len(messages))
 

@@ -47,5 +47,6 @@ def chain_error(errors: list[tuple[str, ModelError]]) -> ModelError:
     if kinds[:1] == ["rejected"]:
         return ModelError("rejected", reason, fix)
     if not waits:
-        return ModelError("setup", reason, fix)
+        secrets = dict.fromkeys(name for _, error in errors for name in error.secrets)
+        return ModelError("setup", reason, fix, secrets=tuple(secrets))
     return ModelError("outage", reason, fix, min(waits))

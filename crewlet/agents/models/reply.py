@@ -69,7 +69,7 @@ class ModelError(Struct, frozen=True):
     whole, so the vendor may still bill it. `context_tokens` is the context size that the error
     states. `cause` says what a refusal points at; with `unknown`, `kind` is only a guess.
     `try_smaller`: the request's size may be the cause, so shorten the conversation if possible,
-    then ask again.
+    then ask again. `secrets` name the keys that were refused.
     """
 
     kind: ErrorKind
@@ -82,6 +82,7 @@ class ModelError(Struct, frozen=True):
     cause: Literal["", "unknown", "conversation", "tools"] = ""
     context_tokens: int = 0
     try_smaller: bool = False
+    secrets: tuple[str, ...] = ()
 
 
 class Failed(Exception):

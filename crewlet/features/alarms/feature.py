@@ -113,10 +113,11 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
     replies = asyncio.gather(*(_ask(host, peer, caller) for peer in asked))
     found, reports = await asyncio.gather(_known_here(alarms), replies)
     missing = [peer for peer, report in zip(asked, reports, strict=True) if not report]
-    found += [alarm for report in reports for one in report for alarm in one.alarms]
+    of_peers = [alarm for report in reports for one in report for alarm in one.alarms]
+    # A node before 0.4.0 advises only in words.
+    found += [replace(one, remedies=one.remedies or remedies_in(one.fix)) for one in of_peers]
     named = {alarm.node for alarm in found if alarm.code == "node_silent"}
     found += alarms.of_unanswered(peer for peer in missing if peer not in named)
-    found = [replace(one, remedies=one.remedies or remedies_in(one.fix)) for one in found]
     return rules.ordered(found), missing
 
 

@@ -5,7 +5,6 @@ An alarm whose facts do not say when it began has `since == facts.now`; `dated` 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Final
@@ -16,7 +15,7 @@ from crewlet.broker.health import STORAGE_FULL
 from crewlet.features.alarms.alarm import CODES, Alarm
 from crewlet.features.alarms.facts import Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.state_logs import log_alarms
-from crewlet.remedies import remedies_in, remedy
+from crewlet.remedies import remedy
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.wording import argument, counted
 
@@ -166,16 +165,16 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
             count=len(seats),
             text=f"{cause} holds {_listed(seats)}{whose}: {first.reason}",
             fix="; ".join(filter(None, (first.fix, fix.format(way)))),
-            remedies=(*remedies_in(first.fix), way),
+            remedies=(*first.remedies, way),
         )
 
 
 def _cause(outage: Outage) -> str:
-    """A reason varies with each try. A fix does not, nor a budget's name before its figures."""
+    """A reason varies with each try. A fix does not, nor a budget's name."""
     if outage.hold == BUDGET:
-        return re.split(r"\s\d", outage.reason)[0]
+        return outage.budget
     # A model and a program advise the same command in different words.
-    return next((one.command for one in remedies_in(outage.fix)), outage.fix)
+    return next((one.command for one in outage.remedies if one.verb == "secret.set"), outage.fix)
 
 
 def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:

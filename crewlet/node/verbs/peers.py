@@ -41,5 +41,9 @@ def _merged(row: SeatRow, remote: SeatRow | None) -> SeatRow:
     if remote is None or remote.owner != row.owner:
         return row
     return msgspec.structs.replace(
-        row, state=remote.state, turns=remote.turns, last_turn=remote.last_turn
+        row,
+        state=remote.state,
+        condition=remote.condition,
+        turns=remote.turns,
+        last_turn=remote.last_turn,
     )

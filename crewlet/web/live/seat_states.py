@@ -1,20 +1,18 @@
-"""Turns the state text of `crewlet seats` into a code of `crewlet why` and the way out.
-
-The text is the input because it is all that the owner of a seat reports, in any version.
-"""
+"""Turns the condition of a seat into what a browser shows: its state, and the way out."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.remedies import remedies_in
+from crewlet.remedies import remedy, remedy_of
+from crewlet.turns.condition import Condition
+from crewlet.turns.outage import HOLDS
 from crewlet.web.live.frames import LiveSeat
-from crewlet.wording import RAISE_THE_BUDGET, argument
+from crewlet.web.live.older_states import condition_in
+from crewlet.wording import argument
 
 HELD: Final[Mapping[str, tuple[str, str]]] = {
     "stuck": ("its handler does not end", "crewlet drain --on {node}"),
@@ -37,65 +35,37 @@ HELD: Final[Mapping[str, tuple[str, str]]] = {
 }
 """The states that hold a seat, each with its description and the command that helps."""
 
-_NAMED_HOLDS: Final = ("paused", "provider", "setup", "budget", "run", "no handler", "unconfirmed")
-_OUTAGES: Final = ("provider", "setup", "budget")
-_FREE: Final = {"working": "working", "failing": "retry", "waiting": "slot"}
-_BRAKES: Final = re.compile(r"resting \((.*?)\)(?:: (.*))?", re.DOTALL)
-_SINCE: Final = re.compile(r"\w+ since (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC")
-_OUTAGE: Final = re.compile(r"\w+ since [^(]+\((.*?)\)(?:; (.*))?; next try .*", re.DOTALL)
+_OF_ADVICE: Final = ("secret.set", "budget.ls")
+"""A handler's advice may quote a provider, so no other command in it becomes a button."""
 
 
 def with_state(seat: LiveSeat, text: str, *, barred: str = "") -> LiveSeat:
-    """Return the seat in the state `text`. `barred` says why no node may work it, if none may."""
-    word, _, rest = text.partition(" ")
-    detail = rest[1:-1] if rest.startswith("(") else ""
-    if word in _FREE:
-        return replace(seat, state=_FREE[word], detail=detail)
-    if found := _BRAKES.fullmatch(text):
-        return _braked(seat, found[1].split(", "), found[2] or "")
-    match word:
-        case "stuck":
-            return held(seat, "stuck", detail)
-        case "on" | "silent":
-            return held(seat, "silent")
-        case "absent" if seat.node:
-            return held(seat, "not_here")
-        case "absent":
-            return held(seat, "unplaceable" if barred else "no_owner", barred)
-        case "detached":
-            return held(seat, "detached")
-    return replace(seat, state="idle")
+    """Return the seat in the state that an older node has reported as `text`."""
+    return with_condition(seat, condition_in(text, seat.handle), barred=barred)
+
+
+def with_condition(seat: LiveSeat, found: Condition, *, barred: str = "") -> LiveSeat:
+    """`barred` says why no node may work the seat, if none may."""
+    if found.code == "absent" and seat.node:
+        return held(seat, "not_here")
+    if found.code == "absent":
+        return held(seat, "unplaceable" if barred else "no_owner", barred)
+    if found.code not in HELD:
+        return replace(seat, state=found.code, detail=found.detail)
+    seat = held(seat, found.code, found.detail, found.hold)
+    if found.code not in HOLDS:
+        return seat
+    advised = [one for one in found.remedies if one.verb in _OF_ADVICE]
+    again = remedy("seat", "release", seat.handle, found.code)
+    remedies = {one.command: one for one in (*advised, *seat.remedies, again)}.values()
+    return replace(
+        seat, since=found.since, why=found.why, advice=found.advice, remedies=tuple(remedies)
+    )
 
 
 def held(seat: LiveSeat, state: str, detail: str = "", hold: str = "") -> LiveSeat:
     described, fix = HELD[state]
     fix = fix.format(handle=seat.handle, node=seat.node, hold=argument(hold))
     seat = replace(seat, state=state, held=True, detail=detail or described, fix=fix)
-    if state not in _OUTAGES:
-        return replace(seat, remedies=remedies_in(f"`{fix}`"))
-    found = _OUTAGE.fullmatch(detail)
-    why, advice = found.groups("") if found else (detail, "")
-    if advice.startswith(RAISE_THE_BUDGET):  # one call may cost more than the whole limit
-        fix = HELD["budget"][1].format(handle=seat.handle)
-    handle = seat.handle
-    hold = state
-    remedies = remedies_in(f"`{fix}` `crewlet seat release {handle} {argument(hold)}`")
-    # The text also has a provider's words, so no other command in it may become a button.
-    keys = tuple(one for one in remedies_in(advice) if one.verb == "secret.set")
-    return replace(seat, why=why, advice=advice, remedies=keys + remedies)
-
-
-def _braked(seat: LiveSeat, brakes: list[str], outage: str) -> LiveSeat:
-    """Name one brake. A hold comes first: it is the one that a person has to lift."""
-    holds = [brake.removeprefix("held: ") for brake in brakes if brake.startswith("held: ")]
-    hold = next((name for name in _NAMED_HOLDS if name in holds), "")
-    if hold in _OUTAGES:
-        found = _SINCE.match(outage)
-        since = datetime.fromisoformat(found[1]).replace(tzinfo=UTC) if found else None
-        return held(replace(seat, since=since), hold, outage)
-    if hold:
-        return held(seat, hold.replace(" ", "_"))
-    if holds or brakes[0] not in HELD:
-        hold = (holds or brakes)[0]
-        return held(seat, "held", f"it has the hold {hold}", hold)
-    return held(seat, brakes[0])
+    button = remedy_of(fix)
+    return replace(seat, remedies=(button,) if button else ())

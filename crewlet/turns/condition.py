@@ -1,0 +1,34 @@
+"""The state of a seat as fields. Its owner reports them beside the text of `crewlet seats`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.remedies import Remedy
+
+_NAMED_HOLDS: Final = ("paused", "provider", "setup", "budget", "run", "no handler", "unconfirmed")
+
+
+class Condition(Struct, frozen=True, omit_defaults=True):
+    """`code` is one of `crewlet why`, or `absent`. The fields from `since` on are an outage's."""
+
+    code: str
+    detail: str = ""
+    hold: str = ""
+    since: datetime | None = None
+    why: str = ""
+    advice: str = ""
+    remedies: tuple[Remedy, ...] = ()
+
+
+def braked(holds: Sequence[str], flags: Sequence[str]) -> Condition:
+    """Name one brake. A hold comes first: it is the one that a person has to lift."""
+    if hold := next((name for name in _NAMED_HOLDS if name in holds), ""):
+        return Condition(hold.replace(" ", "_"))
+    if holds:
+        return Condition("held", f"it has the hold {holds[0]}", holds[0])
+    return Condition(flags[0])
