@@ -144,6 +144,7 @@ class End(_Row, frozen=True, kw_only=True, tag="end"):
     answer: str | None
     work: str = ""
     verdict: str = ""
+    work_failed: bool = False
 
 
 Row: TypeAlias = Start | Events | Said | Begun | Result | Replaced | Note | Output | End

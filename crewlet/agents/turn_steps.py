@@ -50,6 +50,7 @@ class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
     status: Status | None = None
     exit_code: int = 0
     work: str = ""
+    work_failed: bool = False
 
 
 def steps_of(rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[str]) -> list[Step]:
@@ -127,7 +128,13 @@ class _Calls:
             case Output():
                 yield from self._output(position, row)
             case End() if row.answer:
-                yield Step(position=position, kind="answer", text=row.answer, work=row.work)
+                yield Step(
+                    position=position,
+                    kind="answer",
+                    text=row.answer,
+                    work=row.work,
+                    work_failed=row.work_failed,
+                )
 
     def _output(self, position: int, row: Output) -> Iterator[Step]:
         if row.kind == "call":

@@ -91,6 +91,7 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         spend=UNSET if spend is None else spend,
         traceback=_traceback(attempt) or UNSET,
         work=attempt.context.state.work or UNSET,
+        work_failed=attempt.context.state.work_failed or UNSET,
         verdict=attempt.context.state.verdict or UNSET,
         summary=end_in_words(seat.handle, settlement.outcome_name, reason)
         + (used and f" ({used})"),

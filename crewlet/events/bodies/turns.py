@@ -78,7 +78,8 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     not reach a waiting caller. `suspended` is the id of the long run that continues the turn.
     `spend` has the totals of its phases, if it had any. If the handler raised, `traceback` has the
     end of its traceback, without variables. `work` is the node's own line about the checkout of a
-    model or a program: what was pushed, what was not, or `no change`.
+    model or a program: what was pushed, what was not, or `no change`. `work_failed` is set if
+    that line tells of a failed check, or of work that may not be pushed.
     """
 
     triggers: tuple[str, ...]
@@ -95,6 +96,7 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     spend: Spend | UnsetType = UNSET
     traceback: str | UnsetType = UNSET
     work: str | UnsetType = UNSET
+    work_failed: bool | UnsetType = UNSET
     verdict: str | UnsetType = UNSET
     summary: str = ""
 

@@ -36,9 +36,15 @@ class Subject(NamedTuple):
     lessons: Lessons
 
 
+class LessonDone(Done, frozen=True, kw_only=True):
+    """The result of an action. `active`: a version of the lesson holds afterwards."""
+
+    active: bool = False
+
+
 VERBS: Final = Verbs[Subject]()
 
-_ACT: Final[Mapping[str, Any]] = {"route": ACT, "people_only": True, "row": Done}
+_ACT: Final[Mapping[str, Any]] = {"route": ACT, "people_only": True, "row": LessonDone}
 _READ: Final[Mapping[str, Any]] = {"people_only": lambda company: False}
 """Closes a route to viewers, like a transcript. Turns keep the command."""
 
@@ -199,7 +205,8 @@ def teacher(host: Host, handle: str, caller: Caller) -> str:
 async def _changed(subject: Subject, handle: str, key: str, change: Change, by: str) -> Done:
     row, changed = await subject.lessons.change(handle, key, change, by)
     note = f"active: {row.active.text}" if row.active else "not active"
-    return Done(target=row.id, node=subject.host.node_id, changed=changed, note=note)
+    node = subject.host.node_id
+    return LessonDone(target=row.id, node=node, changed=changed, note=note, active=bool(row.active))
 
 
 def _its_seat(args: Reject | Undo) -> str:

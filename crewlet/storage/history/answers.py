@@ -164,6 +164,7 @@ class TurnAnswer(Struct, frozen=True, kw_only=True):
     answer: str | None
     traceback: str = ""
     work: str = ""
+    work_failed: bool = False
     asked: str = ""
     phases: tuple[Phase, ...]
     events: tuple[EventRow, ...]

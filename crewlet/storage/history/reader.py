@@ -207,6 +207,7 @@ class FleetHistory:
             answer=turn_detail.answer_of(events),
             traceback=turn_detail.traceback_of(events),
             work=turn_detail.work_of(events),
+            work_failed=turn_detail.has_work_failed(events),
             asked=turn_detail.asked_of(events),
             phases=turn_detail.phases_of(events),
             events=tuple(event.row for event in events),

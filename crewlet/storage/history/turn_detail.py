@@ -72,6 +72,11 @@ def work_of(events: Sequence[StoredEvent]) -> str:
     return ends[-1].value("work", str, "") if ends else ""
 
 
+def has_work_failed(events: Sequence[StoredEvent]) -> bool:
+    ends = _of_type(events, types.AGENT_TURN_COMPLETED)
+    return bool(ends) and ends[-1].value("work_failed", bool, False)
+
+
 def traceback_of(events: Sequence[StoredEvent]) -> str:
     ends = _of_type(events, types.AGENT_TURN_COMPLETED)
     return ends[-1].value("traceback", str, "") if ends else ""

@@ -48,7 +48,7 @@ function Exchange({ turn, retry, onInputs }) {
   const asked = inputs.map(({ text }) => text).join("\n\n");
   const task = html`<${MakeTask} seat=${turn.seat} asked=${asked} answer=${texts.answer} />`;
   return html`${inputs.map(said)}
-    <${TurnEntry} turn=${turn} answer=${texts.answer} work=${texts.work} retry=${retry}
+    <${TurnEntry} turn=${turn} answer=${texts.answer} texts=${texts} retry=${retry}
       action=${task} />`;
 }
 

@@ -72,7 +72,7 @@ function Input({ turn }) {
 }
 
 function Answer({ turn }) {
-  const work = html`<${WorkLine} text=${turn.work} />`;
+  const work = html`<${WorkLine} of=${turn} />`;
   if (turn.answer) return html`${work}<div class="message"><${Said} text=${turn.answer} /></div>`;
   const waits = ["running", "suspend"].includes(turn.summary.outcome);
   return html`${work}<${Empty}>${waits ? "No answer yet." : "This turn gave no answer."}<//>`;

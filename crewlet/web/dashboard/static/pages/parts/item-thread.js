@@ -94,7 +94,7 @@ function ItemTurn({ turn, comments, readsAnswer, retry }) {
   // The record cuts a long answer, and a long comment comes in parts.
   const start = answer?.slice(0, 200);
   const posted = comments.some((one) => one.turn === turn.id && one.text.includes(start));
-  return html`<${TurnEntry} turn=${turn} answer=${!posted && answer} work=${!posted && texts?.work}
+  return html`<${TurnEntry} turn=${turn} answer=${!posted && answer} texts=${!posted && texts}
     retry=${retry} />`;
 }
 

@@ -90,7 +90,7 @@ function Acts({ row }) {
     return html`<${Decide} ...${row} edit=${row.removes ? null : row.draft ? 16 : 3} />`;
   }
   if (row.state !== "active") return html`<${State} row=${row} />`;
-  const undone = ([{ note }]) => (note.startsWith("active") ? "The earlier text holds" : "Removed");
+  const undone = ([{ active }]) => (active ? "The earlier text holds" : "Removed");
   return html`<span class="actions">
     ${row.version > 1 &&
     html`<${ActButton} verb="lesson.undo" args=${{ id }} label="Undo" name="Undo: ${text}"

@@ -90,7 +90,7 @@ function Traceback({ turn }) {
 
 /** A running turn shows its steps, and a finished one folds to `answer`. `retry(turn)` is offered
  *  if the turn has ended without a result and the node will not try it again. */
-export function TurnEntry({ turn, answer, work, retry, action = null }) {
+export function TurnEntry({ turn, answer, texts, retry, action = null }) {
   const [chosen, choose] = useState(null);
   const operator = useOperator();
   const running = turn.outcome === "running";
@@ -122,7 +122,7 @@ export function TurnEntry({ turn, answer, work, retry, action = null }) {
         </div>
         ${turn.reason && turn.outcome !== "suspend" && !rows.some(repeats) &&
         html`<p class="reason-text ${tone}"><${Prose} text=${turn.reason} /></p>`}
-        <${WorkLine} text=${work} />
+        <${WorkLine} of=${texts} />
         ${turn.failed && !rows.some(repeats) && html`<${Traceback} turn=${turn} />`}
         ${open && html`<div onClick=${() => choose(true)}><${Transcript} turn=${turn} /></div>`}
       </div>

@@ -112,9 +112,8 @@ function Call({ call, result, running, waits }) {
 }
 
 /** The node's own line about a turn's checkout. */
-export function WorkLine({ text }) {
-  const tone = /(^|\n)(not pushed|unknown|Check failed)/.test(text) ? "bad" : "";
-  return text && html`<p class="reason-text ${tone}">${text}</p>`;
+export function WorkLine({ of }) {
+  return of?.work && html`<p class="reason-text ${of.work_failed ? "bad" : ""}">${of.work}</p>`;
 }
 
 /** Without `whole`, the first input and the answer are left to the thread around it. */
@@ -140,7 +139,7 @@ export function Transcript({ turn, whole = false }) {
         return html`<${Markdown} text=${step.text} />`;
       case "answer":
         return whole && html`<div class="answer">
-          <${WorkLine} text=${step.work} /><${Markdown} text=${step.text} />
+          <${WorkLine} of=${step} /><${Markdown} text=${step.text} />
         </div>`;
       default:
         return null;
