@@ -42,7 +42,12 @@ _UNIT: Final = """
         handler: {agent: {models: [scripted]}}
         tools: {board: {env: {BOARD_USER: octo-coder}}}
         # The script only edits and pushes, so the demo also runs without bubblewrap.
-        workspace: {repo: "${CREWLET_DEMO_REPO}", check: sh test.sh, merge: auto, sandbox: off}
+        workspace:
+          repo: "${CREWLET_DEMO_REPO}"
+          check: sh test.sh
+          protect: [test.sh]  # by default every shell script asks, and the shop is one
+          merge: auto
+          sandbox: off
 """
 _FILES: Final = {
     "shipping.sh": "# Prints the cost of shipping for an order of $1 EUR.\ncost=5\necho $cost\n",
