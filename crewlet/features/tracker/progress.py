@@ -57,6 +57,8 @@ class OpenItem(Struct, frozen=True, kw_only=True):
     askers: dict[int, str] = {}
     """The seat that the answer to each would wake."""
     last_acts: tuple[Act, ...] = ()
+    acts: dict[str, datetime] = {}
+    """The time of each author's last act. Nodes before 0.4.0 read only this."""
     since_questions: tuple[Act, ...] = ()
     chases: tuple[datetime, ...] = ()
     """The last two."""
@@ -137,6 +139,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         "SELECT max(at_us) FROM history WHERE item = ? AND field = 'stopped' AND new GLOB ?",
         (item.id, f"{item.assignee} *"),
     )
+    acts = last_acts(tables, item)
     return OpenItem(
         id=item.id,
         item=Summary(**summary_of(tables, item)),
@@ -147,7 +150,8 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         parts=tuple(key for (key,) in tables.all(f"{parts} LIMIT 20", this)),
         questions={n: (text, tuple(json.loads(options))) for n, text, options, _ in questions},
         askers={n: seat for n, _, _, seat in questions},
-        last_acts=last_acts(tables, item),
+        last_acts=acts,
+        acts={act.by: act.at for act in sorted(acts, key=lambda act: act.at)},
         since_questions=since_questions(tables, item) if questions else (),
         chases=tuple(moment(at_us) for (at_us,) in chases),
         stopped=None if stopped_us is None else moment(stopped_us),
