@@ -42,6 +42,9 @@ def make(recipe, target="test"):
 
 PYTHON = "calc.py tests/test_calc.py"
 PYTEST = "python -m pytest"
+CASE = "import unittest\nclass Sum(unittest.TestCase):\n    def test_sum(self): pass\n"
+UNITTEST = {"calc.py": "", "tests/test_calc.py": CASE}
+DISCOVER = "-m unittest discover -s tests"
 DJANGO = "python manage.py test --noinput"
 WORKSPACE = {"pnpm-lock.yaml": "", "pnpm-workspace.yaml": "packages: [a]"}
 CTEST = "ctest --test-dir build-check --output-on-failure --no-tests=error"
@@ -68,6 +71,17 @@ CHECKS = {
         make("./demo") | {"CMakeLists.txt": "include(CTest)"},
         f"make test && cmake --build build-check -j 4 && {CTEST}",
     ),
+    "unittest": (UNITTEST, f"python3 {DISCOVER}"),
+    "unittest at the top": ({"test_calc.py": CASE}, "python3 -m unittest"),
+    "unittest in a package": (files("tests/__init__.py", UNITTEST), f"python3 {DISCOVER} -t ."),
+    "unittest with packages": (files("requirements.txt", UNITTEST), f"python {DISCOVER}"),
+    "unittest with Poetry": (files("poetry.lock", UNITTEST), f"poetry run python {DISCOVER}"),
+    "unittest run by pytest": (UNITTEST | {"tox.ini": "commands = pytest"}, PYTEST),
+    "unittest and a conftest": (files("tests/conftest.py", UNITTEST), PYTEST),
+    "unittest and a function": ({"test_a.py": f"{CASE}def test_b(): pass"}, PYTEST),
+    "unittest and a plain class": ({"test_a.py": f"{CASE}class TestB: pass"}, PYTEST),
+    "unittest in two folders": (UNITTEST | {"tests/slow/test_b.py": CASE}, PYTEST),
+    "unittest under another name": (UNITTEST | {"tests/b_test.py": CASE}, PYTEST),
     "CMake without tests": ({"CMakeLists.txt": "project(a)"}, ""),
     "Meson": ({"meson.build": "test('a', a)"}, "meson test -C build-check --print-errorlogs"),
     "Django": (files("manage.py shop/tests.py"), DJANGO),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -13,6 +14,12 @@ _REQUIREMENTS: Final = re.compile(
     r"((dev|tests?)[-_/])?requirements([-_/.](base|dev|tests?|testing))?\.txt"
 )
 _TEST_FILE: Final = re.compile(r"(.*/)?(test_[^/]*|[^/]*_test)\.py|conftest\.py")
+_DISCOVERED: Final = re.compile(r"(tests?/)?test_\w*\.py")
+_NEEDS_PYTEST: Final = re.compile(
+    r"(?m)py\.?test|^(async )?def test|^class Test\w*(\(\)|\(object\))?:"
+)
+_NAME_A_RUNNER: Final = ("tox.ini", "noxfile.py", "setup.py", "*akefile", "*.sh", ".github/*.y*ml")
+_MAX_READ: Final = 50
 
 
 def pip_setup(folder: Folder) -> str:
@@ -45,6 +52,8 @@ def checks(manager: str, folder: Folder) -> Iterator[str]:
     python = ".venv/bin/python" if folder.path else "python"  # only the top one is on the PATH
     if manager:
         python = f"{manager} run python"
+    elif runner.startswith("-m unittest") and not pip_setup(folder):
+        python = "python3"
     if not runner.startswith("pytest"):
         collect = f"{python} manage.py collectstatic --noinput && "
         yield f"{collect if _needs_static_files(folder) else ''}{python} {runner}"
@@ -61,6 +70,8 @@ def _runner(folder: Folder) -> str:
         return "manage.py test --noinput"
     if (own := folder.find("runtests.py", "run_tests.py")) and "pytest" not in _packages(folder):
         return own[0]
+    if unittest := _unittest(folder):
+        return unittest
     is_configured = "python_files" in folder.text("pyproject.toml", "setup.cfg", "tox.ini")
     has_sign = is_configured or folder.find("pytest.ini", "test", "tests")
     if has_sign or any(map(_TEST_FILE.fullmatch, folder.paths)):
@@ -69,6 +80,25 @@ def _runner(folder: Folder) -> str:
         if "def test" in folder.text(*folder.find(place)[:10]):
             return f"pytest {place}"
     return ""
+
+
+def _unittest(folder: Folder) -> str:
+    """Return '' unless unittest finds every test. It would pass over the others in silence."""
+    tests = list(filter(_TEST_FILE.fullmatch, folder.paths))
+    places = set(map(posixpath.dirname, tests))
+    if len(places) != 1 or len(tests) > _MAX_READ or not all(map(_DISCOVERED.fullmatch, tests)):
+        return ""
+    settings = folder.text(*folder.find(*_NAME_A_RUNNER)[:_MAX_READ]) + _packages(folder)
+    if "pytest" in settings or folder.find("pytest.ini", "*/conftest.py"):
+        return ""
+    if any(
+        "unittest" not in text or _NEEDS_PYTEST.search(text) for text in map(folder.text, tests)
+    ):
+        return ""
+    if not (place := places.pop()):
+        return "-m unittest"
+    top = " -t ." if folder.find(f"{place}/__init__.py") else ""
+    return f"-m unittest discover -s {place}{top}"
 
 
 def _needs_static_files(folder: Folder) -> bool:
