@@ -37,7 +37,7 @@ from crewlet.events import Event
 from crewlet.events.bodies import AccessRefused
 from crewlet.features.checks.claims import has_checkout
 from crewlet.features.checks.trial import Trials, named, workspaces_of
-from crewlet.features.coding.shell import Shell, may_run, output_of
+from crewlet.features.coding.shell import Shell, last_words, may_run, output_of
 from crewlet.features.feature import Host, Parts
 from crewlet.features.outbound import Poster
 from crewlet.features.polling import feature as polling
@@ -184,7 +184,8 @@ class _Probe:
             shell = Shell(turn, workspace.path, Path(home), workspace.cache)
             ended = await shell.run('"${SHELL:-sh}" -c "$1"', _COMMIT, timeout_s=WAIT_S)
             if ended.code != 0:
-                why = f"a shell cannot commit in the sandbox: {output_of(ended)[-SHOWN_CHARS:]}"
+                said = last_words(output_of(ended), SHOWN_CHARS)
+                why = f"a shell cannot commit in the sandbox: {said}"
                 fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
                 self._add(Finding("warning", f"git of {handle}", why, fix))
             async for found in try_sandbox(shell, handle, self._company.workspaces[handle]):
@@ -225,7 +226,8 @@ async def _tool(shell: Shell, tool: str, check: str) -> Finding:
     fix = f"install {tool}, outside crewlet's own environment"
     if path := shutil.which(tool, path=search_path()):
         fix = f"if {path} works in your shell, add the folder that it misses to `workspace.read`"
-    return Finding("warning", check, f"in the sandbox: {' '.join(lines)[-SHOWN_CHARS:]}", fix)
+    said = last_words(" ".join(lines), SHOWN_CHARS)
+    return Finding("warning", check, f"in the sandbox: {said}", fix)
 
 
 async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Finding:

@@ -17,7 +17,7 @@ from crewlet.agents.workspaces.caches import digest_of_packages
 from crewlet.agents.workspaces.checkout import SET_UP, Checkout
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.errors import SeatBlocked
-from crewlet.features.coding.shell import Shell, output_of
+from crewlet.features.coding.shell import Shell, last_words, output_of
 from crewlet.turns.contract.branch import listed, shown
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
@@ -42,7 +42,7 @@ async def try_sandbox(turn: Turn, shell: Shell) -> None:
         raise SeatBlocked(f"the sandbox does not start ({error})", fix=fix) from None
     turn.checkpoint()
     if ended.code != 0:
-        raise SeatBlocked(f"the sandbox does not start ({_last(output_of(ended))})", fix=fix)
+        raise SeatBlocked(f"the sandbox does not start ({_last(ended)})", fix=fix)
 
 
 async def set_up(
@@ -72,7 +72,7 @@ async def set_up(
         names = listed([shown(name) for name in undone])
         return names and f"What `workspace.setup` changed in {names} was undone."
     how = "took too long" if ended.code is None else f"failed with exit {ended.code}"
-    problem = f"`workspace.setup` {how}: {_last(output_of(ended))}"
+    problem = f"`workspace.setup` {how}: {_last(ended)}"
     if done.is_dir():  # a script may work only in a new checkout
         return f"The packages may be out of date, because {problem}"
     same = await shell.git("diff", "--quiet", f"origin/{workspace.base}...HEAD", timeout_s=TRIAL_S)
@@ -105,5 +105,5 @@ def _half_of(turn: Turn) -> float:
     return turn.timeout_s / 2 or SETUP_S
 
 
-def _last(output: str) -> str:
-    return " ".join(output.split())[-SHOWN_CHARS:] or "no output"
+def _last(ended: Ended) -> str:
+    return last_words(output_of(ended), SHOWN_CHARS)

@@ -118,3 +118,11 @@ def output_of(ended: Ended) -> str:
     missing = len(text) - MAX_CHARS + ended.dropped
     gap = f"[{missing} characters left out; send the output to a file to read all]"
     return f"{text[:_HEAD_CHARS]}\n{gap}\n{text[_HEAD_CHARS - MAX_CHARS :]}{note}"
+
+
+def last_words(output: str, limit: int) -> str:
+    """Return the end of an output on one line. Only a word above the limit is cut."""
+    line = " ".join(output.split())
+    if len(line) <= limit:
+        return line or "no output"
+    return f"... {line[-limit - 1 :].partition(' ')[2] or line[-limit:]}"
