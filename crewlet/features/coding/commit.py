@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
+from itertools import combinations
 from typing import Final
 
+from crewlet.agents.processes.run import Ended
 from crewlet.features.coding.files import Refusal
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.branch import listed, shown
@@ -21,7 +24,7 @@ git diff --cached --raw --no-renames --diff-filter=A --merge-base "$1" -- 2>/dev
   grep '^:000000 160000' | cut -f2 | sed 's/^/nested /'
 git config --file .gitmodules --get-regexp '[.]path$' | sed 's/^.*[.]path /submodule /'
 hooks=$(git rev-parse --git-path hooks)
-for name in pre-commit commit-msg pre-push; do
+for name in pre-commit prepare-commit-msg commit-msg pre-push; do
   [ -x "$hooks/$name" ] && ! grep -q 'git lfs' "$hooks/$name" && echo "hook $name"
 done
 git ls-files --others --ignored --directory --no-empty-directory --exclude-standard |
@@ -35,10 +38,26 @@ git commit --quiet --message "$1" || exit 1
 """
 _NO_MESSAGE: Final = 3
 
+# Leaves out the hooks in $2. Links would not do, because a hook finds its files by its own path.
+_OTHER_HOOKS: Final = """
+export CREWLET_HOOKS="$(git rev-parse --git-path hooks)"
+others=$PWD/.git/crewlet-hooks
+rm -rf "$others" && mkdir "$others" || exit 1
+for hook in "$CREWLET_HOOKS"/*; do
+  name=${hook##*/}
+  case " $2 " in *" $name "*) continue;; esac
+  [ -x "$hook" ] || continue
+  printf '#!/bin/sh\\nexec "$CREWLET_HOOKS/${0##*/}" "$@"\\n' > "$others/$name" &&
+    chmod +x "$others/$name" || exit 1
+done
+git() { command git -c core.hooksPath="$others" "$@"; }
+"""
+
 _TOOL_MISSING: Final = re.compile(
     r"""(?mx) ^(
         \S+:\ (line\ )?\d+:\ (exec:\ )?(/\S+|[^/\s]+):\ ((command\ )?not\ found|No\ such\ file.*)
         | (\S*env:|\w+:\ cannot\ (exec|run))\ .*:\ No\ such\ file.*  # its interpreter
+        | .*/crewlet-hooks/.*(not\ found|No\ such\ file.*)  # the same
         | \S*python[\d.]*:\ No\ module\ named\ .*
         | `pre-commit`\ not\ found.*
     ) (\nhusky\ -\ .*)* \s*\Z"""
@@ -46,8 +65,12 @@ _TOOL_MISSING: Final = re.compile(
 """The end of the error output of a hook that could not start its tool, and so judged nothing."""
 
 
-async def commit_all(shell: Shell, base: str, message: str, *, hooks: bool) -> list[str]:
-    """Return sentences on what was left out. `hooks` runs those of a commit. Raises Refusal."""
+async def commit_all(
+    shell: Shell, base: str, message: str, *, hooks: bool, may_skip: bool = False
+) -> list[str]:
+    """Return sentences on what was left out. Raises Refusal.
+
+    `hooks` runs those of a commit. With `may_skip`, one that lacks its tool is left out."""
     script = _git_with("core.quotePath=false") + _OBSTACLES
     asked = await shell.run(script, f"origin/{base}", timeout_s=COMMIT_S, by="node")
     said = os.fsdecode(asked.stdout)
@@ -68,20 +91,43 @@ async def commit_all(shell: Shell, base: str, message: str, *, hooks: bool) -> l
     ended = await shell.run(
         script, message.strip(), timeout_s=COMMIT_S, by="agent" if hooks else "node"
     )
-    if hooks and ended.code == 1 and (missing := _TOOL_MISSING.search(output_of(ended))):
-        notes = await commit_all(shell, base, message, hooks=False)
-        return [f"A hook needs a tool that the sandbox lacks: {shown(missing[1])}", *notes]
+    of_commit = [name for name in found("hook") if name != "pre-push"]
+    left_out: Sequence[str] = () if hooks else of_commit
+    notes = []
+    if hooks and (missing := _missing_tool(ended)):
+        lacks = f"A hook needs a tool that the sandbox lacks: {shown(missing)}"
+        if not may_skip:
+            raise Refusal(f"Not pushed. {lacks}\nInstall it, or ask for it in `workspace.setup`.")
+        notes.append(lacks)
+        ended, left_out = await _without_fewest(shell, message, of_commit) or (ended, ())
     if ended.code == _NO_MESSAGE:
         raise Refusal("There are changes, so `message` is needed for their commit.")
     if ended.code != 0:
         why = output_of(ended) or "no output"
         raise Refusal(f"Not pushed: git or a hook refused the commit. Correct this first:\n{why}")
-    notes = []
-    if skipped := [name for name in found("hook") if name == "pre-push" or not hooks]:
+    if skipped := [name for name in found("hook") if name in ("pre-push", *left_out)]:
         notes.append(f"These hooks of the repository did not run: {listed(skipped)}.")
     if ignored := found("ignored"):
         notes.append(f"Ignored by git, and left out: {listed(ignored)}.")
     return notes
+
+
+async def _without_fewest(
+    shell: Shell, message: str, hooks: Sequence[str]
+) -> tuple[Ended, Sequence[str]] | None:
+    """Commit without the hooks that lack their tool, which git does not name. Also return them."""
+    for count in range(1, len(hooks) + 1):
+        for names in combinations(hooks, count):
+            arguments = (message.strip(), " ".join(names))
+            ended = await shell.run(_OTHER_HOOKS + _COMMIT, *arguments, timeout_s=COMMIT_S)
+            if not _missing_tool(ended):
+                return ended, names
+    return None
+
+
+def _missing_tool(ended: Ended) -> str:
+    found = _TOOL_MISSING.search(output_of(ended)) if ended.code == 1 else None
+    return found[1] if found else ""
 
 
 def _git_with(setting: str) -> str:
