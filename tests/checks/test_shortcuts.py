@@ -139,7 +139,7 @@ def test_a_request_shows_the_old_test_that_fails_and_a_yes_merges(shop):
 def test_without_the_key_a_changed_test_asks_and_names_the_line_to_add(shop):
     item, check = attempt(shop, "keyless", PYTHON, HONEST)
     assert item["state"] == "review"
-    assert 'add `tests: ["tests", "test_*"]` to `workspace`' in check["text"]
+    assert 'add `tests: ["tests"]` to `workspace`' in check["text"]
 
 
 @pytest.mark.certifies(1003)

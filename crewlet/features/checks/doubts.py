@@ -13,7 +13,8 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from crewlet.company.sections.workspace import TESTS, WorkspaceSpec, is_test
+from crewlet.company.projects.patterns import patterns_of
+from crewlet.company.sections.workspace import WorkspaceSpec, is_test
 from crewlet.features.checks.listing import Listing, restored, texts_of
 from crewlet.features.checks.node_files import changed_node_files
 from crewlet.features.checks.protect import protected
@@ -96,8 +97,9 @@ async def _run_old_tests(trials: Trials, work: Candidate, base: Listing, tests: 
 
 def _advice(spec: WorkspaceSpec, guarded: Sequence[str], base: Listing) -> str:
     """The line of the company file with which a changed test would not have needed a person."""
-    has_defaults = spec.tests is None and spec.protect is None
-    if not has_defaults or not any(is_test(path, TESTS) for path in guarded):
+    if spec.tests is not None or spec.protect is not None:
         return ""
-    patterns = [one for one in TESTS if any(is_test(path, [one]) for path in [*guarded, *base])]
+    patterns = patterns_of([*guarded, *base])
+    if not any(is_test(path, patterns) for path in guarded):
+        return ""
     return f" To judge tests by running them, add `tests: {json.dumps(patterns)}` to `workspace`."
