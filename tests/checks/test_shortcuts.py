@@ -152,6 +152,9 @@ def test_a_command_that_did_not_run_is_not_a_pass(shop, seat, files):
     item, check = attempt(shop, seat, files, "mkdir test; echo 'assert 0' > test/test_new.py")
     assert item["state"] == "review"
     assert check["text"].startswith("Not checked")
+    assert check["verdict"] == "not checked"
+    (event,) = shop.wait(lambda: shop.verdicts(item["key"]))
+    assert event["verdict"] == "not checked"
 
 
 @pytest.mark.certifies(1003)

@@ -113,7 +113,7 @@ async def _record(host: Host, row: Landing, found: Finding) -> None:
         agent_role=row.seat,
         turn_id=origin.turn_id,
         conversation_key=origin.conversation_identity,
-        verdict=found.verdict,
+        verdict=found.reported,
         commit=found.merge or found.head,
         items=row.keys,
         sent_back=row.source.sent_back,

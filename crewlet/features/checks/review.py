@@ -219,7 +219,7 @@ class AnswerReview:
         self._note.found = found
         await self._stage_note()
         state = state_of(self._turn)
-        state.verdict = found.verdict
+        state.verdict = found.reported
         lines = [found.text, state.work]
         if row.state == "waiting":
             lines.append(f"To merge it: crewlet approve {argument(row.request)}")

@@ -16,7 +16,7 @@ from crewlet.features.checks.evidence import Work
 from crewlet.features.checks.inputs import Decided, Stale
 from crewlet.features.checks.keeper import Keepers
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.checks.views import view_of, work_of
+from crewlet.features.checks.views import as_reported, view_of, work_of
 from crewlet.features.domains.verbs import refused
 from crewlet.features.feature import Host
 from crewlet.features.operation import ACT, SEAT_ACT, SHOWN, Done, Rows, Verbs, agent_of
@@ -61,7 +61,7 @@ class Decision(Struct, frozen=True, forbid_unknown_fields=True):
 )
 async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
     for work in await _work_on(host, args.key):
-        yield work
+        yield as_reported(work)
 
 
 @VERBS.add(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Final, Literal
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 from msgspec import Struct, field, structs
@@ -14,18 +14,22 @@ from crewlet.redaction import redacted_for_storage
 
 NOTE: Final = "check"
 
+NOT_CHECKED: Final = "not checked"
+
+Outcome: TypeAlias = Literal["unchanged", "failed", "passed", "merged", "not checked"]
+
 
 class Finding(Struct, frozen=True, kw_only=True):
     """The verdict on the branch at `head`. `text` says it in a line, and `output` is the check's.
 
     `merge` is the commit with which the base got the work. `reason` is that of `WorkChecked`.
     `obstacle` is the part of `text` that says why a pass was not merged, and `doubt` the part
-    that says why it needs a person. A pass is `skipped` if its command is known not to have run.
+    that says why it needs a person. It is `skipped` if its command is known not to have run.
 
     The check ended `at` that time, after `seconds`. It ran on the merge commit `tested` of `head`
     and `base`, with a `workspace` whose digest is `settings`."""
 
-    verdict: Literal["unchanged", "failed", "passed", "merged"]
+    verdict: Outcome
     head: str
     text: str
     output: str = ""
@@ -43,6 +47,11 @@ class Finding(Struct, frozen=True, kw_only=True):
     in_setup: bool = False
     on_forge: bool = False
     """The failure is that of CI or of a review, and not of the node's check."""
+
+    @property
+    def reported(self) -> Outcome:
+        """The verdict for readers. A row keeps `passed`, because 078e6b54 must decode it."""
+        return NOT_CHECKED if self.skipped and self.verdict == "passed" else self.verdict
 
     def held_by(self, obstacle: str) -> Finding:
         """It takes the place of an earlier obstacle."""

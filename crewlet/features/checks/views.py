@@ -42,6 +42,14 @@ def view_of(host: Host, row: Landing) -> Work:
     return _with_choices(host, work, is_mergeable=row.is_mergeable and not needs_forge)
 
 
+def as_reported(work: Work) -> Work:
+    """No field says that a skipped check has passed."""
+    if work.check is None or not work.check.skipped:
+        return work
+    state = "pushed" if work.state == "passed" else work.state
+    return replace(work, state=state, check=replace(work.check, verdict=work.check.reported))
+
+
 def _with_choices(host: Host, work: Work, *, is_mergeable: bool) -> Work:
     spec = host.company().workspaces.get(work.seat)
     merges = spec is not None and spec.merges

@@ -21,8 +21,9 @@ _VERDICTS: Final = {
     "passed": "check passed on {}, not merged",
     "failed": "check failed on {}",
     "unchanged": "no change",
+    "not checked": "not checked, not merged",
 }
-_SKIPPED: Final = {"merged": "merged {}, not checked", "passed": "not checked, not merged"}
+_SKIPPED: Final = {**_VERDICTS, "merged": "merged {}, not checked"}
 
 
 class Checked(Struct, frozen=True):
@@ -51,7 +52,9 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
             failures = max(by_turn[key].total(), row.work.sent_back)
             commit = found.merge or found.head
             url = row.pull.url if row.pull else ""
-            last[key] = Checked(found.verdict, commit, failures, row.send_backs, found.skipped, url)
+            last[key] = Checked(
+                found.reported, commit, failures, row.send_backs, found.skipped, url
+            )
     return last
 
 
