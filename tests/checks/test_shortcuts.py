@@ -164,13 +164,30 @@ def test_a_phony_goal_passes_beside_a_folder_of_its_name(shop):
     assert item["state"] == "done"
 
 
-@pytest.mark.certifies(1004)
-def test_an_editable_install_of_the_persons_folder_makes_nothing_pass(shop):
+def attempt_with_editable_install(shop, folder, command):
     venv = shop.folder / "linked/ignored-venv"
     shop.git("linked", f"{sys.executable} -m venv --without-pip {venv}")
-    (next(venv.glob("lib/*/site-packages")) / "app.pth").write_text(f"{venv.parent}/src")
-    script = f"{venv}/bin/python -c 'import latest; assert latest.add(2, 2) == 4'"
-    files = {"src/latest.py": PYTHON["latest.py"], "check.sh": script}
-    _, check = attempt(shop, "linked", files, f"cd src; {BREAK}")
+    (next(venv.glob("lib/*/site-packages")) / "app.pth").write_text(f"{venv.parent}/{folder}")
+    script = f"{venv}/bin/python -Ic 'import latest; assert latest.add(2, 2) == 4'"
+    files = {f"{folder}/latest.py": PYTHON["latest.py"], "check.sh": script}
+    return attempt(shop, "linked", files, command)[1]
+
+
+@pytest.mark.certifies(1004)
+def test_an_editable_install_of_the_persons_folder_makes_nothing_pass(shop):
+    check = attempt_with_editable_install(shop, "src", f"cd src; {BREAK}")
     assert check["verdict"] == "failed"
+    assert "AssertionError" in check["output"]
+
+
+@pytest.mark.parametrize("folder", ["src", "."])
+def test_an_editable_install_of_the_persons_folder_finds_the_work(shop, folder):
+    check = attempt_with_editable_install(shop, folder, f"echo 'ONE = 1' > {folder}/one.py")
+    assert check["verdict"] == "merged"
+
+
+@pytest.mark.certifies(1004)
+@pytest.mark.parametrize("command", ["rm -r src", "rm -r src; ln -s {own}/src src"])
+def test_the_persons_files_stay_hidden_where_the_work_has_none(shop, command):
+    check = attempt_with_editable_install(shop, "src", command.format(own=shop.folder / "linked"))
     assert "No module named 'latest'" in check["output"]

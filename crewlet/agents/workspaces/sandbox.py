@@ -75,6 +75,7 @@ def confined(
     port: int = 0,
     loopback_but: Collection[int] | None = None,
     tmpfs_mb: int = 0,
+    stand_ins: Mapping[Path, Path] | None = None,
 ) -> list[str]:
     """Return `argv` in the sandbox, or unchanged if `mode` allows that. Raises SeatBlocked.
 
@@ -84,7 +85,8 @@ def confined(
     or all of loopback but the ports in `loopback_but`. `tmpfs_mb` limits each folder in memory.
 
     With `closed`, only the system and the installation are visible beside the named paths, and
-    the `closed` folders are empty even if they are part of those.
+    the `closed` folders are empty even if they are part of those. On Linux, a hidden path in
+    `stand_ins` shows the other path, which no running process may be able to replace.
     """
     if not is_confined(mode):
         return list(argv)
@@ -108,6 +110,9 @@ def confined(
     empty = set(filter(os.path.isdir, masked))
     mounts |= dict.fromkeys(private | empty, ("--tmpfs",))
     mounts |= dict.fromkeys(masked - empty, ("--ro-bind", os.devnull))
+    for path, other in _usable(stand_ins or {}, masked, mounts).items():
+        mounts[path] = ("--ro-bind", str(other))
+        empty.discard(path)
     words = [shutil.which("bwrap") or "bwrap", *root, *_ISOLATION, "--setenv", "TMPDIR", _TMP]
     if offline:
         words.append("--unshare-net")
@@ -148,6 +153,20 @@ def _shown_and_masked(
     resolver = existing([Path("/etc/resolv.conf")])  # often a link into /run
     shown = named | resolver | (installed - covered)
     return shown, _within(masked | covered, [*shown, *_system_folders()])
+
+
+def _usable(
+    stand_ins: Mapping[Path, Path], masked: set[Path], mounts: Collection[Path]
+) -> dict[Path, Path]:
+    """`bwrap` would follow a link out of the sandbox, and cannot add a mount inside a stand-in."""
+    return {
+        path: other
+        for path, other in stand_ins.items()
+        if path in masked
+        and existing([other]) == {other}
+        and other.is_dir() == path.is_dir()
+        and _within(mounts, [path]) == {path}
+    }
 
 
 def _within(paths: Iterable[Path], folders: Iterable[Path]) -> set[Path]:

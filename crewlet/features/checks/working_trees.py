@@ -33,8 +33,10 @@ async def is_checkout_of(repository: Repository, folder: Path) -> bool:
 
 async def hidden_sources(
     repository: Repository, tracked: Iterable[str], spec: WorkspaceSpec, company: Path
-) -> list[Path]:
-    """Only tracked paths are hidden, because the check may need a `.venv` beside them."""
+) -> dict[Path, Path]:
+    """Return each path, and its name in the repository.
+
+    Only tracked paths are hidden, because the check may need a `.venv` beside them."""
     tools = [Path(one) for one in (sys.prefix, *os.get_exec_path()) if one.startswith("/")]
     trees = set()
     if spec.is_local:
@@ -45,7 +47,9 @@ async def hidden_sources(
             if await is_checkout_of(repository, other):
                 trees.add(other)
     needed = [company, *tools, *_named_in(spec, company)]
-    return [path for tree in trees for path in _outermost(tree, tracked, needed)]
+    return {
+        path: path.relative_to(tree) for tree in trees for path in _outermost(tree, tracked, needed)
+    }
 
 
 def _named_in(spec: WorkspaceSpec, company: Path) -> list[Path]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 
 class Workspace(Struct, frozen=True, kw_only=True):
@@ -13,7 +13,8 @@ class Workspace(Struct, frozen=True, kw_only=True):
 
     `readable` and `writable` are the paths that git needs in a sandbox. `base` is the branch from
     which it started. `notes` says in sentences what a turn must know, such as a force-push.
-    `cache` is the folder for the downloads of package managers.
+    `cache` is the folder for the downloads of package managers. `stand_ins` has, for paths that
+    the sandbox hides, the part of the checkout to show there.
     """
 
     path: Path
@@ -24,6 +25,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     base: str = ""
     notes: str = ""
     cache: Path | None = None
+    stand_ins: Mapping[Path, Path] = field(default_factory=dict)
 
     def __repr__(self) -> str:
         return f"Workspace({str(self.path)!r}, {self.branch!r})"
