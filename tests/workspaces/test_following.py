@@ -14,6 +14,8 @@ import pytest
 
 from crewlet.company.secret import Secret
 from crewlet.errors import SeatBlocked
+from crewlet.turns.contract.attempt_state import AttemptState
+from crewlet.turns.contract.workspace import Blocker
 from tests.workspaces.conftest import person, sh
 from tests.workspaces.git_server import BASIC, TOKEN, serving
 from tests.workspaces.test_checkouts import COMMIT, Machine, event
@@ -345,3 +347,14 @@ def test_the_size_of_a_checkout_does_not_depend_on_other_branches(tmp_path, orig
     sh(origin, "seq -f 'create refs/heads/task-%g trunk' 300 | git update-ref --stdin")
     assert node.work("git branch -r --list '*task-*' | wc -l", "b") == "300"
     assert size() == alone
+
+
+@pytest.mark.certifies(851)
+@pytest.mark.parametrize(("state", "files"), [("done", ["README", "a"]), ("dropped", ["README"])])
+def test_a_checkout_starts_with_the_work_of_a_done_blocker(
+    tmp_path, origin, monkeypatch, state, files
+):
+    person(origin, f"{change('a')}; git push -q origin HEAD:crewlet/dev/eng-1")
+    attempt = AttemptState(blockers=[Blocker("ENG-1", state, ("crewlet/dev/eng-1",))])
+    monkeypatch.setattr("crewlet.agents.workspaces.service.state_of", lambda turn: attempt)
+    assert sorted(Machine(tmp_path / "1", origin).work("ls").split()) == files

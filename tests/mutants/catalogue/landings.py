@@ -21,6 +21,7 @@ from crewlet.features.checks import (
     store,
     transitions,
 )
+from crewlet.turns.contract.workspace import Blocker
 from crewlet.turns.runs.publication import Publication
 from crewlet.turns.runs.request import Request
 from tests.mutants.mutant import Patches, Tier
@@ -210,3 +211,13 @@ def any_end_of_a_review_is_a_yes(patch: Patches) -> None:
         return old, replace(given, opinion=replace(given.opinion, verdict="yes"))
 
     before(patch, inputs.Reviewed, as_yes)
+
+
+@TIER.fault(
+    "tests/workspaces/test_following.py::"
+    "test_a_checkout_starts_with_the_work_of_a_done_blocker[done-files0]",
+    lines=(851,),
+)
+def a_checkout_lacks_the_work_of_its_blockers(patch: Patches) -> None:
+    """An item builds on code that it does not have."""
+    patch.set(Blocker, "tip_in", lambda self, refs: ("", ""))
