@@ -127,3 +127,18 @@ def test_an_artifact_keeps_its_last_hundred_versions():
         assert (len(await shelf.after(1)), len(await shelf.after(24))) == (102, 100)
 
     on_shelf(test)
+
+
+def test_a_purged_text_that_the_broker_brings_back_cannot_be_read_and_goes_again():
+    async def test(shelf):
+        await shelf.publish("a", "secret")
+        (id,) = await shelf.blobs.ids()
+        shelf.purge("a")
+        assert await shelf.after(25) == []
+        await shelf.blobs.put(id, b"secret")
+        with pytest.raises(Rejected):
+            await shelf.text("a")
+        assert await shelf.after(1) == ["secret"]
+        assert await shelf.after(25) == []
+
+    on_shelf(test)
