@@ -6,6 +6,7 @@ from tests.workspaces.conftest import needs_bwrap, person, sh
 from tests.workspaces.git_server import BASIC
 from tests.workspaces.test_checkouts import Machine
 from tests.workspaces.test_closed_sandbox import Turns
+from tests.workspaces.test_following import with_submodules
 from tests.workspaces.test_model_seat import Seat
 
 pytestmark = [pytest.mark.real, needs_bwrap]
@@ -86,6 +87,18 @@ def test_what_setup_changes_is_not_pushed(tmp_path, origin, setup):
     person(origin, f"echo one > lock; touch .gitignore; {PUBLISH}")
     Seat(tmp_path, ADD, PUSH, setup=setup).work()
     assert published(origin) == ["a.txt"]
+
+
+@pytest.mark.certifies(981)
+@pytest.mark.parametrize(
+    "change",
+    ["git checkout -q HEAD~", "touch built; rm README", "cd inner; git commit --allow-empty -qm a"],
+)
+def test_what_setup_changes_in_a_submodule_is_no_work(tmp_path, origin, change):
+    with_submodules(origin)
+    setup = f"cd vendor/lib; {change}"
+    turns = Turns(tmp_path, "touch a; git status --short", repo="origin.git", setup=setup)
+    assert turns.said.splitlines() == ["?? a"]
 
 
 @pytest.mark.certifies(981)

@@ -5,6 +5,7 @@ The snapshot lies beside the checkout, so a script that a crash has cut short is
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import shutil
@@ -13,25 +14,59 @@ from typing import Final
 
 from msgspec import structs
 
+from crewlet.agents.workspaces import submodules
 from crewlet.agents.workspaces.tree import Tree, remove_tree
 
 SNAPSHOT: Final = ".snapshot"
 
 
 class Snapshot:
-    """The branch, the index and the files of a reclaimed tree. Raises GitFailed and OSError."""
+    """The state of a reclaimed tree and its submodules. Raises GitFailed, Damaged and OSError."""
 
     def __init__(self, tree: Tree, branch: str) -> None:
         self._tree = tree
         self._folder = tree.path.with_suffix(SNAPSHOT)
-        originals = {"HEAD": "HEAD", "index": "index", "branch": f"refs/heads/{branch}"}
+        self._top = _OfTree(tree, self._folder, branch)
+
+    async def take(self) -> None:
+        await self._top.take()
+        async for tree in submodules.filled(self._tree):
+            await self._of_submodule(tree).take()
+
+    async def restore(self) -> list[str]:
+        """Have git ignore the new files, and put the others back. Return those that had changed."""
+        if not self._top.nested.exists():
+            return []
+        changed = await self._top.restore()
+        async for tree in submodules.filled(self._tree):
+            inner = self._of_submodule(tree)
+            if inner.nested.exists() and await inner.restore():
+                changed.append(str(tree.path.relative_to(self._tree.path)))
+        self._top.nested.unlink()
+        remove_tree(self._folder)
+        return changed
+
+    def _of_submodule(self, tree: Tree) -> _OfTree:
+        name = os.fsencode(tree.path.relative_to(self._tree.path))
+        return _OfTree(tree, self._folder / hashlib.sha256(name).hexdigest())
+
+
+class _OfTree:
+    """The head, the index and the files of one tree. The node puts a submodule on no branch."""
+
+    def __init__(self, tree: Tree, folder: Path, branch: str = "") -> None:
+        self._tree = tree
+        self._folder = folder
+        originals = {"HEAD": "HEAD", "index": "index"}
+        if branch:
+            originals["branch"] = f"refs/heads/{branch}"
         self._copies = {self._folder / to: tree.git_dir / name for to, name in originals.items()}
         self._files = self._folder / "files"
         """A second index, which also has the edits and the new files."""
         self._with_files = structs.replace(
             tree, env={**tree.env, "GIT_INDEX_FILE": str(self._files)}
         )
-        self._nested = self._folder / "nested"
+        self.nested = self._folder / "nested"
         """Lists the repositories inside the tree. It is written last, and deleted first."""
 
     async def take(self) -> None:
@@ -43,12 +78,9 @@ class Snapshot:
         names = [entry[3:] for entry in await self._tree.status()]
         if edited := [name for name in names if not name.endswith("/")]:
             await self._with_files.stage(edited)
-        self._nested.write_bytes(os.fsencode("\0".join(one for one in names if one.endswith("/"))))
+        self.nested.write_bytes(os.fsencode("\0".join(one for one in names if one.endswith("/"))))
 
     async def restore(self) -> list[str]:
-        """Have git ignore the new files, and put the others back. Return those that had changed."""
-        if not self._nested.exists():
-            return []
         for copy, original in self._copies.items():
             _mirror(copy, original)
         entries = await self._with_files.status("-unormal")
@@ -57,12 +89,10 @@ class Snapshot:
             names = os.fsencode("\0".join(changed))
             await self._with_files.git("checkout-index", "--force", "-z", "--stdin", stdin=names)
             entries = await self._with_files.status("-unormal")  # with the old .gitignore
-        nested = os.fsdecode(self._nested.read_bytes()).split("\0")
+        nested = os.fsdecode(self.nested.read_bytes()).split("\0")
         untracked = _names(entries, "?")
         new = [name for name in untracked if not any(one.startswith(name) for one in nested)]
         self._tree.exclude(map(_pattern_of, new))
-        self._nested.unlink()
-        remove_tree(self._folder)
         return changed
 
 

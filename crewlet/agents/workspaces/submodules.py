@@ -114,6 +114,18 @@ async def with_work(parent: Tree, depth: int = 1) -> int:
     return count
 
 
+async def filled(parent: Tree, depth: int = 1) -> AsyncIterator[Tree]:
+    """Yield the reclaimed trees of the submodules, each before its own are looked for."""
+    if depth > MAX_DEPTH or not (parent.path / ".gitmodules").exists():
+        return
+    for one in await registered(parent):
+        if one.tree is not None and one.tree.git_dir.exists() and (one.path / ".git").exists():
+            await _reclaim(one.tree)
+            yield one.tree
+            async for inner in filled(one.tree, depth + 1):
+                yield inner
+
+
 async def _declared(parent: Tree) -> dict[str, Tree]:
     """Return the trees by their paths. Git checks the names and resolves relative URLs."""
     if not (parent.path / ".gitmodules").is_file():
