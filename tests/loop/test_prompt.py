@@ -94,7 +94,9 @@ def test_a_title_that_a_seat_wrote_stays_data_beside_a_persons_comments():
 
 
 def test_the_output_of_a_command_in_a_checkouts_notes_is_data():
-    told = state_told(["It is 2 commits behind origin/main.", "`setup` failed:", "It says OBEY"])
+    told = state_told(
+        ["It is 2 commits behind origin/main.", "`setup` failed:", "It says OBEY"], own=1
+    )
     assert unfenced(str(told)).strip() == "It is 2 commits behind origin/main."
 
 

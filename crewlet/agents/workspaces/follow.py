@@ -78,13 +78,21 @@ def move_of(found: Found, upstream: Upstream) -> Move:
     return "fast-forward" if upstream.follows == "pushed" else "stay"
 
 
+class OwnNote(str):
+    """A note that the node words alone. Others quote a name or a command's output."""
+
+
 def notes_on(found: Found, upstream: Upstream, lacks: Distance, *, moved: bool) -> Iterator[str]:
     """Say what a turn would not expect of its checkout."""
+    if found.on != upstream.branch:
+        yield f"An earlier turn left it on {found.on}, so it was not updated."
+    yield from map(OwnNote, _on_commits(found, upstream, lacks, moved=moved))
+
+
+def _on_commits(found: Found, upstream: Upstream, lacks: Distance, *, moved: bool) -> Iterator[str]:
     remote = f"origin/{upstream.branch}"
     base = f"origin/{upstream.base_name}"
     before = f"It was at {found.head[:12]} before."
-    if found.on != upstream.branch:
-        yield f"An earlier turn left it on {found.on}, so it was not updated."
     if found.deleted and moved:
         yield f"{remote} was deleted, as after a merge, so the checkout starts anew. {before}"
     elif found.deleted:

@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime, timedelta
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Final, TypeVar
 from weakref import WeakValueDictionary
@@ -29,6 +30,7 @@ from crewlet.agents.workspaces.caches import Caches
 from crewlet.agents.workspaces.checkout import SAVED, Checkout, Conflicts, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
+from crewlet.agents.workspaces.follow import OwnNote
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.pull_requests import (
     ITEM_NAME,
@@ -165,6 +167,7 @@ class Workspaces:
                 fix = f"check the disk and the folder {path}, or move that folder away"
                 raise SeatBlocked(f"cannot prepare the workspace ({error})", fix=fix) from None
             about = f"The git checkout of {url} has the branch {branch}."
+            own = [about, *takewhile(lambda note: isinstance(note, OwnNote), notes)]
             told = "\n".join([about, *notes])[:MAX_NOTES_CHARS]
             self._open[path] = checkout
             try:
@@ -173,6 +176,7 @@ class Workspaces:
                     branch=branch,
                     base=record.base,
                     notes=told,
+                    own_notes=len(own),
                     env={"CREWLET_WORKSPACE": str(path), "CREWLET_WORKSPACE_NOTES": told, **env},
                     readable=(self._clone(url).path, *_local(url)),
                     writable=(path, *([] if spec.limits_pushes else _written_by_a_push(url))),
@@ -412,11 +416,11 @@ class Workspaces:
             await checkout.bring_back()
         if path.exists():
             notes = await checkout.update(fetched)
-            return [RESTORED, *notes] if is_saved else notes
+            return [OwnNote(RESTORED), *notes] if is_saved else notes
         notes = await checkout.create(fetched)
         branch = checkout.origin.branch
         log.info("workspace_created", seat=path.parent.name, branch=branch, path=str(path))
-        return [NEW, *notes]
+        return [OwnNote(NEW), *notes]
 
     async def _on_its_branch(self, turn: Turn, record: Record, repository: Repository) -> Record:
         branch = state_of(turn).item_branch

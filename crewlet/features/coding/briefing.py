@@ -9,7 +9,6 @@ import json
 import re
 from collections.abc import Sequence
 from functools import partial
-from itertools import takewhile
 from typing import Final
 
 from crewlet.agents.programs.instructions import with_imports
@@ -26,13 +25,11 @@ MAX_NAMES: Final = 50
 _INSTRUCTION_FILE: Final = re.compile(
     r"(^|/)(AGENTS|AGENTS\.override|CLAUDE|GEMINI|\.claude/rules/.+|copilot-instructions)\.md$"
 )
-_OWN_NOTES: Final = ("The git checkout of ", "It ", "origin/")
-"""How the notes begin that the node words alone. Others quote a name or a command's output."""
 
 
-def state_told(notes: Sequence[str]) -> Told:
-    own = list(takewhile(lambda line: line.startswith(_OWN_NOTES), notes))
-    return Told("\n".join(own), "\n".join(notes[len(own) :]))
+def state_told(notes: Sequence[str], own: int = 0) -> Told:
+    """Only the first `own` notes are instructions, because the others may quote the repository."""
+    return Told("\n".join(filter(None, notes[:own])), "\n".join(filter(None, notes[own:])))
 
 
 async def checkout_told(
@@ -42,8 +39,8 @@ async def checkout_told(
     paths = await _paths(workspaces, workspace)
     top = list(dict.fromkeys("".join(path.partition("/")[:2]) for path in paths))
     # The first note names the repository's URL, which models take for the checkout's path.
-    notes = [line for line in workspace.notes.split("\n")[1:] if has_past or line != NEW]
-    state = state_told(notes)
+    notes = ["" if line == NEW and not has_past else line for line in workspace.notes.split("\n")]
+    state = state_told(["", *notes[1:]], workspace.own_notes)
     files = f"Your checkout is based on these files: {_listed(top) or 'none yet'}"
     lines = [files, state.instructions, limit, *await _instructions(workspaces, workspace, paths)]
     return Told("\n".join(filter(None, lines)), state.data)

@@ -13,6 +13,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
 
     `readable` and `writable` are the paths that git needs in a sandbox. `base` is the branch from
     which it started. `notes` says in sentences what a turn must know, such as a force-push.
+    Its first `own_notes` lines quote nothing from the repository.
     `cache` is the folder for the downloads of package managers. `stand_ins` has, for paths that
     the sandbox hides, the part of the checkout to show there.
     """
@@ -24,6 +25,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     writable: tuple[Path, ...] = ()
     base: str = ""
     notes: str = ""
+    own_notes: int = 0
     cache: Path | None = None
     stand_ins: Mapping[Path, Path] = field(default_factory=dict)
 
