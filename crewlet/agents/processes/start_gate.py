@@ -88,10 +88,10 @@ def _by_shell(argv: Sequence[str], environment: Mapping[str, str]) -> list[str]:
 def _find(program: str, environment: Mapping[str, str], folder: Path) -> Path:
     number = errno.ENOENT
     for entry in [""] if "/" in program else os.get_exec_path(environment):
-        path = folder / entry / program
+        path = os.path.join(folder, entry, program)  # noqa: PTH118 - a `Path` for each is slow
         if os.access(path, os.F_OK):
-            if path.is_file() and os.access(path, os.X_OK):
-                return path
+            if Path(path).is_file() and os.access(path, os.X_OK):
+                return Path(path)
             number = errno.EACCES
     raise _error(number, program)
 

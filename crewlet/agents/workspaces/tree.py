@@ -199,6 +199,9 @@ def remove_tree(path: Path) -> None:
     if path.is_symlink() or not path.is_dir():
         path.unlink(missing_ok=True)
         return
+    with suppress(PermissionError):
+        shutil.rmtree(path)
+        return
     path.chmod(stat.S_IRWXU)
     for parent, folders, _ in os.walk(path):
         for inner in (Path(parent, name) for name in folders):
