@@ -20,7 +20,7 @@ from crewlet.agents.workspaces import refs, submodules
 from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
-from crewlet.agents.workspaces.git import GitFailed, git
+from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.index import Index
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.lost import Split
@@ -248,9 +248,13 @@ class Checkout:
         return ", ".join(counted(number, noun) for number, noun in found if number)
 
     async def _unpushed_commits(self, tree: Tree) -> int:
-        """The clone's branches rarely matter, and git needs another process to read them."""
-        count = ("rev-list", "--count", "--all", "--not", "--remotes", f"--glob={PUSHED}*")
-        return int(await tree.git(*count)) and int(await tree.git(*count, "--alternate-refs"))
+        """Other branches rarely matter, and git would read the commit of each."""
+        local = ("--exclude=refs/remotes/*", "--all")
+        count = ("rev-list", "--count", *local, "--not", f"--glob={PUSHED}*")
+        usual = (f"--glob={refs.ORIGIN}{name}*" for name in (self.origin.branch, self._base))
+        if not int(await tree.git(*count, *usual)):
+            return 0
+        return int(await tree.git(*count, "--remotes", "--alternate-refs"))
 
     async def branch(self, env: Mapping[str, str] | None = None) -> Branch:
         """Return what is on the branch, and what is only here.
@@ -369,19 +373,18 @@ class Checkout:
         await self._fill_submodules(tree)
         for name in self.unfilled:  # their old files must make nothing pass
             await asyncio.to_thread(remove_tree, self.path / name)
-        return await self._copy_to_clone()
+        return await self._copy_to_clone(head)
 
     async def replay(self, base: str, head: str, commits: Split) -> tuple[str, str]:
         """Like `merge`, for `replay.replay`. Return the new commit, and what it leaves out."""
         left_out = await replay(self._tree, base, head, commits)
-        return await self._copy_to_clone(), left_out
+        return await self._copy_to_clone(head), left_out
 
-    async def _copy_to_clone(self) -> str:
-        tree = self._tree
-        quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
+    async def _copy_to_clone(self, head: str) -> str:
+        commit = await self._head()
         async with self.clone.lock:
-            await git(self.clone.path, "fetch", *quietly, "--", str(tree.git_dir), "HEAD")
-        return await self._head()
+            await self.clone.copy_from(self._tree.git_dir, commit, (head, *self.starts))
+        return commit
 
     async def markers(self, base: str) -> list[str]:
         """After `merge`, return the files to which the work adds the markers of a conflict."""

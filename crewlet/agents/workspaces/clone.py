@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -15,17 +15,20 @@ import structlog
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git, run_git
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.salvage import has_empty_object, salvage
-from crewlet.agents.workspaces.tree import remove_tree
+from crewlet.agents.workspaces.tree import quoted, remove_tree
 from crewlet.text_files import decoded
 
 HEADS: Final = "refs/heads/"
 TAGS: Final = "refs/tags/"
 
+MAX_LOOSE: Final = 16
+"""With more packs or loose refs, the clone is packed. Most git commands would open each of them."""
+
 log = structlog.get_logger(__name__)
 
 
 class BareClone:
-    """Hold `lock` to fetch or delete it. Methods raise SeatBlocked, GitFailed and OSError."""
+    """Hold `lock` to change or delete it. Methods raise SeatBlocked, GitFailed and OSError."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -46,26 +49,34 @@ class BareClone:
         """Update the branches, the tags and the ref `also`, and return the commit of each.
 
         With `only`, other branches than those may be as old as the last whole fetch."""
+        known = self._fetched
         self._fetched = {}
         if not (self.path / "HEAD").exists():
+            known = {}
             await self._create(url, env)
         elif not self._was_used and await asyncio.to_thread(has_empty_object, self.path):
             await self._rebuild(url, env, "a file of objects is empty")
         self._was_used = True
         await remove_stale_locks(self.path, self.path)
         try:
-            return await self._fetch(url, env, also, only)
+            return await self._fetch(url, env, also, only, known)
         except GitFailed as error:
             # An empty repository does not show its hash format to every version of git.
             if "mismatched algorithms" in error.said and not await self.heads():
                 await self._create(url, env)
             elif not await self.repair(url, env):
                 raise fetch_failed(url, error) from None
-        return await self._fetch(url, env, also, only)
+        return await self._fetch(url, env, also, only, {})
 
     async def _fetch(
-        self, url: str, env: Mapping[str, str], also: str, only: Sequence[str]
+        self,
+        url: str,
+        env: Mapping[str, str],
+        also: str,
+        only: Sequence[str],
+        known: Mapping[str, str],
     ) -> dict[str, str]:
+        """`known` is the result of the last fetch, if the clone is still as that has left it."""
         branches = [HEADS + name for name in only] or [HEADS]
         others = [TAGS, *([also] if also else [])]
         # As a pattern, a ref that does not exist is no error.
@@ -73,8 +84,38 @@ class BareClone:
         fetch = ("fetch", "--quiet", "--prune", "--update-shallow", "--no-write-fetch-head")
         tidying = "--no-auto-gc" if only else "--auto-gc"  # each turn starts with a whole fetch
         await git(self.path, *fetch, tidying, "--", url, *refspecs, env=env)
-        self._fetched = await self._refs([HEADS, *others])
+        if not only:
+            await self._pack()
+        listed = tuple(branches) if known else (HEADS,)
+        kept = {
+            ref: commit
+            for ref, commit in known.items()
+            if ref.startswith(HEADS) and not ref.startswith(listed)
+        }
+        patterns = [f"{prefix}{rest}" for prefix in listed for rest in ("*", "*/**")]
+        self._fetched = kept | await self._refs([*patterns, *others])
         return dict(self._fetched)
+
+    async def _pack(self) -> None:
+        """Unlike `git gc`, it drops no object, and leaves large packs as they are."""
+        if await asyncio.to_thread(self._count_loose) <= MAX_LOOSE:
+            return
+        try:
+            await git(self.path, "pack-refs", "--all")
+            await git(self.path, "repack", "-dnq", "--geometric=2", "--no-write-bitmap-index")
+        except GitFailed as error:  # as with git 2.31, where only `git gc` packs objects
+            log.debug("workspace_clone_not_packed", path=str(self.path), error=str(error))
+
+    def _count_loose(self) -> int:
+        refs = sum(len(files) for _, _, files in os.walk(self.path / "refs"))
+        return max(refs, len(list(self.path.glob("objects/pack/*.pack"))))
+
+    async def copy_from(self, git_dir: Path, commit: str, known: Iterable[str]) -> None:
+        """Take what a checkout's commit adds to the `known` ones. A fetch would read each ref."""
+        env = {"GIT_ALTERNATE_OBJECT_DIRECTORIES": quoted(str(git_dir / "objects"))}
+        wanted = "\n".join([commit, "--not", *known, ""]).encode()
+        packing = ("pack-objects", "--quiet", "--revs", "--non-empty")
+        await git(self.path, *packing, str(self.path / "objects/pack/pack"), env=env, stdin=wanted)
 
     async def repair(self, url: str, env: Mapping[str, str]) -> bool:
         """After a failure of git, make the clone anew if it is damaged. Return whether it was."""

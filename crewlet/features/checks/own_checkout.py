@@ -81,8 +81,7 @@ class OwnCheckout:
 
     async def advance(self, source: Path, old: str, new: str) -> None:
         """Move from `old` to the commit `new` of `source`, keeping all edits. Raises GitFailed."""
-        quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
-        await self._git("fetch", *quietly, "--", str(source), new)
+        await self._copy_from(source, old, new)
         try:
             await asyncio.shield(self._advance(old, new))
         except OSError as error:
@@ -93,6 +92,17 @@ class OwnCheckout:
         if self._journal.exists():
             async with self._alone():
                 await self._recover()
+
+    async def _copy_from(self, source: Path, old: str, new: str) -> None:
+        """A fetch reads each of the person's branches several times, so it is the second choice."""
+        try:
+            beyond_parents = f"{new}^!\n".encode()
+            pack = await run_git(source, "pack-objects", "--revs", "--stdout", stdin=beyond_parents)
+            await git(self._git_dir, "unpack-objects", "-q", stdin=pack.stdout, personal=True)
+            await self._git("rev-list", "--objects", "--quiet", new, f"^{old}", "--")
+        except GitFailed:  # something is missing, as after the person has deleted the branch
+            quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
+            await self._git("fetch", *quietly, "--", str(source), new)
 
     async def _advance(self, old: str, new: str) -> None:
         async with self._alone() as lock:
