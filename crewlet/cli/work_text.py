@@ -41,8 +41,10 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
     yield "references", item["references"]
     yield "followers", [", ".join(item["followers"])]
     yield "cost", [_cost(item["cost"])] if item["cost"]["turns"] else []
-    if parts_usd := item.get("parts_cost_usd"):
-        yield "with parts", [f"{item['cost']['cost_usd'] + parts_usd:.4f} USD"]
+    if item.get("parts_tokens") or item.get("parts_cost_usd"):
+        tokens = item["cost"]["tokens"] + item.get("parts_tokens", 0)
+        usd = item["cost"]["cost_usd"] + item.get("parts_cost_usd", 0)
+        yield "with parts", [", ".join(_spent(tokens, usd))]
     yield "budget", [f"{one['usd']:.2f} USD for {one['key']}" for one in item.get("budgets", ())]
     yield "opened", [f"{item['opened_at']} by {item['opened_by']}"]
     yield "changed", [f"{item['changed_at']} by {item['changed_by']}"]
@@ -57,9 +59,14 @@ def _related(other: Json) -> str:
 
 def _cost(cost: Json) -> str:
     parts = [counted(cost["turns"], "turn"), f"{cost['seconds']:,.1f} s"]
-    parts += [f"{cost['tokens']:,} tokens"] if cost["tokens"] else []
-    parts += [f"{cost['cost_usd']:.4f} USD"] if cost["cost_usd"] else []
-    return ", ".join(parts)
+    return ", ".join([*parts, *_spent(cost["tokens"], cost["cost_usd"])])
+
+
+def _spent(tokens: int, usd: float) -> Iterator[str]:
+    if tokens:
+        yield f"{tokens:,} tokens"
+    if usd:
+        yield f"{usd:.4f} USD"
 
 
 def _heading(comment: Json) -> str:

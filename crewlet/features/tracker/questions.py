@@ -13,6 +13,7 @@ from crewlet.features.tracker.arguments import Arguments
 from crewlet.features.tracker.budgets import LIMITS, covering, parts_cost
 from crewlet.features.tracker.items import (
     OPEN_STATES,
+    PARTS,
     Item,
     body_of,
     by_id,
@@ -91,7 +92,13 @@ def _show(tables: Tables, args: Show) -> Detail:
         cost=_cost(tables, args),
         budgets=covering(tables, item),
         parts_cost_usd=parts_cost(tables, item.id) if children else 0.0,
+        parts_tokens=_parts_tokens(tables, item) if children else 0,
     )
+
+
+def _parts_tokens(tables: Tables, item: Item) -> int:
+    sql = f"{PARTS} SELECT total(tokens) FROM part JOIN cost ON cost.item = part.id"
+    return int(tables.all(sql, (item.id,))[0][0])
 
 
 def _cost(tables: Tables, args: OneItem) -> Cost:

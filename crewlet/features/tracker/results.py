@@ -133,6 +133,7 @@ class Detail(Summary, frozen=True, kw_only=True, omit_defaults=True):
     cost: Cost
     budgets: list[Limited] = []
     parts_cost_usd: float = 0.0
+    parts_tokens: int = 0
 
     def has_open_question(self, by: str, ask: str, text: str) -> bool:
         unanswered = (one for one in self.comments if not one.answered_in)

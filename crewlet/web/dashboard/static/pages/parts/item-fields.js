@@ -188,7 +188,7 @@ export function Properties({ item }) {
   const labels = each(item.labels, (label) => html`<${Badge}>${label}<//>`);
   const priority = html`<${Priority} priority=${item.priority} />`;
   const assignee = item.assignee ? person(item.assignee) : none("Unassigned");
-  const partsUsd = item.parts_cost_usd ?? 0;
+  const withParts = Boolean(item.parts_cost_usd || item.parts_tokens);
   const turns = html`<a href=${href("conversations", `tracker:${item.key}`)}>
     ${counted(item.cost.turns, "turn")}
   </a>`;
@@ -201,8 +201,14 @@ export function Properties({ item }) {
     field("Project", "project", (projects ?? []).map(plain), item.project),
     field("Followers", "followers", seatOptions(), each(item.followers, person)),
     ["Filed", html`<${Time} at=${item.opened_at} short /> by <${Name} handle=${item.opened_by} />`],
-    (item.cost.turns > 0 || partsUsd > 0) &&
-      ["Cost", html`${money(item.cost.cost_usd + partsUsd)}
-        ${partsUsd > 0 ? " with its parts" : html` in ${turns}`}`],
+    (item.cost.turns > 0 || withParts) &&
+      ["Cost", html`${spent(item)} ${withParts ? "with its parts" : html`in ${turns}`}`],
   ]} />`;
+}
+
+/** What an item and its parts have cost: in tokens, if their models have no price. */
+function spent(item) {
+  const usd = item.cost.cost_usd + (item.parts_cost_usd ?? 0);
+  const tokens = item.cost.tokens + (item.parts_tokens ?? 0);
+  return tokens && !usd ? `${number(tokens)} tokens` : money(usd);
 }
