@@ -2,26 +2,33 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
 from crewlet.agents.threads import Post, Thread, ThreadUnreadable
+from crewlet.company import Company
 from crewlet.errors import CrewletError
-from crewlet.sources.native import COMMENT_NUMBER, TRACKER
+from crewlet.features.domains.seats import is_agent
+from crewlet.sources.native import COMMENT_NUMBER, NODE, TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import Turn
 
 if TYPE_CHECKING:
-    from crewlet.features.tracker.results import Detail
+    from crewlet.features.tracker.results import CommentView, Detail
 
 
-async def earlier_comments(service: StateLogService, turn: Turn) -> Thread | None:
-    """Implements `ReadThread`. The goals above a part come first, the outermost before all."""
+async def earlier_comments(
+    service: StateLogService, turn: Turn, company: Callable[[], Company] | None = None
+) -> Thread | None:
+    """Implements `ReadThread`. The goals above a part come first, the outermost before all.
+
+    With `company`, each goal has what people have said on it."""
     if turn.work_item is None or turn.work_item.backend != TRACKER:
         return None
     item = await _read(service, turn.work_item.id)
-    posts = await _goals(service, item)
+    posts = await _goals(service, item, company() if company else None)
     if turn.events[0].event_type == "item.created":
         return Thread(posts=posts)
     in_turn = {event.metadata.get(COMMENT_NUMBER) for event in turn.events}
@@ -29,17 +36,30 @@ async def earlier_comments(service: StateLogService, turn: Turn) -> Thread | Non
         at = datetime.fromisoformat(comment.at)
         # A later one comes as a message.
         if str(comment.number) not in in_turn and at <= turn.events[-1].timestamp:
-            posts.append(Post(comment.by, at, comment.text))
+            posts.append(_post(comment))
     return Thread(item.body, posts)
 
 
-async def _goals(service: StateLogService, part: Detail) -> list[Post]:
+async def _goals(service: StateLogService, part: Detail, company: Company | None) -> list[Post]:
     if part.parent is None:
         return []
     goal = await _read(service, part.parent.key)
     text = f"The goal of which {part.key} is one part, {goal.key}: {goal.title}\n{goal.body}"
     post = Post(goal.opened_by, datetime.fromisoformat(goal.opened_at), text)
-    return [*await _goals(service, goal), post]
+    comments = _of_people(goal.comments, company) if company else []
+    said = [_post(one, f"On the goal {goal.key}:\n") for one in comments]
+    return [*await _goals(service, goal, company), post, *said]
+
+
+def _of_people(comments: Sequence[CommentView], company: Company) -> list[CommentView]:
+    """Return the comments of people, and the questions that they answer."""
+    numbers = {one.number for one in comments if one.by != NODE and not is_agent(company, one.by)}
+    return [one for one in comments if one.number in numbers or one.answered_in in numbers]
+
+
+def _post(comment: CommentView, heading: str = "") -> Post:
+    choice = f"Choice: {comment.choice}\n" if comment.choice else ""
+    return Post(comment.by, datetime.fromisoformat(comment.at), heading + choice + comment.text)
 
 
 async def _read(service: StateLogService, key: str) -> Detail:

@@ -69,7 +69,7 @@ async def setup(host: Host) -> Parts:
     hooks = TurnHooks(head_starts=(head_starts,), prepare=(costs.prepare,))
     return Parts(
         hooks=hooks,
-        threads=(partial(earlier_comments, host.state_logs),),
+        threads=(partial(earlier_comments, host.state_logs, company=host.company),),
         briefing=(told,),
         listeners=(costs.on_event,),
         provides=(
