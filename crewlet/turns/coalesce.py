@@ -13,7 +13,13 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.events import Event, Trace
-from crewlet.turns.constituent import Constituent, constituent_of, format_time, whatever_of
+from crewlet.turns.constituent import (
+    Constituent,
+    author_of,
+    constituent_of,
+    format_time,
+    whatever_of,
+)
 
 NOTHING_NEW: Final = "(no new content)"
 SAID_AGAIN: Final = "(no new content: the same is said again below)"
@@ -153,7 +159,7 @@ def _head(one: Constituent) -> str:
 
 def _sender(one: Constituent) -> str:
     """The sender's display name and the name that tools accept."""
-    sender = _line(one.sender)
+    sender = _line(author_of(one.source, one.sender, one.metadata))
     name = _line(one.metadata.get("sender_name"))
     if one.sender in _ANONYMOUS:
         return name or "somebody"

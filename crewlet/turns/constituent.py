@@ -15,6 +15,8 @@ from msgspec import Struct, field
 
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, types
+from crewlet.sources.native import NODE, is_native
+from crewlet.storage.statelog.envelope import SYSTEM
 
 RECON: Final = "recon"
 """Extra field set by a producer: the event is for information and needs no answer."""
@@ -158,3 +160,8 @@ def _in_utc(moment: datetime) -> str:
     with suppress(OverflowError):
         moment = moment.astimezone(UTC) if moment.tzinfo else moment
     return f"{moment:%Y-%m-%d %H:%M:%S} UTC"
+
+
+def author_of(source: str, sender: str, metadata: Mapping[str, Any]) -> str:
+    """Return who wrote a message. The sender of the node's own is the seat that it acted for."""
+    return NODE if is_native(source) and metadata.get("author_role") == SYSTEM else sender

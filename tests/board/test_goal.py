@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
 from crewlet.agents.models.scripted import Step
+from crewlet.cli.work_text import item_text
+from crewlet.features.tracker.answers import NODE
 from crewlet.features.tracker.arguments import ListEdit
-from tests.board.team import COMPANY, in_team
+from tests.board.team import COMPANY, in_team, writes
 from tests.wakes.scene import ADA, in_scene, seat
 
 LEAD = seat("lead")
@@ -163,3 +167,67 @@ def test_a_worker_reads_the_goal_behind_its_part_once(parent, filed_for) -> None
         assert team.asked()[-1].text.count("Bill in steps of six minutes.") == 1
 
     in_team(test)
+
+
+@pytest.mark.certifies(1073)
+@pytest.mark.parametrize("parent", ["ENG-1", "ENG-2"])
+def test_a_worker_reads_what_people_have_said_on_the_goal(parent) -> None:
+    async def test(team) -> None:
+        await split(team)
+        await team.comment("Which format?", by=LEAD, ask="ada", options=("CSV", "JSON"))
+        await team.comment("With a header.", by=ADA, answers=1, choice="CSV")
+        await team.comment("Prices are in euros.")
+        await team.comment("I am planning.", by=LEAD)
+        await team.comment("It has stalled.", by=NODE)
+        await team.new(by=LEAD, parent=parent, assignee="dev")
+        (request,) = team.asked()
+        for words in ("Which format?", "Choice: CSV", "With a header.", "Prices are in euros."):
+            assert words in request.text
+        assert "I am planning." not in request.text
+        assert "It has stalled." not in request.text
+
+    in_team(test)
+
+
+def test_a_goal_without_prices_has_the_tokens_of_its_parts_at_any_depth() -> None:
+    async def test(team) -> None:
+        await team.new(assignee="lead")
+        await team.new(parent="ENG-1", assignee="dev")
+        await team.new(parent="ENG-2", assignee="ops")
+        goal, *parts = [await team.item(f"ENG-{number}") for number in (1, 2, 3)]
+        tokens = [one.cost.tokens for one in (goal, *parts)]
+        assert all(tokens)
+        shown = " ".join(item_text(msgspec.to_builtins(goal)).split())
+        assert f"with parts {sum(tokens):,} tokens" in shown
+        assert goal.cost.tokens == sum(one.tokens for one in goal.turns)
+
+    in_team(test)
+
+
+@pytest.mark.parametrize(("parts", "heading"), [(1, "## Message from crewlet"), (2, "**crewlet**")])
+def test_a_close_by_the_node_is_not_given_as_the_workers_message(parts, heading) -> None:
+    async def test(team) -> None:
+        await split(team, parts)
+        await team.first.ask("seat.pause", handle="lead")
+        for number in range(parts):
+            await team.set(f"ENG-{number + 2}", by=replace(NODE, seat="dev"), state="done")
+        await team.first.ask("seat.resume", handle="lead")
+        await asyncio.sleep(20)
+        assert heading in team.asked("lead")[0].text
+
+    in_team(test)
+
+
+def test_a_free_goal_needs_a_person_only_after_the_lead_has_left_it() -> None:
+    async def needs(team):
+        (report,) = await team.first.ask("report")
+        return [one["kind"] for one in report["needs_you"]]
+
+    async def test(team) -> None:
+        await team.new(wait_s=6)
+        assert team.running()
+        assert await needs(team) == []
+        await asyncio.sleep(30)
+        assert await needs(team) == ["unassigned"]
+
+    in_team(test, writes)
