@@ -16,6 +16,9 @@ TIME: Final = "time"
 NOTES: Final = "notes"
 ANSWER: Final = "answer"
 
+NOTES_HEADING: Final = "Your briefing:"
+CHANGED: Final = "What you were told earlier about your {topic} no longer holds."
+
 STALE_AFTER: Final = timedelta(hours=1)
 """Without new mail, a changed text is told only after this time, so retries add few messages."""
 
@@ -52,10 +55,17 @@ def latest_by_topic(messages: Sequence[Json]) -> dict[str, int]:
     return {topic: n for n, topic in topics if topic}
 
 
+def withdrawal(topic: str) -> str:
+    """The sentence that ends what a model was told on a topic."""
+    if topic == NOTES:
+        return "Your earlier briefing no longer holds."
+    return CHANGED.format(topic=topic)
+
+
 def _update(topic: str, text: str) -> str:
     if topic == TIME:
         return text
-    return f"What you were told earlier about your {topic} no longer holds.\n{text}".strip()
+    return f"{withdrawal(topic)}\n{text}".strip()
 
 
 def _is_due(since: Sequence[Json], now: datetime) -> bool:

@@ -100,7 +100,8 @@ def test_a_forgotten_note_is_withdrawn_in_the_next_turn(monkeypatch) -> None:
     rig = Rig(monkeypatch, vendor)
     rig.conversation = "github:o/r#7"
     rig.run(turns(4, apart_s=10))
-    assert read(vendor).count("about your notes no longer holds") == 1
+    before, _ = read(vendor).split("Your earlier briefing no longer holds.")
+    assert "Your briefing:" in before
 
 
 @pytest.mark.parametrize(

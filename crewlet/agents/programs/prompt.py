@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from crewlet.agents import situation
 from crewlet.agents.history import mark_of, user_text
 from crewlet.agents.log import ConversationLog
 from crewlet.agents.log_state import summaries_text
@@ -29,7 +30,7 @@ POSTED: Final = f"""\
 The answer is posted to the conversation that woke you. If you have nothing to add there, answer \
 with the single word {SILENCE}: that posts nothing."""
 
-CHANGED: Final = "What you were told earlier about your {topic} no longer holds."
+CHANGED: Final = situation.CHANGED
 
 PROBE: Final = "This is only a test of the connection. Call no tool, and answer with the word OK."
 
@@ -52,7 +53,7 @@ def news(standing: Mapping[str, str], told: Mapping[str, str]) -> list[str]:
     found: list[str] = []
     for topic, digest in digests(standing).items():
         if digest != told.get(topic):
-            changed = CHANGED.format(topic=topic) if topic in told else ""
+            changed = situation.withdrawal(topic) if topic in told else ""
             found += filter(None, [f"{changed}\n{standing[topic]}".strip()])
     return found
 
