@@ -147,3 +147,22 @@ def test_the_reason_of_a_refusal_reaches_the_model_as_the_persons_own_words() ->
         assert "own words of ada of this company:\nwait for Monday" in team.asked()[-1].text
 
     in_team(test, lambda team, request: "Fine." if request.results else Step("deploy", {}))
+
+
+@pytest.mark.parametrize(
+    ("by", "is_own"),
+    [
+        (ADA, True),
+        (replace(ADA, assistant=True), False),
+        (replace(ADA, guest=True), False),
+        (seat("ops"), False),
+    ],
+)
+def test_a_long_comment_is_a_persons_own_words_like_a_short_one(by, is_own) -> None:
+    async def test(team) -> None:
+        text = "Only on Mondays. " * 200 + "Never at night."
+        await team.new(by=DEV, assignee="dev")
+        await team.comment(text, by=by)
+        assert (f"of this company:\n{text}" in team.asked()[0].text) == is_own
+
+    in_team(test)

@@ -124,7 +124,7 @@ def test_a_line_that_cannot_be_kept_is_reported_to_the_model():
         ("\n- tag\n    - signed\n- push", ["- tag - signed - push"]),
         ("deploy on\nFridays.\nNever at night.", ["deploy on Fridays. Never at night."]),
         ("one\nremember: two\n@triage look", ["one", "two"]),
-        pytest.param("short\n\n" + "long " * 500, [], id="a long comment"),
+        pytest.param("short\n\n" + "long " * 500, ["short"], id="a long comment"),
         ("run this:\n```\nmake\n```", []),
     ],
 )

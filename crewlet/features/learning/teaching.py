@@ -63,7 +63,7 @@ def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
 
 
 def _long_comment(event: TurnEvent) -> Words | None:
-    """The tracker gives a person's own words only for a short comment."""
+    """A node of an earlier release gives a person's own words only for a short comment."""
     by_person = event.metadata.get("author_role") == "operator" and BY_MACHINE not in event.metadata
     is_comment = event.source == "tracker" and event.event_type.startswith("comment.")
     return Words(event.sender, own_words(event.body)) if by_person and is_comment else None

@@ -18,6 +18,7 @@ from crewlet.features.tracker.standing import STOPPED
 from crewlet.features.tracker.wakes import answer_call, metadata_of, subject_of
 from crewlet.features.wakes.delivery import taker_of
 from crewlet.sources.native import (
+    BY_MACHINE,
     COMMENT_NUMBER,
     FOLLOWED,
     OUTSIDERS_SEAT,
@@ -29,6 +30,7 @@ from crewlet.sources.native import (
     Delivery,
 )
 from crewlet.storage.statelog.domain import Tables
+from crewlet.storage.statelog.envelope import OPERATOR
 from crewlet.storage.statelog.schema import StoredWakes
 from crewlet.wording import argument
 
@@ -78,9 +80,12 @@ class _Record:
 
     def _with_comment(self, change: Change) -> Change:
         _, number = self.fields["comment"]
-        change = replace(change, metadata={**change.metadata, COMMENT_NUMBER: number})
-        sql = "SELECT ask FROM comment WHERE item = ? AND number = ?"
-        [(asked,)] = self.tables.all(sql, (self.item.id, int(number)))
+        sql = "SELECT ask, text FROM comment WHERE item = ? AND number = ?"
+        [(asked, text)] = self.tables.all(sql, (self.item.id, int(number)))
+        metadata = {**change.metadata, COMMENT_NUMBER: number}
+        if self.row.by.role == OPERATOR and BY_MACHINE not in metadata:
+            metadata["said"] = text  # the stored wake has only a short one
+        change = replace(change, metadata=metadata)
         if not is_person(self.company, asked):
             return change
         key = str(change.metadata["key"])
