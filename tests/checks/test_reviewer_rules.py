@@ -169,3 +169,10 @@ def test_the_reviewers_own_work_is_not_reviewed():
 def test_a_reviewer_that_could_not_review_is_refused(old, new, problem):
     with pytest.raises(ConfigError, match=problem):
         parse_company(COMPANY.replace(old, new))
+
+
+def test_work_after_a_merge_has_all_its_rounds_again():
+    row = after("pass no push pass yes pass-later")
+    row = rules.step(row, inputs.Merged(finding("merged", row.head), in_turn=False))
+    assert row.rejections == 1
+    assert rules.step(row, ACTS["push"](row)).rejections == 0

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.approvals.wording import read_answer
-from crewlet.features.checks.items import is_work_of
+from crewlet.features.checks.items import CLOSED, closer_of, is_work_of
 from crewlet.features.checks.row import Hold, Item, Landing
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of, note_id, read_item
@@ -50,6 +50,20 @@ class Holds:
             if item is None or item.id != known.id or not is_work_of(item, self._seat):
                 lost.append(known.key)
         return tuple(lost)
+
+    async def finished_goals(self, row: Landing) -> tuple[str, ...]:
+        """Return the keys of the claimed items whose parts have done their work."""
+        return tuple([key for key in row.claims if await self._is_finished_goal(key)])
+
+    async def _is_finished_goal(self, key: str) -> bool:
+        """A part that the seat itself has closed had no check, and so proves nothing."""
+        item = await read_item(self._host.state_logs, key, stale=not self._exact)
+        if item is None or any(part.state not in CLOSED for part in item.children):
+            return False
+        for part in (one for one in item.children if one.state == "done"):
+            if closer_of(await self.thread(part.key)) not in ("", self._seat):
+                return True
+        return False
 
     async def thread(self, key: str) -> Detail:
         """Return the item with its latest comments."""

@@ -95,10 +95,11 @@ class Failed(Input, frozen=True):
 
 
 class Unchanged(Input, frozen=True):
-    """The branch would add nothing to the base."""
+    """The branch would add nothing to the base. The parts of the items `goals` did their work."""
 
     found: Finding
     merge: str
+    goals: tuple[str, ...] = ()
 
 
 class Held(Input, frozen=True):

@@ -26,6 +26,12 @@ def assigner_of(item: Detail) -> str:
     return next((one.by for one in reversed(item.history) if one.field == "assignee"), "")
 
 
+def closer_of(item: Detail) -> str:
+    """Return who gave the item its state; '' if its latest changes do not show that."""
+    changes = (one for one in reversed(item.history) if one.field in ("state", "created"))
+    return next((one.by for one in changes), "")
+
+
 def is_work_of(item: Detail, handle: str) -> bool:
     """Whether the item asks for this seat's work. Handing it on, as to a reviewer, keeps that."""
     if item.state in CLOSED:
@@ -38,8 +44,7 @@ def is_work_of(item: Detail, handle: str) -> bool:
 
 def may_reopen(item: Detail, handle: str) -> bool:
     """Whether new work of the seat reopens the item. What a person has closed stays closed."""
-    closer = next((one.by for one in reversed(item.history) if one.field == "state"), "")
-    return item.state == "done" and closer == NODE and item.assignee in (handle, None)
+    return item.state == "done" and closer_of(item) == NODE and item.assignee in (handle, None)
 
 
 class ItemWriter:

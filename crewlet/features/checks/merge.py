@@ -164,10 +164,11 @@ class Merger:
             return found
         await self._confirm()
         spec = self.trials.spec
-        if found.verdict == "unchanged":
-            self.row = await apply(inputs.Unchanged(found, spec.merge))
-            return found
         holds = Holds(self._host, self.row.seat, exact=True)
+        if found.verdict == "unchanged":
+            goals = await holds.finished_goals(self.row)
+            self.row = await apply(inputs.Unchanged(found, spec.merge, goals))
+            return found
         if lost := await holds.lost(self.row):
             self.row = await apply(inputs.Withdrawn(lost))
         hold = await holds.first(self.row) if spec.merges else None

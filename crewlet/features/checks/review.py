@@ -187,7 +187,8 @@ class AnswerReview:
             return Finding(verdict="failed", head=row.head, text=text, reason="unpushed")
         if row.state == "merged" or not row.work.files or tips.head != row.head:
             found = replace(unchanged(tips), head=row.head)
-            await self._merger.apply(inputs.Unchanged(found, spec.merge))
+            goals = await Holds(self._host, row.seat, exact=True).finished_goals(row)
+            await self._merger.apply(inputs.Unchanged(found, spec.merge, goals))
             return found
         earlier = self._note.found
         if earlier is not None and earlier.timed_out and earlier.head == tips.head:

@@ -203,7 +203,7 @@ def _unchanged(row: Landing, given: inputs.Unchanged) -> Landing:
         was_merged_by_hand = row.work.files and row.work.verdict == "passed"
         row = entered(row if was_merged_by_hand else with_check(row, found), "passed")
     row = owing(row, Record(found), CloseQuestion(sentences.no_answer_needed(found)))
-    return settled(row, "" if given.merge == "off" else "review")
+    return settled(row, "" if given.merge == "off" else "review", but=given.goals)
 
 
 def _held(row: Landing, given: inputs.Held) -> Landing:

@@ -55,9 +55,10 @@ def unclaimed(row: Landing) -> Landing:
     return replace(row, items=tuple(replace(item, claim="") for item in row.items))
 
 
-def settled(row: Landing, state: str = "") -> Landing:
-    """Give each claimed item this state, or else the one that was claimed."""
-    changes = (SetState(key, state or claim) for key, claim in row.claims.items())
+def settled(row: Landing, state: str = "", *, but: tuple[str, ...] = ()) -> Landing:
+    """Give each claimed item this state. Without one, or if it is in `but`, it gets its claim."""
+    claims = row.claims.items()
+    changes = (SetState(key, claim if key in but else state or claim) for key, claim in claims)
     return unclaimed(owing(row, *changes))
 
 
@@ -114,7 +115,7 @@ def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
         by = f"Approved by {row.approved_by}." if row.approved_by else ""
         row = posted(row, with_work(by, found.text))
     starts = (*row.starts, found.head)
-    row = replace(row, needs_person="", must_claim=False, rejections=0, starts=starts)
+    row = replace(row, needs_person="", must_claim=False, starts=starts)
     return _shortened(settled(row, "done"))
 
 
@@ -131,6 +132,8 @@ def _shortened(row: Landing) -> Landing:
 def with_new_work(row: Landing, work: Work) -> Landing:
     """Neither a verdict nor a yes holds for another change."""
     work = replace(work, check=None)
+    if row.state == "merged":  # it has kept the count for the report
+        row = replace(row, rejections=0)
     return replace(
         entered(row, "pushed"), work=work, request="", approved_by="", rechecks=0, opinion=None
     )
