@@ -3,7 +3,7 @@
 import pytest
 
 from tests.checks import goal
-from tests.checks.shop import running
+from tests.checks.shop import call, claim, running, work
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
@@ -36,3 +36,50 @@ def test_a_goal_of_four_parts_needs_the_person_once():
         merges = shop.git("dev", "git rev-list --first-parent --merges --reverse main").split()
         assert [one["commit"] for one in report["merges"]] == merges
         assert shop.command("work", "show", "ENG-1").stdout.count(b"(done, merged, dev)") == 4
+
+
+@pytest.fixture(scope="module")
+def shop():
+    with running({"dev": goal.SEATS["dev"]}) as shop:
+        yield shop
+
+
+def state_after(shop, key, *steps):
+    """Give the goal to the seat with the check, which changes no file."""
+    shop.plans[key] = [*steps, "It is finished."]
+    shop.write("work.set", key=key, assignee="dev")
+    return shop.wait(lambda: (state := shop.item(key)["state"]) != "todo" and state)
+
+
+@pytest.mark.certifies(1078)
+def test_a_seat_with_a_check_closes_its_goal_after_the_merge_of_its_part(shop):
+    key = shop.file("ada")
+    shop.reaches(shop.file("dev", *work("echo a > a.txt"), parent=key), "done")
+    assert state_after(shop, key, claim()) == "done"
+    outcomes = {row["key"]: row["text"] for row in shop.call("report")[0]["done"]}
+    assert outcomes[key] == "1 part merged"
+
+
+@pytest.mark.certifies(1078)
+@pytest.mark.parametrize(
+    ("parts", "claimed", "state"),
+    [
+        (["done", "dropped"], "done", "done"),
+        (["done"], "review", "review"),
+        (["done", "todo"], "done", "review"),
+        (["dropped"], "done", "review"),
+    ],
+)
+def test_only_finished_parts_stand_for_a_change(shop, parts, claimed, state):
+    key = shop.file("ada")
+    for part in parts:
+        shop.file("ada", parent=key, state=part)
+    assert state_after(shop, key, claim(claimed)) == state
+
+
+@pytest.mark.certifies(1078)
+def test_a_part_that_the_seat_closed_past_its_check_finishes_no_goal(shop):
+    key = shop.file("ada")
+    part = shop.file("ada", parent=key)
+    assert state_after(shop, key, call("work_update", key=part, state="done"), claim()) == "review"
+    assert shop.item(part)["state"] == "done"

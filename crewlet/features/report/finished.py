@@ -27,7 +27,9 @@ _SKIPPED: Final = {**_VERDICTS, "merged": "merged {}, not checked"}
 
 
 class Checked(Struct, frozen=True):
-    """An item's last verdict. The check has returned it `failures` times, people `send_backs`."""
+    """An item's last verdict.
+
+    The check has returned it `failures` times, people `send_backs`, its reviewer `rejections`."""
 
     verdict: str
     commit: str
@@ -35,6 +37,7 @@ class Checked(Struct, frozen=True):
     send_backs: int = 0
     skipped: bool = False
     pull_request: str = ""
+    rejections: int = 0
 
 
 def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
@@ -53,7 +56,7 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
             commit = found.merge or found.head
             url = row.pull.url if row.pull else ""
             last[key] = Checked(
-                found.reported, commit, failures, row.send_backs, found.skipped, url
+                found.reported, commit, failures, row.send_backs, found.skipped, url, row.rejections
             )
     return last
 
@@ -68,6 +71,7 @@ def finished(item: Closed, checks: Mapping[str, Checked], *, is_known: bool) -> 
         at=item.at,
         cost_usd=item.cost_usd,
         parts_cost_usd=item.parts_cost_usd,
+        parts=len(item.parts),
         text=", ".join(_outcome(item, checks, "not checked" if is_known else "check unknown")),
     )
     if (check := checks.get(item.key)) is None:
@@ -91,11 +95,13 @@ def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Ite
     check = checks.get(item.key)
     if item.state == "dropped" and (check is None or check.verdict != "merged"):
         yield "dropped"
-    elif check is not None:
+    elif check is not None and not (item.parts and check.verdict == "unchanged"):
         wording = _SKIPPED if check.skipped else _VERDICTS
         yield wording.get(check.verdict, "checked {}").format(check.commit[:7])
         if check.failures:
             yield f"failed its check {_times(check.failures)}"
+        if check.rejections:
+            yield f"sent back {_times(check.rejections)} by its reviewer"
         if check.send_backs:
             yield f"sent back {_times(check.send_backs)}"
         if check.pull_request:

@@ -68,6 +68,7 @@ class Finished(Struct, frozen=True, kw_only=True):
     commit: str = ""
     sent_back: int = 0
     parts_cost_usd: float = 0.0
+    parts: int = 0
 
 
 class Merge(Struct, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ const EVERY_S = 30;
 const TONES = { stalled: "bad", failed: "bad", held: "warn", merged: "good", passed: "good" };
 
 function Line({ row }) {
-  const isUnchecked = row.state === "done" && !row.parts_cost_usd;
+  const isUnchecked = row.state === "done" && !row.parts;
   const tone = TONES[row.code ?? row.verdict] ?? (isUnchecked ? "warn" : "");
   const cost = row.cost_usd + row.parts_cost_usd;
   return html`<li class="row">
