@@ -72,6 +72,29 @@ def test_a_no_goes_back_with_its_reason_and_the_new_commit_is_reviewed(shop):
     assert "COMPUTED" in pair.of_critic[3]
     assert len(pair.of_author) == 7
     assert shop.git("dev", "git show main:b.txt") == "computed"
+    outcomes = {row["key"]: row["text"] for row in shop.call("report")[0]["done"]}
+    assert outcomes[key].endswith("sent back once by its reviewer")
+    # The author's turn is resumed, and so counts once.
+    shop.wait(lambda: len(shop.events(key, "agent_turn_completed")) == 4)
+    assert len({one["turn_id"] for one in shop.events(key, "agent_turn_completed")}) == 3
+    shop.wait(lambda: shop.item(key)["cost"]["turns"] == 3)
+
+
+def test_the_verdict_is_the_reviewers_only_comment(shop):
+    key, _ = file(shop, work("echo once > once.txt"), approves("It is right."))
+    shop.reaches(key, "done")
+    wait_until_idle(shop)
+    said = [one["text"] for one in shop.item(key)["comments"] if one["by"] == "critic"]
+    assert said == ["It is right."]
+
+
+def test_the_reviewers_reply_is_posted_if_a_person_has_written_to_it(shop):
+    with paused_reviewer(shop):
+        key, _ = file(shop, work("echo asked > asked.txt"), [approves()[0], "It is fast."])
+        shop.after(key)
+        shop.write("work.comment", key=key, text="@critic is it fast?")
+        shop.after(key, turns=2)
+    shop.wait(lambda: any("It is fast." in text for text in shop.comments(key)))
 
 
 @pytest.mark.certifies(1161)

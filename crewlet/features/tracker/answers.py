@@ -37,7 +37,7 @@ class ItemComments:
     async def answer(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
-        from crewlet.features.tracker import colleagues, queries, questions
+        from crewlet.features.tracker import colleagues, queries, questions, reviews
         from crewlet.features.tracker.comments import option_in
 
         with _as_post_failure():
@@ -56,6 +56,7 @@ class ItemComments:
         ]
         is_posted = all(part in own for part in parts)
         is_said = is_posted or any(one.split() == text.split() for one in own)
+        is_said = is_said or (not asked and reviews.only_gave_verdict(turns, comments))
         lacks_choice = asked and asked[-1].options and not option_in(text, asked[-1].options)
         if not is_said:
             by = Author(name=handle, role=SEAT, seat=handle, turn=turns[0])

@@ -41,3 +41,12 @@ def for_the_node(comments: Sequence[CommentView]) -> set[str]:
     """Return the numbers of the replies to all reviews, as an item's history has them."""
     reviews = filter(is_review, comments)
     return {str(reply.number) for review in reviews for reply in replies_to(review, comments)}
+
+
+def only_gave_verdict(turns: Sequence[str], comments: Sequence[CommentView]) -> bool:
+    """Whether one of the turns has settled a review, and had no person's comment to answer."""
+    own = {one.number for one in comments if one.turn and one.turn in turns}
+    review = next((one for one in comments if is_review(one) and one.answered_in in own), None)
+    if review is None:
+        return False
+    return all(one.turn or one.by == NODE for one in comments if one.number > review.number)
