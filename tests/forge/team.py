@@ -21,8 +21,11 @@ class Team(Shop):
         workspace |= {"check": "sh check.sh", "merge": "auto", **keys}
         ada = {"name": "Ada", "kind": "human", "contact": {f"{forge.vendor}_login": "ada"}}
         dev = {"name": "Dev", "memory": False, "workspace": workspace}
+        roles = [ada, dev]
+        if reviewer := keys.get("reviewer"):
+            roles.append({**dev, "name": reviewer.title()})
         route = {"event": f"{forge.vendor}/issues.labeled", "where": {"label": "crewlet"}}
-        super().__init__(folder, vendor, {}, roles=[ada, dev], routes=[{**route, "to": "dev"}])
+        super().__init__(folder, vendor, {}, roles=roles, routes=[{**route, "to": "dev"}])
         self._environment |= {"TOKEN": forge.tokens[account], "PYTHONPATH": HURRIED, **env}
 
     def hand_over(self, *steps, author="ada"):

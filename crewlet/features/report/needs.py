@@ -91,9 +91,9 @@ def of_item(
 
 def _in_review(row: Need, facts: rules.Facts) -> Need | None:
     """A pull request says what it needs of a person."""
-    if row.id in facts.merging:
-        return None
     wait = facts.pending.get(row.conversation)
+    if row.id in facts.merging or (wait and wait.code in ("unread", "check")):
+        return None
     return replace(row, fix=wait.text) if wait and wait.code == "review" else row
 
 

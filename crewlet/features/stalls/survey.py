@@ -91,7 +91,11 @@ def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait
         if row.waits_for and (code != "unread" or row.seat in with_mail):
             subject = (row.has_pull and row.pull and row.pull.url) or "its work"
             wait = Wait(code, f"{subject} waits for {row.waits_for}")
-            found |= {f"{TRACKER}:{key}": wait for key in row.keys}
+        elif row.has_pull and row.state == "pushed" and row.seat in with_mail:
+            wait = Wait("check", "its new commit waits for its check")
+        else:
+            continue
+        found |= {f"{TRACKER}:{key}": wait for key in row.keys}
     return found
 
 

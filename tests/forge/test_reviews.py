@@ -1,0 +1,67 @@
+"""Reviews of work for GitHub's double, by `workspace.reviewer` and by a person, on a real node."""
+
+import pytest
+
+from tests.checks.reviewing import Pair, approves, sends_back
+from tests.checks.shop import mend, work
+from tests.forge.rig import on_github
+from tests.forge.team import working
+from tests.workspaces.conftest import needs_bwrap
+
+pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
+
+
+@pytest.mark.certifies(1160, 1161)
+def test_a_pull_request_is_opened_and_merged_only_after_the_reviewers_yes(tmp_path):
+    with on_github(tmp_path) as forge, working(forge, reviewer="critic") as team:
+        author = [*work("echo 42 > a.txt"), *mend("echo two > a.txt"), *mend("echo three > a.txt")]
+        critic = [*sends_back("42 is hard-coded."), *approves(), *approves()]
+        team.call("seat.pause", handle="critic")
+        key = team.file("ada")
+        team.plans[key] = pair = Pair(key, author, critic)
+        team.write("work.set", key=key, assignee="dev")
+        team.until_waits(key, "a review by critic")
+        assert team.pulls(key) == []
+
+        team.call("seat.resume", handle="critic")
+        pull = team.pull(key)
+        assert "42 is hard-coded." in pair.of_author[4]
+        assert "+two" in pair.of_critic[2]
+
+        team.after(key, turns=4)
+        team.call("seat.pause", handle="critic")
+        team.ci(key, "failure", "expected three")
+        team.until_waits(key, "a review by critic")
+        forge.status(team.work(key)["head"], "success")
+        reads = forge.reads[f"pulls/{pull}"]
+        team.wait(lambda: forge.reads[f"pulls/{pull}"] >= reads + 6)
+        assert team.on_main("a.txt") == ""
+
+        team.call("seat.resume", handle="critic")
+        team.until_state(key, "done")
+        assert team.on_main("a.txt") == "three"
+        assert len(team.pulls(key)) == 1
+
+
+def test_a_requested_change_needs_no_person_until_the_agent_has_made_it(tmp_path):
+    def needs_person():
+        return key in [one["id"] for one in team.call("report")[0]["needs_you"]]
+
+    with on_github(tmp_path) as forge, working(forge, protection={"approvals": 1}) as team:
+        key, _ = team.hand_over(*work("echo one > a.txt"), *work("echo two > a.txt"))
+        team.ci(key)
+        team.until_waits(key, "approval")
+        team.call("seat.pause", handle="dev")
+        forge.request_changes("ada", team.pull(key), "Write two", [])
+        team.until_waits(key, "dev to read")
+        team.wait(lambda: any(one["waiting"] for one in team.call("seats")))
+        assert not needs_person()
+
+        with team.holding():
+            team.call("seat.resume", handle="dev")
+            team.landing(key, "pushed")
+            assert not needs_person()
+
+        team.ci(key)
+        team.until_waits(key, "a new review by ada")
+        assert needs_person()
