@@ -174,6 +174,11 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     # Indexes, built on first use: every routed event looks seats up, and there may be 10,000.
 
     @cached_property
+    def reviewers(self) -> frozenset[str]:
+        """The handles that a `workspace.reviewer` names."""
+        return frozenset(one.reviewer for one in self.workspaces.values() if one.reviewer)
+
+    @cached_property
     def _by_handle(self) -> dict[str, Seat]:
         return {seat.handle: seat for seat in reversed(self.seats)}
 
