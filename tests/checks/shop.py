@@ -26,6 +26,7 @@ from tests.workspaces.conftest import sh
 
 WITHIN_S = 120
 POLL_S = 0.4
+PRICE = {"input": 3, "output": 15}
 CHECK = """\
 touch started
 while [ -e {hold} ]; do sleep 0.05; done
@@ -69,7 +70,7 @@ def make_repository(path, check):
 class Shop(Site):
     """`seats` has each seat's workspace. Its repository is by default a checkout of its name."""
 
-    def __init__(self, folder, vendor, seats, node="", **top):
+    def __init__(self, folder, vendor, seats, node="", price=PRICE, **top):
         self.folder = folder
         self.plans = {}
         self.requests = defaultdict(list)
@@ -84,7 +85,7 @@ class Shop(Site):
             roles.append({**role, "workspace": workspace})
         model = {"openai": "m", "base_url": f"{vendor.url}/v1", "context_tokens": 99_000}
         company = {"name": "Shop", "project": "ENG", "roles": roles, "answers": "post"}
-        company["models"] = {"m": {**model, "price": {"input": 3, "output": 15}}}
+        company["models"] = {"m": {**model, "price": price} if price else model}
         company["handler"] = {"agent": {"models": ["m"], "rounds": 40}}
         stated = {key: value for key, value in (company | top).items() if value is not None}
         super().__init__(folder, json.dumps(stated), node)

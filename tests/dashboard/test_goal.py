@@ -3,7 +3,8 @@
 import pytest
 
 from tests.checks import goal
-from tests.checks.shop import PUSH, call, claim, run, running
+from tests.checks.reviewing import Pair, approves, sends_back
+from tests.checks.shop import PUSH, call, claim, run, running, work
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
@@ -67,3 +68,38 @@ def test_the_title_and_the_agents_words_stand_beside_merge_on_a_phone(open_tab, 
         tab.go(f"/work/{key}")
         reason = tab.page.locator(".bubble blockquote", has_text="both spellings")
         assert reason.evaluate("one => one.scrollWidth <= one.clientWidth")
+
+
+@pytest.mark.parametrize("verdict", [approves, sends_back])
+def test_the_reviewers_verdict_stands_beside_merge_on_a_phone(open_tab, axe, verdict):
+    workspace = {"repo": "dev", "check": "sh check.sh", "merge": "ask", "reviewer": "critic"}
+    reason = "The rate is the same for all clients."
+    with running({"dev": workspace | {"check_retries": 0}, "critic": workspace}) as shop:
+        key = shop.file("ada", title="Bill the clients", body="A long wish.\n\n" * 60)
+        shop.plans[key] = Pair(key, work("seq 200 > a.txt"), verdict(f"{reason} " * 20))
+        shop.write("work.set", key=key, assignee="dev")
+        shop.wait(lambda: shop.waiting(key))
+        tab = open_tab(shop)
+        for name, route, part in (
+            ("inbox", "/", ".request"),
+            ("item", f"/work/{key}", ".item-work"),
+        ):
+            block = tab.go(route).locator(part)
+            block.get_by_text("All tests pass.").wait_for()
+            tab.shot(f"reviewer-{verdict.__name__}-{name}")
+            tab.page.set_viewport_size(PHONE)
+            merge = block.get_by_role("button", name="Merge", exact=True).bounding_box()
+            said = block.get_by_text(reason).bounding_box()
+            assert abs(said["y"] - merge["y"]) < PHONE["height"] / 2
+            assert tab.violations(axe) == []
+
+
+def test_a_goal_without_prices_shows_the_tokens_of_its_parts(open_tab):
+    with running({"dev": goal.SEATS["dev"]}, price=None) as shop:
+        key = shop.file("ada")
+        part = shop.file("dev", *work("echo a > a.txt"), parent=key)
+        tokens = shop.wait(lambda: shop.item(part)["cost"]["tokens"])
+        shop.write("work.set", key=key, state="done")
+        tab = open_tab(shop)
+        tab.go(f"/work/{key}").get_by_text(f"{tokens:,} tokens with its parts").wait_for()
+        assert "warn" not in tab.go("/").get_by_text("1 part merged").get_attribute("class")
