@@ -15,10 +15,14 @@ from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
 from benchmarks.task_projects import sh
 from crewlet.agents.models.scripted import Step
 from crewlet.agents.processes.process import ChildProcess
+from crewlet.features.checks import closed
 from crewlet.testing.local_company import LocalCompany
 
 NAME: Final = "an empty check"
 CHECK: Final = "true the-check"
+
+FREE_S: Final = 3.0
+"""A night here is shorter than a minute, and must pay for freeing its own checkouts."""
 
 
 @contextmanager
@@ -64,11 +68,12 @@ async def count_checks(report: Report, folder: Path) -> None:
 async def measure_nights(report: Report, folder: Path, nights: int, items: int) -> None:
     """The CPU time is that of the node and the processes that it has waited for."""
     cpu_s = []
-    async with running(folder, _workspace(folder, "auto")) as (company, plan):
-        for night in range(nights):
-            began = sum(os.times()[:4])
-            for number in range(1, items + 1):
-                await _item(company, plan, night * items + number)
-            cpu_s.append((sum(os.times()[:4]) - began) / items)
+    with patch.object(closed, "LOOK_S", FREE_S):
+        async with running(folder, _workspace(folder, "auto")) as (company, plan):
+            for night in range(nights):
+                began = sum(os.times()[:4])
+                for number in range(1, items + 1):
+                    await _item(company, plan, night * items + number)
+                cpu_s.append((sum(os.times()[:4]) - began) / items)
     report.add(NAME, "CPU of an item in the second night", "s", cpu_s[1])
     report.add(NAME, "in the last night", "s", cpu_s[-1], cpu_s[-1] / cpu_s[1])
