@@ -179,6 +179,7 @@ def test_a_webhook_and_its_turn_cost_exactly_these_requests(
         )
         async with node:
             assert isinstance(node.broker, JetStreamBroker)
+            await node.broker._cleanup._search  # the requests of the start
             counted = Counted(node.broker._connection)
             worked = Worked(node, counted, purges=2 if reflects else 1)
             written = WRITTEN + REFLECTED if reflects else WRITTEN
