@@ -54,7 +54,10 @@ def ports(profile, side):
 
 
 def confine(profile, parameters):
-    ruleset = libc.syscall(CREATE_RULESET, struct.pack("QQ", ALL_FILES, BIND | CONNECT), 16, 0)
+    allowed = {BIND: ports(profile, "local"), CONNECT: ports(profile, "remote")}
+    # A rule for each port would outlast the node's first try of the sandbox on a busy machine.
+    limited = {right: found for right, found in allowed.items() if len(found) < 65536}
+    ruleset = libc.syscall(CREATE_RULESET, struct.pack("QQ", ALL_FILES, sum(limited)), 16, 0)
     listed = re.findall(r'allow file-read\* \(literal \(param "(\w+)"', profile)
     rights = [*OF_LINUX.items(), *((parameters[name], LIST) for name in listed)]
     rights += [(path, READ) for path in folders(profile, parameters, "file-read")]
@@ -64,8 +67,8 @@ def confine(profile, parameters):
             opened = os.open(path, os.O_PATH)
             rule = struct.pack("=Qi", right if Path(path).is_dir() else right & OF_A_FILE, opened)
             libc.syscall(ADD_RULE, ruleset, 1, rule, 0)
-    for right, side in ((BIND, "local"), (CONNECT, "remote")):
-        for port in ports(profile, side):
+    for right, found in limited.items():
+        for port in found:
             libc.syscall(ADD_RULE, ruleset, 2, struct.pack("QQ", right, port), 0)
     libc.prctl(NO_NEW_PRIVS, 1, 0, 0, 0)
     assert libc.syscall(RESTRICT_SELF, ruleset, 0) == 0

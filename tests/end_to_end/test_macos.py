@@ -157,7 +157,7 @@ def test_doctor_says_when_a_test_could_not_listen(macos, origin, tmp_path, netwo
     found = []
     asyncio.run(try_turns(company, tmp_path, found.append, offline=True))
     fixes = [one.fix[:12] for one in found if one.check in ("sandbox of dev", "limits of dev")]
-    assert fixes == ["add loopback"] * warnings
+    assert fixes == ["add loopback"] * warnings, found
     assert found[-1].state == "ok"
 
 
