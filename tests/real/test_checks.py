@@ -62,7 +62,7 @@ def test_auto_lands_on_an_open_branch_and_a_protected_one_asks_once(gitea, monke
         question = shop.say(key, "yes")["check"]
         assert (
             "(Not allowed to push to protected branch main)" in question
-            and "`merge: off`" in question
+            and "`workspace.forge`" in question
         )
         shop.wait(lambda: shop.waiting(key))
         assert main() == merged

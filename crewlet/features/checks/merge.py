@@ -275,6 +275,6 @@ def _refused(tips: Tips, error: GitFailed) -> str:
     reason = one_line(said, SAID_CHARS)
     return (
         f"Not merged: the repository refused ({reason}). Remove the cause, or "
-        f"merge {tips.branch} yourself, and then say yes. A protected branch needs `merge: off` "
-        "and pull requests."
+        f"merge {tips.branch} yourself, and then say yes. A protected branch needs pull "
+        "requests: set `workspace.forge`."
     )
