@@ -18,13 +18,13 @@ from crewlet.broker import JetStreamBroker
 from crewlet.broker.jetstream.dial import Address
 from tests.broker.real import started
 from tests.checks.reviewing import Pair, approves
-from tests.checks.shop import call, running, work
+from tests.checks.shop import call, claim, mend, running, work
 from tests.checks.test_own_checkout import WAIT, halfway
 from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.end_to_end.commands import nats_server
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
-from tests.released.checkout import WITH_LANDINGS, checkout, environment
+from tests.released.checkout import ROOT, WITH_LANDINGS, checkout, environment
 from tests.upgrade.test_agent_data import like
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
@@ -143,7 +143,8 @@ def test_half_a_merge_in_a_persons_checkout_is_made_whole(old):
 
 def test_half_a_setup_is_undone(old, tmp_path):
     began = tmp_path / "began"
-    setup = f"[ -e {began} ] || {{ echo edit > hello.txt; touch {began}; sleep 60; }}"
+    once = f"[ -e {began} ] || {{ echo edit > hello.txt; touch {began}; sleep 60; }}"
+    setup = f"case $PWD in */checkout) ;; *) {once};; esac"  # not in the checkouts of checks
     with running({"dev": ASK | {"setup": setup}}, code=old) as shop:
         key = shop.file("dev", *work("echo a > a.txt"))
         shop.wait(began.exists)
@@ -152,6 +153,32 @@ def test_half_a_setup_is_undone(old, tmp_path):
 
         shop.landing(key, "waiting")
         assert list(shop.diff("dev", key)) == ["a.txt"]
+
+
+def test_the_reason_of_a_refused_push_is_kept(old):
+    with running({"dev": ASK}, code=old) as shop:
+        hook = shop.folder / "dev/.git/hooks/pre-receive"
+        hook.write_text("#!/bin/sh\necho Sign your commits; exit 1\n")
+        hook.chmod(0o755)
+        key = shop.file("dev", *mend("echo a > a.txt"))
+        shop.after(key)
+
+        upgrade(shop)
+
+        shop.plans[key] = [claim(), "Done."]
+        shop.write("work.comment", key=key, text="@dev finish it")
+        shop.after(key, 2)
+        assert "Sign your commits" in json.dumps(shop.branch(key))
+
+
+def test_a_thread_is_read_on_from_its_mark(old):
+    def logged(code, earlier, *posts):
+        command = [sys.executable, Path(__file__).with_name("thread_program.py"), *posts]
+        return subprocess.check_output(command, input=earlier, env=environment(code), text=True)
+
+    rows = logged(ROOT, logged(old, "[]", "An alert"), "An alert", "Its cause")
+    assert "Its cause" in rows
+    assert "An alert" not in rows
 
 
 def test_reminders_count_on_and_lost_events_stay_known(old, tmp_path):
