@@ -25,12 +25,12 @@ def test_the_readme_shows_a_part_of_the_company_that_init_writes():
     assert parse_company(shown, env={"ANTHROPIC_API_KEY": "k"}).seat("dev")
 
 
-@pytest.mark.parametrize("page", ["security.md", "agents.md"])
-def test_the_company_of_a_page_loads(page):
+@pytest.mark.parametrize(("page", "seat"), [("security.md", "fixer"), ("agents.md", "triage")])
+def test_the_company_of_a_page_loads(page, seat):
     blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/reference" / page).read_text(), re.S)
-    (text,) = [block for block in blocks if "name: Fixer" in block]
+    (text,) = [block for block in blocks if "roles:" in block]
     env = {name: f"value-of-{name}" for name in re.findall(r"\$\{(\w+)\}", text)}
-    assert parse_company(text, env=env).seat("fixer") is not None
+    assert parse_company(text, env=env).seat(seat) is not None
 
 
 @pytest.mark.real
