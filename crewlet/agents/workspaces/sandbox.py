@@ -130,6 +130,11 @@ def confined(
         words += _links_to([*readable, *writable, *tools], mounts)
     for path in sorted(empty) + ([Path("/")] if closed is not None else []):
         words += ["--remount-ro", str(path)]
+    return _joined(words, argv)
+
+
+def _joined(words: Sequence[str], argv: Sequence[str]) -> list[str]:
+    """Append the command to the `words` that start `bwrap`."""
     if "=" in argv[0] or not _env_sets_signals():
         return [*words, "--", *argv]
     # SIGTERM would end bwrap, and with it the command before its time to clean up.
