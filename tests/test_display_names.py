@@ -12,7 +12,7 @@ from crewlet.features.alarms.alarm import CODES
 from crewlet.node.seats import outage_condition
 from crewlet.remedies import remedies_in
 from crewlet.turns import attempt
-from crewlet.turns.contract.outcomes import SmallBudget, WrongKey, outcome_of
+from crewlet.turns.contract.outcomes import outcome_of
 from crewlet.turns.contract.turn import Misconfigured
 from crewlet.turns.outage import Outage
 from crewlet.turns.provider_health import remedies_for
@@ -62,8 +62,8 @@ def test_a_used_budget_has_its_button_also_in_the_words_of_an_older_node():
 @pytest.mark.parametrize(
     ("failure", "labels"),
     [
-        (WrongKey("401 (a); b", "other words", secrets=("NAME",)), ["Set key", "Try now"]),
-        (SmallBudget("too dear", "other words"), ["Raise budget", "Try now"]),
+        (Misconfigured("401 (a); b", "other words", secrets=("NAME",)), ["Set key", "Try now"]),
+        (Misconfigured("too dear", "other words", budget="day"), ["Raise budget", "Try now"]),
         (Misconfigured("401 (a); `crewlet secret set A`", "raise the budget"), ["Try now"]),
         (
             Misconfigured("no", "`crewlet secret set A` `crewlet dlq drop 1`"),

@@ -14,7 +14,7 @@ from crewlet.agents.models.reply import ModelError
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.preset import Preset, Report
 from crewlet.agents.programs.run_folder import KILLED, LOSSES
-from crewlet.turns.contract.outcomes import Interrupted, WrongKey, timed_out
+from crewlet.turns.contract.outcomes import Interrupted, timed_out
 from crewlet.turns.contract.turn import Abandon, Misconfigured, Nak, Outcome, Unavailable
 from crewlet.wording import argument
 
@@ -59,7 +59,7 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
         if not preset.api:
             return Misconfigured(reason, "set `api` beside `acp`, and `key`")
         fix = f"set `key`, or run `crewlet secret set {argument(preset.key_variable)}`"
-        return WrongKey(reason, fix, secrets=(preset.key_variable,))
+        return Misconfigured(reason, fix, secrets=(preset.key_variable,))
     if _NO_CREDIT.search(report.error):
         return Misconfigured(reason, FIX_CREDIT)
     if _NETWORK_SETUP.search(report.error):

@@ -97,10 +97,13 @@ class Misconfigured(Struct, frozen=True, tag="misconfigured"):
 
     The seat is held and tries again every minute. Its messages keep their order and their attempts.
     `crewlet seats` and `crewlet why` show `reason` and `fix`, which says what to correct.
+    The dashboard offers to set the `secrets`, and to raise the `budget`, that are named.
     """
 
     reason: str
     fix: str = ""
+    secrets: tuple[str, ...] = ()
+    budget: str = ""
 
 
 Outcome: TypeAlias = Ack | Answered | Nak | Defer | Abandon | Suspend | Unavailable | Misconfigured
