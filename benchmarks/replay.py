@@ -28,7 +28,9 @@ import yaml
 from benchmarks.task_company import Plan, finish_item, running
 from crewlet import logs
 from crewlet.agents.models.scripted import Step
-from crewlet.company.sections.workspace import TESTS, WorkspaceSpec, is_test
+from crewlet.company.projects.patterns import patterns_of
+from crewlet.company.proposals import FOR_NEW
+from crewlet.company.sections.workspace import WorkspaceSpec, is_test
 from crewlet.errors import CrewletError
 from crewlet.features.checks.protect import protected
 from crewlet.testing.local_company import LocalCompany
@@ -104,8 +106,9 @@ class History:
 
 
 def _is_source(path: str) -> bool:
-    is_tool = bool(protected({path: "M"}, WorkspaceSpec(tests=TESTS)))
-    return _CODE.fullmatch(path) is not None and not is_test(path, TESTS) and not is_tool
+    tests = (*FOR_NEW.tests, *patterns_of([path]))
+    is_tool = bool(protected({path: "M"}, WorkspaceSpec(tests=tests)))
+    return _CODE.fullmatch(path) is not None and not is_test(path, tests) and not is_tool
 
 
 async def _replay(

@@ -7,12 +7,14 @@ import pytest
 from crewlet.company import parse_company
 from crewlet.company.load import read_company
 from crewlet.company.problems import Report
-from crewlet.company.proposals import FIRST_CHECK
-from crewlet.company.sections.workspace import TESTS, WorkspaceSpec, is_test
+from crewlet.company.proposals import FIRST_CHECK, FOR_NEW
+from crewlet.company.sections.workspace import WorkspaceSpec, is_test
 from crewlet.features.checks.node_files import NodeFiles
 from crewlet.features.checks.protect import protected
 from crewlet.features.checks.skipped import why_skipped
 from crewlet.features.checks.weakening import weakening_of
+
+TESTS = (*FOR_NEW.tests, "__tests__", "spec")
 
 
 def asks(change, files=None, **keys):
