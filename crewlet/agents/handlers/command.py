@@ -169,7 +169,8 @@ class Command:
         problem = command_problem(self.words, self.folder)
         if problem is None or problem.kind == "suspect":
             return None
-        return Misconfigured(*map(reason_of, problem.cause_and_fix))
+        cause, fix = map(reason_of, problem.cause_and_fix)
+        return Misconfigured(cause, fix)
 
     async def _supervise(
         self, turn: Turn, child: ChildProcess, timeout_s: float, stop: asyncio.Future[None] | None
