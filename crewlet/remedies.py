@@ -8,6 +8,8 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
+from crewlet.wording import argument
+
 
 class Remedy(Struct, frozen=True):
     """`command` is what a shell runs, and `verb` with `args` the same for the API."""
@@ -56,7 +58,7 @@ def remedy(*words: str) -> Remedy:
 
 def set_secret(name: str) -> Remedy:
     """Unlike `remedy`, this takes any name that a user chose, even NAME."""
-    command = f"crewlet secret set {shlex.quote(name)}"
+    command = f"crewlet secret set {argument(name)}"
     return structs.replace(remedy("secret", "set", "name"), command=command, args={"name": name})
 
 

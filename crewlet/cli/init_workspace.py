@@ -33,6 +33,7 @@ from crewlet.errors import SeatBlocked
 from crewlet.features.forge.connection import connect
 from crewlet.features.forge.detection import detect
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.wording import argument
 
 _CI_WARNING: Final = (
     "Agents' code will run in your CI, with its secrets and outside the sandbox.",
@@ -151,7 +152,7 @@ def summary(team: Team, found: Found) -> Iterator[str]:
 def _about_the_server(team: Team, found: Found) -> Iterator[str]:
     if found.problem:
         yield f"The server could not be read: {found.problem}"
-        how = f" (`crewlet secret set {GIT_TOKEN}`)" if team.token else ""
+        how = f" (`crewlet secret set {argument(GIT_TOKEN)}`)" if team.token else ""
         yield f"Correct that{how}, delete company.yaml, and run `crewlet init` again."
     elif team.forge:
         if team.account:

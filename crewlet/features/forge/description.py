@@ -13,7 +13,7 @@ from crewlet.features.forge.links import Link
 from crewlet.features.forge.markup import as_quotation, as_title
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.features.tracker.results import Detail
-from crewlet.wording import counted
+from crewlet.wording import argument, counted
 
 START: Final = "<!-- crewlet:"
 END: Final = f"{START}end -->"
@@ -43,7 +43,7 @@ def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
     verdict = row.check.text if row.check else f"{row.head[:7]} is not checked yet."
     parts += ["The verdict of crewlet:", as_quotation(verdict)]
     if row.state == "waiting":
-        parts.append(f"It waits for a yes: `crewlet approve {row.request}`")
+        parts.append(f"It waits for a yes: `crewlet approve {argument(row.request)}`")
     if row.answer:
         parts += [f"The answer of the agent `{row.seat}`:", as_quotation(row.answer)]
     if omitted := sum(len(one.link.omitted) for one in subjects):
