@@ -237,6 +237,7 @@ def test_a_turn_is_told_if_setup_fails_on_its_own_commits(tmp_path, origin) -> N
     ("keys", "remedy"),
     [
         ({"setup": "echo no compiler; false\ntrue"}, "no compiler"),
+        ({"setup": "git ls-remote https://a.invalid 2>&-", "network": []}, "a.invalid was refused"),
         ({"read": ["missing"]}, "paths that exist"),
         ({"wrapper": ["no-such-engine", "{path}:{mode}"]}, "install it"),
         ({"wrapper": ["false", "{path}:{mode}"]}, "check `workspace.wrapper`"),

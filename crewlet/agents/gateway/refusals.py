@@ -18,6 +18,7 @@ class Refusals:
     def __init__(self, record: Callable[[str, str, str], None]) -> None:
         self._record = record
         self._seen: set[str] = set()
+        self.last_fix = ""
 
     def host(self, host: str, port: int) -> str:
         entry = entry_for(host, port)
@@ -43,6 +44,7 @@ class Refusals:
         return self._refused("host", f"the provider's access to the web (`{way}`)", fix)
 
     def _refused(self, kind: str, target: str, fix: str) -> str:
+        self.last_fix = redacted(f"{target} was refused: {fix}")
         if fix not in self._seen and len(self._seen) < MAX_RECORDED:
             self._seen.add(fix)
             self._record(kind, redacted(target), redacted(fix))

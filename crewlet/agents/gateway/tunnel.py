@@ -32,7 +32,7 @@ _Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 class Tunnels:
     def __init__(self, hosts: Hosts, refusals: Refusals) -> None:
         self._hosts = hosts
-        self._refusals = refusals
+        self.refusals = refusals
         self._mirrors: dict[Address, list[Mirror]] = {}
         for one in UserMirrors().mirrors if hosts.has_mirrors else ():
             self._mirrors.setdefault(one.address, []).append(one)
@@ -53,7 +53,7 @@ class Tunnels:
             await relay(exchange, mirrors)
             return
         if not mirrors and not self._hosts.lists(host, port):
-            raise Refusal(403, self._refusals.host(host, port))
+            raise Refusal(403, self.refusals.host(host, port))
         try:
             async with asyncio.timeout(CONNECT_S):
                 (reader, writer), proxied = await self._connect(host, port, is_tunnel=is_tunnel)
@@ -87,7 +87,7 @@ class Tunnels:
         admitted = [one for one in addresses if is_mirror or self._hosts.admits(one, port)]
         if admitted != addresses and (proxy is not None or not admitted):
             address = next(one for one in addresses if one not in admitted)
-            raise Refusal(403, self._refusals.address(host, address, port))
+            raise Refusal(403, self.refusals.address(host, address, port))
         if proxy is not None:
             return await _by_proxy(proxy[1], authority if is_tunnel else "")
         for address in admitted[:-1]:

@@ -34,6 +34,13 @@ def gateway_of(turn: Turn) -> Gateway | None:
     return gateway if isinstance(gateway, Gateway) else None
 
 
+def fix_of_refused_host(turn: Turn) -> str:
+    """Return how to allow the host that the turn was last refused, or ''."""
+    gateway = gateway_of(turn)
+    proxy = None if gateway is None else gateway.proxy
+    return proxy.refusals.last_fix if isinstance(proxy, Tunnels) else ""
+
+
 @asynccontextmanager
 async def gateway_for(turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Gateway]:
     """Blocks may be nested. Raises SeatBlocked."""

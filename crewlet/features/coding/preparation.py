@@ -78,11 +78,20 @@ async def set_up(
     same = await shell.git("diff", "--quiet", f"origin/{workspace.base}...HEAD", timeout_s=TRIAL_S)
     if same.code == 1:
         return f"On this branch, {problem}"
-    fix = "correct the command or raise `timeout_s`; list the hosts it needs in `workspace.network`"
-    if ended.code == NOT_FOUND:
-        fix = "install that program; if it works in your shell, add its folder to `workspace.read`"
     lacking = checkout.unfilled.values() if checkout else ()
-    raise SeatBlocked(" ".join([problem, *lacking]), fix=fix)
+    raise SeatBlocked(" ".join([problem, *lacking]), fix=_fix_for(turn, ended))
+
+
+def _fix_for(turn: Turn, ended: Ended) -> str:
+    from crewlet.agents.gateway.turn_gateway import fix_of_refused_host  # it imports httpx
+
+    if ended.code == NOT_FOUND:
+        return "install that program; if it works in your shell, add its folder to `workspace.read`"
+    if refused := fix_of_refused_host(turn):
+        return f"{refused}, or correct the command"
+    return (
+        "correct the command or raise `timeout_s`; list the hosts it needs in `workspace.network`"
+    )
 
 
 async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> Ended:
