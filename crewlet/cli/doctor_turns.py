@@ -142,6 +142,7 @@ class _Probe:
         self._company = company
         self._add = add
         self._tried: set[str] = set()
+        self._refused: list[Finding] = []
         self.holds: dict[str, Misconfigured] = {}
 
     async def setup(self, host: Host) -> Parts:
@@ -160,7 +161,10 @@ class _Probe:
         if event.type == AccessRefused.TYPE:
             refused = event.read(AccessRefused)
             check = f"network of {refused.agent_role}"
-            self._add(Finding("warning", check, f"{refused.target} was refused", refused.fix))
+            found = Finding("warning", check, f"{refused.target} was refused", refused.fix)
+            if found not in self._refused:  # the turn and its check each have a gateway
+                self._refused.append(found)
+                self._add(found)
 
     @asynccontextmanager
     async def _inside(self, turn: Turn) -> AsyncIterator[None]:
