@@ -174,7 +174,10 @@ class Progress:
             async with asyncio.timeout(READ_S):
                 item: Any
                 async for item in self._node.parts.features.verbs[READ].run(call, Caller(0, "")):
-                    about = f"{key} {item['title'][:TITLE_CHARS]} [{item['state']}]"
+                    title = item["title"]
+                    if len(title) > TITLE_CHARS:
+                        title = f"{title[:TITLE_CHARS].rstrip()}..."
+                    about = f"{key} {title} [{item['state']}]"
                     comments = item["comments"]
         self._ended(event, spend, about)
         for comment in comments:
