@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 import structlog
 
+from crewlet.features.checks.row import Landing
+from crewlet.features.checks.store import LandingStore
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.forges import Forges
 from crewlet.features.forge.links import place_of
@@ -13,11 +16,12 @@ from crewlet.features.forge.markup import as_quotation, within
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.tracker.queries import Changes, Show
 from crewlet.features.tracker.questions import CHANGES, SHOW
-from crewlet.features.tracker.results import Entry
+from crewlet.features.tracker.results import CommentView, Entry
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected
 
 POST_BYTES: Final = 30_000
+_ANSWERS_START: Final = 100
 
 log = structlog.get_logger(__name__)
 
@@ -51,9 +55,13 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
     if link.place != place_of(forge.address) or not link.replies_to or change.by != item.assignee:
         return
     [comment] = item.comments
-    quoted = as_quotation(within(comment.text, POST_BYTES))
+    rows = await LandingStore(forges.host.store).of_item(item.id)
+    verdict, words = _verdict_and_words(comment, rows)
+    quoted = as_quotation(within(words, POST_BYTES))
     options = as_quotation("\n".join(comment.options)) if comment.options else ""
     text = f"The agent `{comment.by}` {'asks' if comment.ask else 'says'} on {item.key}:\n{quoted}"
+    if verdict:
+        text = f"The verdict of crewlet:\n{as_quotation(verdict)}\n{text}"
     try:
         await forge.comment_once(
             link.replies_to, f"{text}\n{options}".strip(), f"{item.id}-{comment.number}"
@@ -62,3 +70,13 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
         if failure.kind != "permanent" and failure.status != 422:
             raise
         log.warning("reply_not_posted", item=item.key, reason=str(failure))
+
+
+def _verdict_and_words(comment: CommentView, rows: Sequence[Landing]) -> tuple[str, str]:
+    """A turn's answer stands below the node's lines, which are not the agent's words."""
+    for row in rows:
+        if row.check is not None and row.answer and row.source.origin.turn_id == comment.turn:
+            _, start, rest = comment.text.partition(f"`\n\n{row.answer[:_ANSWERS_START]}")
+            if start:
+                return row.check.text, (start + rest).removeprefix("`\n\n")
+    return "", comment.text
