@@ -38,6 +38,8 @@ _DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
 def _with_subject(row: Row) -> Row:
     if action := action_of(row["tool"], row.get("arguments", "")):
         return {**row, "about": action}
+    if row["kind"] == "review" and row.get("fix"):
+        return {**row, "about": f"{row['fix']} ({row['text']})"}
     call = row["tool"] and f"{row['tool']} {row['arguments']}"
     about = call or row.get("question") or row["text"]
     options = " | ".join(row.get("options") or ())

@@ -65,3 +65,20 @@ def test_a_requested_change_needs_no_person_until_the_agent_has_made_it(tmp_path
         team.ci(key)
         team.until_waits(key, "a new review by ada")
         assert needs_person()
+
+
+def test_a_yes_that_cannot_merge_yet_says_why_where_the_person_looks(tmp_path):
+    keys = {"merge": "ask", "protection": {"approvals": 1}}
+    with on_github(tmp_path) as forge, working(forge, **keys) as team:
+        key, issue = team.hand_over(*work("echo a > a.txt"))
+        pull = team.pull(key)
+        (reply,) = team.wait(lambda: forge.comments(issue))
+        verdict, _, words = reply.partition("The agent `dev` says")
+        assert "Check passed" in verdict
+        assert "Check passed" not in words
+        team.ci(key)
+        team.wait(lambda: "is ready" in " ".join(forge.pull(pull)["body"].split()))
+        forge.comment("ada", pull, "yes")
+        team.wait(lambda: "to allow its merge" in forge.pull(pull)["body"])
+        assert "ready" not in forge.pull(pull)["body"]
+        assert "to allow its merge" in team.text("todo")

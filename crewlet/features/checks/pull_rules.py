@@ -86,6 +86,8 @@ def counted_failure(row: Landing, given: Failed) -> tuple[Landing, Failed]:
 def after_yes(row: Landing) -> Landing:
     if row.state == "held" and row.hold is not None:
         row = with_pull(row, outranked=row.hold.code)
+    if row.check is not None:
+        row = with_check(row, row.check.held_by(""))
     return submitted(with_head(row, is_declined=False))
 
 

@@ -44,6 +44,8 @@ def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
     parts += ["The verdict of crewlet:", as_quotation(verdict)]
     if row.state == "waiting":
         parts.append(f"It waits for a yes: `crewlet approve {argument(row.request)}`")
+    elif row.state == "submitted" and not row.is_under_way:
+        parts.append(as_quotation(f"It waits for {row.waits_for}"))
     if row.answer:
         parts += [f"The answer of the agent `{row.seat}`:", as_quotation(row.answer)]
     if omitted := sum(len(one.link.omitted) for one in subjects):

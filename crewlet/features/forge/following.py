@@ -186,6 +186,8 @@ class Following:
                 visit.row = await apply(pull_inputs.Postponed(seen.at, result))
             elif (found := await self._forge.pull(found.number)).state == "merged":
                 visit.row = await apply(pull_inputs.Ended(found, seen))
+        if result.outcome == "refused":
+            await self._describe(found)
         if pull_of(visit.row).due == "update":
             await self._update()
 
