@@ -24,7 +24,7 @@ from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
 from crewlet.agents.workspaces.mirrors import UserMirrors
 from crewlet.agents.workspaces.repository import is_checkout, try_push
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import is_confined, why_unavailable
 from crewlet.agents.workspaces.service import clone_path, must_push, url_of
 from crewlet.company import Company, env_file
 from crewlet.company.environment import APP_REFERENCE
@@ -150,7 +150,7 @@ def _sandbox(company: Company) -> Iterator[Finding]:
         try:
             is_confined("required")
         except SeatBlocked as error:
-            reason = str(error).removeprefix("the sandbox is required, but ")
+            reason = why_unavailable()
             yield Finding(
                 "failed" if "required" in modes else "warning", "sandbox", reason, error.fix
             )

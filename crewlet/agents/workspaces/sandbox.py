@@ -42,7 +42,7 @@ def is_confined(mode: str) -> bool:
     """Whether `mode` gives a sandbox here. Raises SeatBlocked if it requires one in vain."""
     if mode == "off":
         return False
-    problem = _problem(seatbelt.PROGRAM if syscalls.MACOS else shutil.which("bwrap"))
+    problem = why_unavailable()
     if problem and mode == "required":
         fix = (
             "install bubblewrap and allow user namespaces (docs/guide/deploying.md has the settings"
@@ -52,6 +52,11 @@ def is_confined(mode: str) -> bool:
             fix = "start the node outside any other sandbox, or set `workspace.wrapper`"
         raise SeatBlocked(f"the sandbox is required, but {problem}", fix=fix)
     return not problem
+
+
+def why_unavailable() -> str:
+    """Say why this machine has no sandbox; empty if it has one."""
+    return _problem(seatbelt.PROGRAM if syscalls.MACOS else shutil.which("bwrap"))
 
 
 def _socket_folders(offline: bool) -> list[Path]:
