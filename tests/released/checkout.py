@@ -12,7 +12,7 @@ RELEASE = "29f3e6b"
 RELEASE_WITH_AGENTS = "8a125823"
 RELEASE_WITH_PEOPLE = "f4d34cd1"
 LAST_RELEASE = "078e6b54"
-WITH_LANDINGS = "cea3ccbc"
+WITH_LANDINGS = "2ee4ee28"
 """A commit with all the formats of 0.4.0."""
 ROOT = Path(__file__).parents[2]
 
