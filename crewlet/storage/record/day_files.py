@@ -19,6 +19,9 @@ from crewlet.storage.record.rows import moment
 from crewlet.storage.record.schema import DAY, TABLES, VERSION
 
 OPEN_DAYS: Final = 3
+CHECKPOINT_PAGES: Final = 100
+"""A checkpoint syncs all these pages at once. A broker on the same disk waits for that, and with it
+every turn."""
 
 CORRUPT: Final = (*sqlite.CORRUPT, zlib.error, UnicodeDecodeError)
 FAILURES: Final = (apsw.Error, OSError, *CORRUPT)
@@ -93,6 +96,7 @@ class DayFiles:
         self.folder.mkdir(mode=0o700, exist_ok=True)
         db = sqlite.open_writer(self.path(day))
         try:
+            db.pragma("wal_autocheckpoint", CHECKPOINT_PAGES)
             if not _has_tables(db):
                 self._create_tables(day, db)
         except BaseException:
