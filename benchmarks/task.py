@@ -9,6 +9,7 @@ import asyncio
 import os
 import shutil
 import subprocess
+import sys
 import time
 from dataclasses import dataclass
 from itertools import pairwise
@@ -120,6 +121,7 @@ async def _measure(
     gits = []
     async with running(folder, workspace, _local_tool) as (company, plan):
         for number in range(1, items + 1):
+            print(f"task: {name}, item {number} of {items}", file=sys.stderr)
             registry.sent.clear()
             with started() as commands:
                 times = await _item(company, plan, project, number)
@@ -155,7 +157,7 @@ def run(*, quick: bool) -> Report:
                 report.missing(name, "its packages could not be downloaded")
                 continue
             with TemporaryDirectory() as folder:
-                items = 2 if quick else 10
+                items = 2 if quick else project.items
                 asyncio.run(_measure(report, name, project, registry, Path(folder), items))
     with TemporaryDirectory() as folder:
         asyncio.run(count_checks(report, Path(folder, "ask")))

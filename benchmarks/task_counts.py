@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -75,5 +76,6 @@ async def measure_nights(report: Report, folder: Path, nights: int, items: int) 
                 for number in range(1, items + 1):
                     await _item(company, plan, night * items + number)
                 cpu_s.append((sum(os.times()[:4]) - began) / items)
+                print(f"task: night {night + 1}, {cpu_s[-1]:.2f} s an item", file=sys.stderr)
     report.add(NAME, "CPU of an item in the second night", "s", cpu_s[1])
     report.add(NAME, "in the last night", "s", cpu_s[-1], cpu_s[-1] / cpu_s[1])

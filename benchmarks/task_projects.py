@@ -31,6 +31,7 @@ class Project:
     lock: str
     setup: str
     check: str
+    items: int = 10
 
 
 def projects(url: str) -> dict[str, Project]:
@@ -52,6 +53,7 @@ def projects(url: str) -> dict[str, Project]:
             lock="true",
             setup=f"{python} -m venv .venv && {pip}",
             check=pytest,
+            items=4,  # each takes several times as long as with the others
         ),
         "uv": Project(
             {**test, "pyproject.toml": pyproject},
