@@ -2,11 +2,14 @@
 
 import asyncio
 
+import pytest
+
 from crewlet.events import encode
 from crewlet.storage.record.store import EventStore
 from tests.record.samples import SetClock, event
 
 
+@pytest.mark.real
 def test_small_commits_leave_under_a_megabyte_for_one_sync(tmp_path):
     async def main():
         store = EventStore(tmp_path, SetClock())
