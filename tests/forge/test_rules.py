@@ -80,6 +80,14 @@ def test_ci_must_be_green_in_two_successive_reads():
     assert story.count(Wake) == 0
 
 
+def test_without_ci_the_item_says_why_it_still_waits():
+    story = Story()
+    story.fetch("a", has_ci_files=False)
+    assert story.read(times=1, jobs=()) == ""
+    assert story.row.waits_for.startswith("a second look")
+    assert story.read(times=1, jobs=()) == "merge"
+
+
 @pytest.mark.certifies(1046)
 @pytest.mark.parametrize(
     ("facts", "due", "wait"),

@@ -126,7 +126,9 @@ def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
     head = head_of(row)
     waited = seen.at - (head.since or seen.at)
     if head.green_since is not None:
-        return None if seen.at - head.green_since >= GREEN_FOR else for_forge(row, "CI")
+        if seen.at - head.green_since >= GREEN_FOR:
+            return None
+        return for_forge(row, "a second look, in case a job of CI starts late")
     if running := _named(seen.jobs, "running"):
         if waited < SLOW_AFTER:
             return for_forge(row, "CI")
