@@ -82,3 +82,4 @@ def test_a_yes_that_cannot_merge_yet_says_why_where_the_person_looks(tmp_path):
         team.wait(lambda: "to allow its merge" in forge.pull(pull)["body"])
         assert "ready" not in forge.pull(pull)["body"]
         assert "to allow its merge" in team.text("todo")
+        team.wait(lambda: "to allow its merge" in team.log.read_text())

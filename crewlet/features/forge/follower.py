@@ -102,4 +102,7 @@ class Follower:
                 await open_once(visit)
             if visit.pull.state == "open":
                 await Following(visit).run()
-            return visit.row
+        hold = visit.row.hold
+        if hold is not None and hold.code == "review" and hold != row.hold:
+            log.warning("pull_request_needs_a_person", url=visit.pull.url, waits_for=hold.text)
+        return visit.row
