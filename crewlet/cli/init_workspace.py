@@ -18,6 +18,7 @@ from crewlet import redaction
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.mirrors import UserMirrors
+from crewlet.agents.workspaces.toolchains import PROJECT_BIN
 from crewlet.cli.init_team import GIT_TOKEN, NEW_BASE, files_of
 from crewlet.cli.local_repository import base_of
 from crewlet.cli.output import note
@@ -134,6 +135,8 @@ def summary(team: Team, found: Found) -> Iterator[str]:
     yield f"  network: {team.network}"
     yield from (f"  {key}: {value}" for key, value in team.proposed().items())
     yield from (f"Left out: {line}" for line in found.proposal.left_out)
+    if PROJECT_BIN in found.proposal.setup:
+        yield f"In each checkout, {PROJECT_BIN} comes first on the PATH."
     if LOOPBACK in team.hosts:
         yield "`loopback` lets tests listen on a port. It also opens the other servers on this Mac."
     if MIRRORS in team.hosts:

@@ -51,6 +51,13 @@ def test_init_prints_the_keys_that_it_writes(crewlet):
     assert "Left out: `(cd web && npm test)`, which needs a browser" in out
 
 
+def test_init_says_which_python_the_check_runs(crewlet):
+    commit({"test_a.py": "def test_a(): pass"})
+    _, out, _ = crewlet(*INIT)
+    assert "check: python -m pytest" in out
+    assert ".venv/bin comes first on the PATH" in out
+
+
 @pytest.mark.parametrize(("first", "base"), [("master", "master"), ("v1", "experiment")])
 def test_the_base_is_the_main_branch_and_the_commands_come_from_it(crewlet, first, base):
     commit({"go.mod": ""}, first)
