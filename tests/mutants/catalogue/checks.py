@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from crewlet.agents.programs import launcher
-from crewlet.features.checks import doubts, trial
+from crewlet.features.checks import doubts, holds, trial
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("checks")
 NODE_FILES = "tests/checks/test_node_files.py"
+GOAL = "tests/checks/test_goal.py"
 SHORTCUTS = "tests/checks/test_shortcuts.py"
 PROGRAMS = "tests/checks/test_programs.py"
 TRIES = f"{PROGRAMS}::test_all_tries_of_a_program_share_its_max_cost_usd"
@@ -59,3 +60,11 @@ def the_old_tests_are_not_put_back(patch: Patches) -> None:
 def auto_merges_the_company_file(patch: Patches) -> None:
     """An agent raises its own budget, and no person is asked."""
     patch.set(doubts, "changed_node_files", _nothing)
+
+
+@TIER.fault(
+    f"{GOAL}::test_a_part_that_the_seat_closed_past_its_check_finishes_no_goal", lines=(1078,)
+)
+def any_closed_part_finishes_a_goal(patch: Patches) -> None:
+    """An agent closes a part by itself, and so its goal is done without any check."""
+    patch.set(holds, "closer_of", lambda item: "a person")
