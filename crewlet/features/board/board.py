@@ -17,6 +17,7 @@ from crewlet.features.feature import Host
 from crewlet.features.learning.in_turn import TurnLessons
 from crewlet.features.learning.teaching import may_teach
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.skipping import skip_message
 from crewlet.features.tracker.answers import ItemComments
 from crewlet.features.tracker.lookup import note_id
 from crewlet.features.tracker.queries import Show
@@ -38,7 +39,6 @@ from crewlet.turns.build import build_turn
 from crewlet.turns.coalesce import coalesce
 from crewlet.turns.constituent import Constituent, whatever_of
 from crewlet.turns.contract.turn import TurnEvent
-from crewlet.turns.guard_events import trigger_skipped
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.events import ENDS
@@ -140,11 +140,7 @@ class Board:
             if why:
                 if rules.item.state != PURGED:
                     await self._learn(work, message, key)
-                now = self._host.clock.now()
-                await self._host.queue.record(
-                    trigger_skipped(event, seat, reason=why, turn_id="", completed_at=now, at=now)
-                )
-                work.finish([message.id])
+                await skip_message(self._host, work, message, why)
 
     async def _learn(self, work: PendingTurn, message: ReceivedMessage, key: str) -> None:
         """A lesson is for all of the seat's work, so it counts whatever became of its item."""

@@ -21,6 +21,7 @@ from crewlet.features.checks.row import Landing, Opinion
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.checks.trial import workspaces_of
 from crewlet.features.feature import Host
+from crewlet.features.skipping import skip_message
 from crewlet.features.tracker import reviews
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.features.tracker.queries import start_of
@@ -29,7 +30,6 @@ from crewlet.sources.native import FOLLOWED, NODE, POSITION, TRACKER
 from crewlet.storage.statelog.position import Position
 from crewlet.turns.constituent import whatever_of
 from crewlet.turns.contract.turn import Turn, state_of
-from crewlet.turns.guard_events import trigger_skipped
 from crewlet.turns.pending import PendingTurn
 
 DIFF_CHARS: Final = 24_000
@@ -141,11 +141,7 @@ async def skip_needless(host: Host, work: PendingTurn) -> None:
         item = await items.thread(key)
         number = await items.comment_at(key, start_of(facts[POSITION]))
         if why := _why_needless(item, seat, number, facts.get("reason") == FOLLOWED):
-            now = host.clock.now()
-            await host.queue.record(
-                trigger_skipped(event, seat, reason=why, turn_id="", completed_at=now, at=now)
-            )
-            work.finish([message.id])
+            await skip_message(host, work, message, why)
 
 
 def _why_needless(item: Detail, seat: str, number: str, only_follows: bool) -> str:

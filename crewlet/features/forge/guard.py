@@ -11,9 +11,9 @@ from crewlet.events import types
 from crewlet.features.forge.blockers import ask_if_dropped
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.forges import Forges
+from crewlet.features.skipping import skip_message
 from crewlet.sources import Notification
 from crewlet.sources.native import TRACKER
-from crewlet.turns.guard_events import trigger_skipped
 from crewlet.turns.pending import PendingTurn
 
 _TAKEN: Final = ("issues.labeled", "issues.assigned", "issues.unlabeled", "issues.unassigned")
@@ -33,12 +33,7 @@ async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> No
         elif found is not None and (found.source, found.event_type) == (TRACKER, "item.unblocked"):
             why = await ask_if_dropped(forges.host, seat.handle, found.metadata["key"], event)
         if why:
-            now = forges.host.clock.now()
-            skip = trigger_skipped(
-                event, seat.handle, reason=why, turn_id="", completed_at=now, at=now
-            )
-            await forges.host.queue.record(skip)
-            work.finish([message.id])
+            await skip_message(forges.host, work, message, why)
 
 
 async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address: Address) -> str:
