@@ -52,7 +52,7 @@ PARTS = (
         "test",
         minutes=5,
         lane=1,
-        commands=('make test PYTEST_OPTIONS=--certified="$RESULTS/test.certified"',),
+        commands=('make --silent test PYTEST_OPTIONS=--certified="$RESULTS/test.certified"',),
         needs=("npm --version",),
     ),
     Part(
