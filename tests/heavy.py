@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 TABLE = Path(__file__).with_suffix(".txt")
-HEAVY_S = 0.15
+HEAVY_S = 0.1
 
 
 def mark_quick(items: Sequence[pytest.Item]) -> None:

@@ -50,6 +50,7 @@ def test_a_checkout_that_is_not_installed_is_named_by_its_path(monkeypatch):
     assert shlex.split(extras.extra_command("otel"))[-1] == f"{folder}[otel]"
 
 
+@pytest.mark.quick
 def test_no_message_asks_an_index_for_crewlet():
     advice = re.compile(r"""install ['"]?crewlet\[""")
     files = (ROOT / "crewlet").rglob("*.py")

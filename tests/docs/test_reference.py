@@ -13,6 +13,7 @@ from tests.docs import reference
         ("python.md", "`turn.work.take("),
     ],
 )
+@pytest.mark.quick
 def test_the_page_is_current(page, entry):
     text = reference.text_of(page)
     assert entry in text

@@ -124,9 +124,7 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
     assert like(play(RESTORE, new, today), documents) == like(documents, documents)
 
 
-@pytest.mark.parametrize(
-    "commit", [RELEASE_WITH_PEOPLE, pytest.param(LAST_RELEASE, marks=pytest.mark.quick)]
-)
+@pytest.mark.parametrize("commit", [RELEASE_WITH_PEOPLE, LAST_RELEASE])
 def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit):
     released = environment(checkout(tmp_path / "code", commit))
     today = {**os.environ, "PYTHONPATH": str(ROOT)}
