@@ -329,13 +329,13 @@ def test_odd_proxy_variables_cost_no_messages(monkeypatch: pytest.MonkeyPatch) -
     async def main() -> None:
         async with Models(text("ok")).serving() as models:
             endpoint = ModelEndpoint(base_url=models.url, model="m")
-            monkeypatch.setenv("http_proxy", models.url.replace("http://", "gopher://u:secret@"))
+            monkeypatch.setenv("http_proxy", models.url.replace("http://", "gopher://u:hunter2@"))
             monkeypatch.setenv("no_proxy", "fd07::/64,[::1],:,127.0.0.1")
             assert await OpenAi(endpoint)(a_turn()) == Ack("ok")
             monkeypatch.setenv("no_proxy", "fd07::/64")
             outcome = await OpenAi(endpoint)(a_turn())
             assert isinstance(outcome, Misconfigured) and "http_proxy" in outcome.reason
-            assert "secret" not in repr(outcome)
+            assert "hunter2" not in repr(outcome)
 
     asyncio.run(main())
 
