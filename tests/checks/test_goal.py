@@ -3,6 +3,7 @@
 import pytest
 
 from tests.checks import goal
+from tests.checks.embedded import embedded
 from tests.checks.shop import call, claim, running, work
 from tests.workspaces.conftest import needs_bwrap
 
@@ -40,7 +41,7 @@ def test_a_goal_of_four_parts_needs_the_person_once():
 
 @pytest.fixture(scope="module")
 def shop():
-    with running({"dev": goal.SEATS["dev"]}) as shop:
+    with embedded({"dev": goal.SEATS["dev"]}) as shop:
         yield shop
 
 
