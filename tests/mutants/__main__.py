@@ -60,7 +60,8 @@ def _run(names: Sequence[str], campaign: Campaign) -> int:
         caught = 0
         for verdict in (future.result() for future in verdicts):
             caught += verdict.caught
-            print(f"{verdict.result:<9} {verdict.mutant.name:<36} {verdict.why[:120]}", flush=True)
+            why = verdict.why[:120] if verdict.caught else verdict.why
+            print(f"{verdict.result:<9} {verdict.mutant.name:<36} {why}", flush=True)
     finally:
         campaign.end()
     differences = baseline.differences(MUTANTS.values())

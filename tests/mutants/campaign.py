@@ -19,9 +19,9 @@ from tests.mutants.report import Report
 
 ROOT: Final = Path(__file__).parents[2]
 
-CASE_S: Final = 300
-RUN_S: Final = 600.0
-"""Both only catch a hang. A case may need 20 s of CPU, and get a third of a core in the gate."""
+CASE_S: Final = 1200
+RUN_S: Final = 2 * CASE_S
+"""Both only catch a hang. A case may need 100 s of CPU, and get a fifth of a core in the gate."""
 
 CAUGHT: Final = "caught"
 
@@ -68,7 +68,8 @@ class Campaign:
         unknown = tuple(case for case in mutant.cases if case not in self._passed)
         clean = self._run_clean(unknown) if unknown else Report()
         if missing := [case for case in unknown if not _among(case, clean.passed)]:
-            return Verdict(mutant, "unclean", f"fails without the mutant: {missing[0]}")
+            error = next((test.error for test in clean.tests if test.error), "no result")
+            return Verdict(mutant, "unclean", f"fails without the mutant: {missing[0]}: {error}")
         return judged(mutant, run(mutant.cases, mutant.name))
 
     def _run_clean(self, cases: tuple[str, ...]) -> Report:

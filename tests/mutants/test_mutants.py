@@ -183,7 +183,9 @@ def test_a_mutant_is_caught_only_if_its_tests_fail_in_their_calls(
 def test_a_test_that_fails_without_the_mutant_catches_nothing() -> None:
     campaign = Campaign(1)
     campaign._run_clean = lambda cases: Report(FAILED)  # type: ignore[method-assign]
-    assert campaign.judge(ONE).result().result == "unclean"
+    verdict = campaign.judge(ONE).result()
+    assert verdict.result == "unclean"
+    assert verdict.why.endswith(f": {FAILED[0].error}")
     campaign.end()
 
 
