@@ -211,8 +211,11 @@ async def open_broker(
     data_dir: Path,
     lease_ttl_s: float = DEFAULT_TTL_S,
     seal: str = "",
+    now: Callable[[], datetime] | None = None,
 ) -> CompanyBroker:
     """Start a broker. Its `stop` also stops the server that was started for it.
+
+    `now` dates the messages of an in-memory broker; a server has its own clock.
 
     Raises ConfigError for contradicting settings, NodeRefused if another process holds the folder,
     BrokerRefused for an unusable server, and Unavailable if no server answers."""
@@ -236,7 +239,8 @@ async def open_broker(
         case "memory":
             from crewlet.broker.memory import MemoryBroker
 
-            return await _started(MemoryBroker(ack_window_s=settings.ack_window_s).client(node_id))
+            memory = MemoryBroker(now=now, ack_window_s=settings.ack_window_s)
+            return await _started(memory.client(node_id))
         case _:
             assert_never(settings.type)
 

@@ -213,6 +213,7 @@ class Node(FeatureAttributes):
             data_dir=self._data,
             lease_ttl_s=self.settings.lease.ttl_s,
             seal=self._options.seal,
+            now=self.clock.now,
         )
 
     def _expose(self, parts: NodeParts) -> None:

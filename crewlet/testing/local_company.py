@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Struct
 
 from actors.admin import Caller
-from actors.system import LoopClock
+from actors.system import LoopClock, SystemClock
 from actors.system.virtual import VirtualTime
 from crewlet import topics
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
@@ -184,10 +184,10 @@ async def company(
     script = model or ScriptedModel()
     loop = asyncio.get_running_loop()
     added = Parts(tools=(FunctionTools(given, tools or {}),))
-    clock = LoopClock(loop) if isinstance(loop, VirtualTime) else None
+    clock = LoopClock(loop) if isinstance(loop, VirtualTime) else SystemClock()
     cut_off = offline(given, lambda spec: spec.program is not None)
     with standing_in(script):
-        node = node_of(cut_off, folder, MemoryBroker().client("test"), clock, added)
+        node = node_of(cut_off, folder, MemoryBroker(now=clock.now).client("test"), clock, added)
         async with node:
             try:
                 yield LocalCompany(node, script)

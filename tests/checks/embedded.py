@@ -6,6 +6,7 @@ import threading
 
 import pytest
 
+from actors.system import SystemClock
 from crewlet import Node
 from crewlet.broker.memory import MemoryBroker
 from crewlet.features.feature import Parts
@@ -23,7 +24,7 @@ class EmbeddedShop(shop.Shop):
     async def _serve(self, ready):
         self._loop = asyncio.get_running_loop()
         self._stopped = asyncio.Event()
-        broker = MemoryBroker().client("n1")
+        broker = MemoryBroker(now=SystemClock().now).client("n1")
         node = Node(self.folder / "company.yaml", broker=broker, data=self.data, web=False)
         node.features.append(self._take_host)
         async with node:

@@ -250,19 +250,6 @@ def test_a_wall_clock_can_be_given() -> None:
     virtually(main)
 
 
-@pytest.mark.real
-def test_on_a_real_loop_the_dates_are_those_of_the_system() -> None:
-    async def main() -> None:
-        client = await started(MemoryBroker())
-        lost = Delivery(mailbox=DEV, body=b"", count=None, position=9, receipt="")
-        before = datetime.now(UTC)
-        await client.settle([(lost, Dead("dated"))])
-        (letter,) = await client.dead_letters(1)
-        assert before <= letter.at <= datetime.now(UTC)
-
-    asyncio.run(main())
-
-
 def test_a_broadcast_handler_runs_outside_the_publisher() -> None:
     current = contextvars.ContextVar("current", default="nobody")
     seen: list[tuple[str, object]] = []

@@ -7,8 +7,11 @@ from dataclasses import dataclass
 import pytest
 from structlog.testing import capture_logs
 
-from crewlet import Node
+from actors.delivery import Dead, Delivery
+from crewlet import Node, topics
 from crewlet.broker.memory import MemoryBroker
+from crewlet.broker.settings import StreamSettings
+from crewlet.company import NodeSettings, parse_company
 from crewlet.errors import NodeRefused
 from tests.node.conversing import talking
 
@@ -94,5 +97,21 @@ def test_a_send_before_the_start_says_how_to_start(tmp_path, monkeypatch):
         with pytest.raises(NodeRefused, match="async with"):
             await node.send("dev", "go")
         await node.stop()
+
+    asyncio.run(main())
+
+
+@pytest.mark.real
+def test_streams_in_memory_are_dated_by_the_clock_of_the_node(tmp_path):
+    company = parse_company("{name: Acme, roles: [{name: Dev}]}")
+    settings = NodeSettings(stream=StreamSettings(type="memory"))
+    lost = Delivery(mailbox=topics.inbox_of("dev"), body=b"", count=None, position=9, receipt="")
+
+    async def main():
+        async with Node(company, settings=settings, data=tmp_path, web=False, admin=False) as node:
+            before = node.clock.now()
+            await node.parts.broker.settle([(lost, Dead("dated"))])
+            (letter,) = await node.parts.broker.dead_letters(1)
+            assert before <= letter.at <= node.clock.now()
 
     asyncio.run(main())

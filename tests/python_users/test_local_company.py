@@ -53,6 +53,19 @@ def play(tmp_path):
     return play
 
 
+@pytest.mark.real
+def test_on_a_real_loop_the_report_has_what_was_just_done():
+    async def main():
+        company = parse_company("{name: Shop, project: SUP, roles: [{name: Dev}]}")
+        async with testing.company(company) as co:
+            await co.work.create("Refund Kim")
+            await co.work.update("SUP-1", state="done")
+            (report,) = await co.ask("report")
+            assert [row["key"] for row in report["done"]] == ["SUP-1"]
+
+    asyncio.run(main())
+
+
 @pytest.mark.parametrize("approved", [True, False])
 def test_an_item_leads_to_an_approval_and_an_answer(play, approved):
     refunds = []

@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable, Iterator
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from typing import Final, Protocol
 
 from actors.delivery import Delivery, Mailbox
 from actors.ports import NoMailbox, Receipt, TooLarge
-from actors.system import LoopClock, SystemClock, VirtualTime
 from crewlet import topics
 from crewlet.broker.memory.blobs import StoredBlobs
 from crewlet.broker.memory.broadcast import MemoryBroadcasts
@@ -35,6 +34,8 @@ REASON_BYTES: Final = 2048
 
 _BREAKS: Final = re.compile(r"[\x00-\x1f\x7f]+")
 
+_EPOCH: Final = datetime(2026, 1, 1, tzinfo=UTC)
+
 
 class SeatListener(Protocol):
     """Receives what JetStream tells a client through announcements."""
@@ -47,8 +48,8 @@ class SeatListener(Protocol):
 class MemoryServer:
     """Mailboxes, retained messages, dead letters and buckets. No method waits.
 
-    `now` is the wall clock that dates messages. By default it is the system's. On a virtual loop
-    it is the loop's time counted from a fixed day, so that runs are repeatable.
+    `now` is the wall clock that dates messages. By default it is the loop's time counted from a
+    fixed day, so that runs on a virtual loop are repeatable.
     """
 
     def __init__(
@@ -60,7 +61,7 @@ class MemoryServer:
         self.shelves = Shelves()
         self.listeners: list[SeatListener] = []
         """The clients that are told of new messages and of deleted mailboxes of seats."""
-        self._now = now or _wall_time
+        self._now = now or _loop_time
         self.logs = MemoryLogs(self._now)
         self.blobs = StoredBlobs()
         self._log = MemoryLog()
@@ -220,7 +221,5 @@ def _loop_now() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _wall_time() -> datetime:
-    loop = asyncio.get_running_loop()
-    clock = LoopClock(loop) if isinstance(loop, VirtualTime) else SystemClock()
-    return clock.now()
+def _loop_time() -> datetime:
+    return _EPOCH + timedelta(seconds=_loop_now())
