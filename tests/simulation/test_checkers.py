@@ -39,6 +39,23 @@ def taken_over(dc: int, inherited: int = 0) -> list[Line]:
     ]
 
 
+def retried_past_a_settled_one(verdict: str, recorded: float) -> list[Line]:
+    """n1 settles message 2 at 4.6 s without a purge, and n2 then retries message 1 first."""
+    turn = [*started(2, t=4.4), *completed(2, t=4.5), *ended(t=4.6)] if verdict == "ack" else []
+    return [
+        *FAILED,
+        *published(2, t=4.2),
+        *delivered(2, t=4.3),
+        *turn,
+        *settled(verdict, 2, t=4.6),
+        at(4.7, "recorded", **n1(seat="dev", sent=recorded)),
+        *taken_over(2)[:-1],
+        at(22.1, "inherit", **n2(seat="dev", seq=1, dc=1, code="retry")),
+        at(22.2, "deliver", **n2(seat="dev", msg="m1", seq=1, dc=2)),
+        at(22.2, "got", **n2(seat="dev", seq=1, dc=2, pos=2)),
+    ]
+
+
 GOOD: dict[str, list[Line]] = {
     "a message is worked": worked(1),
     "S1 the fence rises": [
@@ -86,6 +103,8 @@ GOOD: dict[str, list[Line]] = {
     "S14 a retry before a message that was not announced": [
         *FAILED, *published(2, t=5.0), *delivered(1, t=5.2, dc=2, announced=1),
     ],
+    "S14 a message that is recorded as done is not new": retried_past_a_settled_one("ack", 4.6),
+    "S14 nor is a dead letter": retried_past_a_settled_one("dlq", 4.6),
     "S14 an overdue retry goes first": [
         *FAILED, *published(2, t=5.0), *delivered(1, t=66.0, dc=2, announced=2),
     ],
@@ -241,6 +260,9 @@ BAD: dict[str, tuple[str, list[Line]]] = {
     "a retry before its time": ("S14", [*FAILED, *delivered(1, t=4.5, dc=2)]),
     "a retry before a new message": (
         "S14", [*FAILED, *published(2, t=5.0), *delivered(1, t=5.2, dc=2, announced=2)],
+    ),
+    "a retry before a message whose settlement is not recorded": (
+        "S14", retried_past_a_settled_one("ack", 4.5),
     ),
     "removed before it was worked": ("S7", [*published(1), *delivered(1), *settled("ack", 1)]),
     "accepted without a mailbox": ("S8", [at(1.0, "pub_ack", seat="nobody", msg="x", seq=1)]),
