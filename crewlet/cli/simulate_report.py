@@ -94,14 +94,10 @@ def again(task: Task) -> str:
 
 
 def fewest(decisions: Decisions) -> str:
-    """Format the shrunk decisions: their count, then one per line."""
-    from actors.simulation.fault_plan import format_decision
+    """Format the shrunk decisions, indented below their violation."""
+    from actors.simulation.fault_plan import format_decisions
 
-    if not decisions:
-        return "  it needs no fault at all\n"
-    are = "is" if len(decisions) == 1 else "are"
-    lines = [f"    {format_decision(one)}\n" for one in decisions]
-    return f"  {counted(len(decisions), 'decision')} {are} enough:\n" + "".join(lines)
+    return "".join(f"  {line}\n" for line in format_decisions(decisions))
 
 
 def totals(summary: Summary) -> str:

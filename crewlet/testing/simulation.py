@@ -376,15 +376,12 @@ def _rerun_hint(this: Plan, minutes: float, handler: str) -> str:
 
 def _failure_text(outcome: Outcome, smallest: Plan, about: Sequence[str]) -> str:
     first = outcome.violations[0]
-    count = len(smallest.decisions)
-    enough = f"{count} decisions are enough:" if count else "it needs no fault at all"
     return "\n".join(
         [
             f"seed {outcome.seed}, profile {outcome.profile}, crewlet {commit()}: "
             f"{first.invariant} at {first.t:.3f} s, step {first.step}: {first.text}",
             *(format_record(record) for record in outcome.last[-SHOWN:]),
-            "1 decision is enough:" if count == 1 else enough,
-            *(f"  {faults.format_decision(one)}" for one in smallest.decisions),
+            *faults.format_decisions(smallest.decisions),
             *about,
         ]
     )

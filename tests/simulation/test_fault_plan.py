@@ -7,7 +7,15 @@ from collections import Counter
 import pytest
 
 from actors.simulation.fault_injector import FaultInjector
-from actors.simulation.fault_plan import KINDS, PROFILES, Decision, Knobs, Plan, plan
+from actors.simulation.fault_plan import (
+    KINDS,
+    PROFILES,
+    Decision,
+    Knobs,
+    Plan,
+    format_decisions,
+    plan,
+)
 from actors.simulation.shrink import shrink
 
 
@@ -53,3 +61,11 @@ def test_shrinking_ends_with_its_runs():
         Plan(1, "swarm", Knobs(), decisions), lambda p: bool(runs.append(1)) or True, most_runs=3
     )
     assert len(runs) == 3 and len(small.decisions) < 60
+
+
+def test_a_report_counts_the_decisions_beyond_the_first_thirty():
+    decisions = [Decision(float(n), "move", 0) for n in range(6199)]
+    first, *shown, last = format_decisions(decisions)
+    assert (first, len(shown), last) == ("6199 decisions are enough:", 30, "  and 6169 more")
+    assert format_decisions(decisions[:30])[-1] == "    29.000 move n1"
+    assert format_decisions(decisions[:1]) == ["1 decision is enough:", "     0.000 move n1"]
