@@ -33,7 +33,7 @@ def store():
     file("Write a draft", ("workspace_run", {"command": KEEP}))
     run("work set", "ENG-3", "-s", "dropped")
     file("Do nothing")
-    within_minutes(lambda: list(Path(".crewlet").glob("workspaces/**/*.saved")))
+    within_minutes(lambda: list(Path(".crewlet").glob("workspaces/seats/dev/*.saved")))
 
 
 def reserve():

@@ -69,7 +69,7 @@ def node(*, killed=False):
 
 
 def waiting():
-    return [path.parent for path in Path(".crewlet").glob("workspaces/**/waiting")]
+    return [path.parent for path in Path(".crewlet").glob("workspaces/seats/*/*/waiting")]
 
 
 def store():
