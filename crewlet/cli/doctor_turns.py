@@ -35,8 +35,8 @@ from crewlet.company.starter import scalar
 from crewlet.errors import SeatBlocked
 from crewlet.events import Event
 from crewlet.events.bodies import AccessRefused
-from crewlet.features.checks.claims import has_checkout
-from crewlet.features.checks.trial import Trials, named, workspaces_of
+from crewlet.features.checks.git.trial import Trials, named, workspaces_of
+from crewlet.features.checks.turn.claims import has_checkout
 from crewlet.features.coding.shell import Shell, last_words, may_run, output_of
 from crewlet.features.feature import Host, Parts
 from crewlet.features.outbound import Poster

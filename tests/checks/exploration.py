@@ -10,10 +10,18 @@ from typing import NamedTuple, get_args
 from msgspec.structs import replace
 
 from crewlet.events.bodies import WorkItem
-from crewlet.features.checks import inputs, rules
-from crewlet.features.checks.evidence import Work
-from crewlet.features.checks.row import NEVER, Hold, Item, Landing, Source, State, new_landing
-from crewlet.features.checks.verdict import Finding
+from crewlet.features.checks.machine import inputs, rules
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.row import (
+    NEVER,
+    Hold,
+    Item,
+    Landing,
+    Source,
+    State,
+    new_landing,
+)
+from crewlet.features.checks.machine.verdict import Finding
 from crewlet.turns.contract.branch import FileChange
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
@@ -31,7 +39,7 @@ HEAD = """\
 
 A landing is one branch on its way to the base ([ADR 32](adr/0032-landing.md)).
 `python -m tests.checks.exploration` prints this page, by giving each input to each row that
-[rules.py](../../crewlet/features/checks/rules.py) can reach.
+[rules.py](../../crewlet/features/checks/machine/rules.py) can reach.
 The table lists the inputs that change the state.
 An effect in brackets depends on other fields of the row.
 From `submitted` on, the [rules of a pull request](../reference/pull-requests.md) decide.

@@ -9,10 +9,11 @@ from actors.fleet.lease import Fenced
 from actors.system import run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import StoreUnavailable
-from crewlet.features.checks import inputs, requests
-from crewlet.features.checks.holds import Holds
 from crewlet.features.checks.keeper import Keepers
-from crewlet.features.checks.row import Item
+from crewlet.features.checks.machine import inputs
+from crewlet.features.checks.machine.row import Item
+from crewlet.features.checks.people import requests
+from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.outbound.poster import Poster, Receipt
 from tests.board.team import COMPANY, in_team

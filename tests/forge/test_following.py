@@ -5,13 +5,13 @@ from asyncio import sleep
 import httpx
 import pytest
 
-from crewlet.features.checks import inputs
-from crewlet.features.checks.evidence import Work
 from crewlet.features.checks.keeper import Keepers
+from crewlet.features.checks.machine import inputs
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.pull import Comparison, Pull
+from crewlet.features.checks.machine.row import Item, Landing
+from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.merge import settings_of
-from crewlet.features.checks.pull import Comparison, Pull
-from crewlet.features.checks.row import Item, Landing
-from crewlet.features.checks.verdict import Finding
 from tests.forge.scene import played
 from tests.wakes.scene import seat
 

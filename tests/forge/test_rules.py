@@ -7,11 +7,19 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks import inputs, pull_inputs, rules
-from crewlet.features.checks.evidence import Work
-from crewlet.features.checks.pull import Comparison, Job, MergeResult, PullRequest, Review
-from crewlet.features.checks.row import Ask, AskForHelp, Hold, Item, SetState, Wake, new_landing
-from crewlet.features.checks.verdict import Finding
+from crewlet.features.checks.machine import inputs, pull_inputs, rules
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.pull import Comparison, Job, MergeResult, PullRequest, Review
+from crewlet.features.checks.machine.row import (
+    Ask,
+    AskForHelp,
+    Hold,
+    Item,
+    SetState,
+    Wake,
+    new_landing,
+)
+from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.forge.description import END, body_of
 from crewlet.turns.runs.request import Verdict
 

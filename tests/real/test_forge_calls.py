@@ -9,7 +9,7 @@ from jsonschema import ValidationError
 
 from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
-from crewlet.features.checks.pull import Review
+from crewlet.features.checks.machine.pull import Review
 from crewlet.features.forge.connection import connect
 from crewlet.features.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import BackupRequested
-from crewlet.features.checks.row import Item
+from crewlet.features.checks.machine.row import Item
 from crewlet.features.checks.store import LandingStore
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 from tests.checks.exploration import START, finding, work

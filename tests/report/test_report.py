@@ -15,10 +15,10 @@ from crewlet.errors import ConfigError, StoreUnavailable
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.features.alarms import feature as alarms
-from crewlet.features.checks.evidence import Work
-from crewlet.features.checks.row import Item, Landing
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.row import Item, Landing
+from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.checks.verdict import Finding
 from crewlet.features.outbound.hook import post_notice
 from crewlet.features.report import text, troubles
 from crewlet.features.report.feature import VERBS

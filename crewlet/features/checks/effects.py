@@ -12,9 +12,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.events.ids import derived_id
-from crewlet.features.checks import requests, sentences
-from crewlet.features.checks.items import ItemWriter
-from crewlet.features.checks.row import (
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.row import (
     Ask,
     AskForHelp,
     AskReviewer,
@@ -30,8 +29,10 @@ from crewlet.features.checks.row import (
     SetState,
     Wake,
 )
+from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.people import requests
+from crewlet.features.checks.people.items import ItemWriter
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.checks.verdict import Finding
 from crewlet.features.feature import Host
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.tracker.reviews import options_for

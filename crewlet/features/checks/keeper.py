@@ -15,12 +15,12 @@ from msgspec.structs import replace
 from actors.fleet.lease import Fence, Fenced
 from crewlet.broker.coordination.store import LEASES, Conflict, lease_key
 from crewlet.errors import StoreUnavailable
-from crewlet.features.checks import rules
 from crewlet.features.checks.bases import Base, Bases
 from crewlet.features.checks.effects import carry_out
-from crewlet.features.checks.evidence import save_work
-from crewlet.features.checks.inputs import Input, Moved, Stale
-from crewlet.features.checks.row import NEVER, Landing
+from crewlet.features.checks.machine import rules
+from crewlet.features.checks.machine.evidence import save_work
+from crewlet.features.checks.machine.inputs import Input, Moved, Stale
+from crewlet.features.checks.machine.row import NEVER, Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 

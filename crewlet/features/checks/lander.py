@@ -22,14 +22,17 @@ from crewlet.agents.job import Job
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.errors import CrewletError
-from crewlet.features.checks import answers, inputs, pull_inputs, retries, reviewer, upgrade
-from crewlet.features.checks.claims import can_mend
-from crewlet.features.checks.holds import Holds
+from crewlet.features.checks import upgrade
+from crewlet.features.checks.git.trial import Tips
 from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.machine import inputs, pull_inputs, retries
+from crewlet.features.checks.machine.row import ENDED, Landing, Mender
+from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
-from crewlet.features.checks.row import ENDED, Landing, Mender
-from crewlet.features.checks.trial import Tips
-from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.features.checks.people import answers
+from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.turn import reviewer
+from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.feature import Host
 from crewlet.turns.contract.turn import SeatView
 

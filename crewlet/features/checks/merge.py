@@ -16,16 +16,16 @@ from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed, git
 from crewlet.agents.workspaces.service import origin_of
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.checks import inputs, retries
-from crewlet.features.checks.evidence import Work, work_on
-from crewlet.features.checks.holds import Holds
-from crewlet.features.checks.judge import Judge
+from crewlet.features.checks.git.landing import land
+from crewlet.features.checks.git.own_work import own_work
+from crewlet.features.checks.git.trial import Ran, Tips, Trials, named
+from crewlet.features.checks.judging.judge import Judge
 from crewlet.features.checks.keeper import Apply, Keeper
-from crewlet.features.checks.landing import land
-from crewlet.features.checks.own_work import own_work
-from crewlet.features.checks.row import Landing
-from crewlet.features.checks.trial import Ran, Tips, Trials, named
-from crewlet.features.checks.verdict import Finding, one_line
+from crewlet.features.checks.machine import inputs, retries
+from crewlet.features.checks.machine.evidence import Work, work_on
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.verdict import Finding, one_line
+from crewlet.features.checks.people.holds import Holds
 from crewlet.features.tracker.lookup import read_item
 from crewlet.turns.contract.branch import Branch
 

@@ -23,7 +23,7 @@ from crewlet.agents.log_store import digest_of
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import LANDINGS, MERGES, Entry, Store
 from crewlet.errors import StoreUnavailable
-from crewlet.features.checks.row import ENDED, Landing
+from crewlet.features.checks.machine.row import ENDED, Landing
 
 KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
 

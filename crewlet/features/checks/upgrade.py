@@ -12,13 +12,13 @@ from msgspec.structs import replace
 
 from crewlet.agents.origins import log_of_event, saved_origin
 from crewlet.events.bodies import WorkItem
-from crewlet.features.checks import sentences
-from crewlet.features.checks.evidence import Work, read_work
-from crewlet.features.checks.holds import Holds
-from crewlet.features.checks.inputs import Adopted, Stale
 from crewlet.features.checks.keeper import Keeper
-from crewlet.features.checks.row import Item, Landing, Source, State, new_landing
-from crewlet.features.checks.verdict import Finding
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.evidence import Work, read_work
+from crewlet.features.checks.machine.inputs import Adopted, Stale
+from crewlet.features.checks.machine.row import Item, Landing, Source, State, new_landing
+from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.people.holds import Holds
 from crewlet.features.tracker.lookup import read_item
 from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.publication import Publication

@@ -24,8 +24,8 @@ from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LANDINGS
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError
-from crewlet.features.checks.own_checkout import checkouts_of
-from crewlet.features.checks.row import Landing
+from crewlet.features.checks.git.own_checkout import checkouts_of
+from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import KEPT, LandingStore
 from crewlet.features.feature import Host
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from crewlet.events import Event
-from crewlet.features.checks.items import ItemWriter
+from crewlet.features.checks.people.items import ItemWriter
 from crewlet.features.feature import Host
 from crewlet.features.forge.board import Board
 

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
-from crewlet.features.checks.pull import Job, JobState, MergeResult, PullRequest, Review
+from crewlet.features.checks.machine.pull import Job, JobState, MergeResult, PullRequest, Review
 from crewlet.features.forge.api import ForgeApi
 from crewlet.features.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed

@@ -9,9 +9,9 @@ from crewlet.agents.workspaces.lost import NODE_EMAIL
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.company import Company
 from crewlet.company.sections.forge import CI_FILES
-from crewlet.features.checks.pull import Comparison
-from crewlet.features.checks.pull_rules import FOREIGN
-from crewlet.features.checks.trial import Tips
+from crewlet.features.checks.git.trial import Tips
+from crewlet.features.checks.machine.pull import Comparison
+from crewlet.features.checks.machine.pull_rules import FOREIGN
 from crewlet.features.forge.markup import closed_by
 from crewlet.turns.contract.branch import listed
 

@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.features.checks.row import Landing
-from crewlet.features.checks.snapshot import pull_of
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.snapshot import pull_of
 from crewlet.features.forge.links import Link
 from crewlet.features.forge.markup import as_quotation, as_title
 from crewlet.features.tracker.fields import MAX_TITLE

@@ -14,11 +14,11 @@ from actors.tasks import cancel_and_wait
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.errors import CrewletError
-from crewlet.features.checks import pull_inputs
-from crewlet.features.checks.inputs import Stale
 from crewlet.features.checks.keeper import Keeper
-from crewlet.features.checks.row import Landing
-from crewlet.features.checks.verdict import one_line
+from crewlet.features.checks.machine import pull_inputs
+from crewlet.features.checks.machine.inputs import Stale
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.forge import times
 from crewlet.features.forge.following import REASON_CHARS, Following
 from crewlet.features.forge.forges import Forges, reason_of

@@ -7,14 +7,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.features.checks import pull_inputs
-from crewlet.features.checks.inputs import Stale
 from crewlet.features.checks.lander import check_again, job_for
+from crewlet.features.checks.machine import pull_inputs
+from crewlet.features.checks.machine.inputs import Stale
+from crewlet.features.checks.machine.pull import Due, PullRequest
+from crewlet.features.checks.machine.pull_rules import JUDGED
+from crewlet.features.checks.machine.snapshot import approver, head_of, pull_of
+from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.checks.merge import Merger
-from crewlet.features.checks.pull import Due, PullRequest
-from crewlet.features.checks.pull_rules import JUDGED
-from crewlet.features.checks.snapshot import approver, head_of, pull_of
-from crewlet.features.checks.verdict import one_line
 from crewlet.features.forge import description, reading
 from crewlet.features.forge.comparison import compare
 from crewlet.features.forge.intake import Intake

@@ -7,7 +7,7 @@ from datetime import datetime
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.pull import Job, MergeResult, PullRequest
+from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.connection import MAX_SKEW

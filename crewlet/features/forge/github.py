@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from typing import Final
 from urllib.parse import quote
 
-from crewlet.features.checks.pull import Job, JobState, MergeResult, PullRequest
+from crewlet.features.checks.machine.pull import Job, JobState, MergeResult, PullRequest
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.failure import PostFailed

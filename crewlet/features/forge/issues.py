@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from crewlet.company import Company
-from crewlet.features.checks.items import code_block
+from crewlet.features.checks.people.items import code_block
 from crewlet.features.forge.markup import as_shown, printable, within
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.inbound.recipients import matches

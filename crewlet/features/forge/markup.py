@@ -7,7 +7,7 @@ import textwrap
 import unicodedata
 from typing import Final
 
-from crewlet.features.checks.items import code_block
+from crewlet.features.checks.people.items import code_block
 from crewlet.redaction import redacted
 
 WIDTH: Final = 100

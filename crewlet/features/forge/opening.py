@@ -10,10 +10,10 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from crewlet.features.checks import pull_inputs
-from crewlet.features.checks.inputs import Stale
-from crewlet.features.checks.pull import PullRequest
-from crewlet.features.checks.row import ENDED, Item
+from crewlet.features.checks.machine import pull_inputs
+from crewlet.features.checks.machine.inputs import Stale
+from crewlet.features.checks.machine.pull import PullRequest
+from crewlet.features.checks.machine.row import ENDED, Item
 from crewlet.features.forge import description, times
 from crewlet.features.forge.links import Link, place_of
 from crewlet.features.forge.markup import printable

@@ -7,14 +7,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.features.checks import retries
-from crewlet.features.checks.claims import can_mend
-from crewlet.features.checks.holds import Holds
-from crewlet.features.checks.inputs import Stale
+from crewlet.features.checks.machine import retries
+from crewlet.features.checks.machine.inputs import Stale
+from crewlet.features.checks.machine.pull import Job, PullRequest, Review
+from crewlet.features.checks.machine.pull_inputs import Seen
+from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.merge import settings_of
-from crewlet.features.checks.pull import Job, PullRequest, Review
-from crewlet.features.checks.pull_inputs import Seen
-from crewlet.features.checks.row import Landing
+from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.feature import Host
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.description import Subject

@@ -7,7 +7,7 @@ from typing import Final
 
 import structlog
 
-from crewlet.features.checks.row import Landing
+from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.forges import Forges

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from crewlet.features.checks.inputs import Input
 from crewlet.features.checks.keeper import Keeper
-from crewlet.features.checks.pull import Pull
-from crewlet.features.checks.row import Landing
-from crewlet.features.checks.snapshot import pull_of
+from crewlet.features.checks.machine.inputs import Input
+from crewlet.features.checks.machine.pull import Pull
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.snapshot import pull_of
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.description import Subject

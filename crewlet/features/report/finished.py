@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.events.bodies import WorkChecked
-from crewlet.features.checks.row import Landing
+from crewlet.features.checks.machine.row import Landing
 from crewlet.features.report.results import Finished, Merge
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import Closed

@@ -16,7 +16,7 @@ from crewlet.events import Event, decode, types
 from crewlet.events.bodies import BackupRequested, WorkChecked
 from crewlet.features.alarms import Alarm
 from crewlet.features.alarms.feature import NodeAlarms, alarms_of_fleet
-from crewlet.features.checks.row import Landing
+from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.report import needs, text

@@ -15,7 +15,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.errors import CrewletError
 from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.checks.row import Landing
+from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.stalls.rules import Facts, Wait

@@ -5,7 +5,7 @@ import sys
 from datetime import timedelta
 
 if "up" in sys.orig_argv:
-    from crewlet.features.checks import snapshot
+    from crewlet.features.checks.machine import snapshot
     from crewlet.features.forge import times
 
     times.READ_S = float(os.environ.get("FORGE_READ_S", "2"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from crewlet.features.checks import snapshot
+from crewlet.features.checks.machine import snapshot
 from crewlet.features.forge import api, client, feature, intake, opening, people
 from tests.mutants.mutant import Patches, Tier
 

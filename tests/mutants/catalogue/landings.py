@@ -8,19 +8,9 @@ from msgspec.structs import replace
 
 from crewlet.company.sections import workspace
 from crewlet.events.ids import new_id
-from crewlet.features.checks import (
-    bases,
-    effects,
-    holds,
-    inputs,
-    keeper,
-    retries,
-    reviewer_rules,
-    row,
-    rules,
-    store,
-    transitions,
-)
+from crewlet.features.checks import bases, effects, keeper, store
+from crewlet.features.checks.machine import inputs, retries, reviewer_rules, row, rules, transitions
+from crewlet.features.checks.people import holds
 from crewlet.turns.contract.workspace import Blocker
 from crewlet.turns.runs.publication import Publication
 from crewlet.turns.runs.request import Request

@@ -1,0 +1,145 @@
+"""What can happen to a landing. rules.py says what each input does. No I/O."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from crewlet.errors import CrewletError
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.row import Hold, Item, Landing, Mender, Opinion, Source
+from crewlet.features.checks.machine.verdict import Finding
+from crewlet.turns.runs.request import Verdict
+
+
+class Stale(CrewletError):
+    """The input is about another commit, seat or state. Nothing was changed."""
+
+    code = "stale"
+    blame = "caller"
+
+
+class Input(Struct, frozen=True):
+    pass
+
+
+class Started(Input, frozen=True):
+    """A turn for `items` gets a checkout with the commits `starts` of the branch `base`."""
+
+    base: str
+    starts: tuple[str, ...]
+    items: tuple[Item, ...] = ()
+    is_aside: bool = False
+
+
+class Pushed(Input, frozen=True):
+    """The node has read the branch, after a turn for `items` or else before a merge."""
+
+    work: Work
+    items: tuple[Item, ...] = ()
+    in_turn: bool = True
+    new_base: str = ""
+    """The base of the `workspace`, if that of the row is gone."""
+
+
+class Replayed(Input, frozen=True):
+    """The node has put the change of the commit `old` on a rewritten base."""
+
+    old: str
+    work: Work
+    starts: tuple[str, ...]
+
+
+class Read(Input, frozen=True):
+    """The agent has read an item up to `position`. With `had_words`, some of it was for it."""
+
+    key: str
+    position: int
+    had_words: bool
+
+
+class Answered(Input, frozen=True, kw_only=True):
+    """A turn has answered. `items` are those whose claim it has made or taken back.
+
+    `must_claim`: it has not claimed the work after all that it has read."""
+
+    source: Source
+    base: str
+    answer: str = ""
+    items: tuple[Item, ...] = ()
+    must_claim: bool = False
+    needs_person: str = ""
+
+
+class Passed(Input, frozen=True):
+    """`merge` and `reviewer` are the seat's now. It `submits` work if it has a `forge`."""
+
+    found: Finding
+    merge: str
+    in_turn: bool
+    hold: Hold | None = None
+    submits: bool = False
+    reviewer: str = ""
+
+
+class Reviewed(Input, frozen=True):
+    """A review has its verdict. The work may go back to its agent in that many `rounds`."""
+
+    opinion: Opinion
+    rounds: int
+
+
+class Failed(Input, frozen=True):
+    found: Finding
+    mender: Mender
+    in_turn: bool
+
+
+class Unchanged(Input, frozen=True):
+    """The branch would add nothing to the base. The parts of the items `goals` did their work."""
+
+    found: Finding
+    merge: str
+    goals: tuple[str, ...] = ()
+
+
+class Held(Input, frozen=True):
+    hold: Hold
+
+
+class Decided(Input, frozen=True):
+    """A person's verdict on merging `head` into `base`, in the request `run_id` or without one."""
+
+    head: str
+    base: str
+    verdict: Verdict
+    run_id: str = ""
+
+
+class Refused(Input, frozen=True):
+    """The node cannot push the merge of `head`."""
+
+    head: str
+    reason: str
+
+
+class Merged(Input, frozen=True):
+    found: Finding
+    in_turn: bool = False
+
+
+class Withdrawn(Input, frozen=True):
+    """These items were closed or taken from the seat. Without any, the seat's `repo` changed."""
+
+    keys: tuple[str, ...] = ()
+
+
+class Moved(Input, frozen=True):
+    """The item's new assignee goes on with the branch."""
+
+    seat: str
+
+
+class Adopted(Input, frozen=True):
+    """The row as the records of an earlier version describe it."""
+
+    row: Landing

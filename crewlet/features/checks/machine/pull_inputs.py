@@ -1,0 +1,81 @@
+"""What can happen to a landing's pull request. pull_rules.py says what each input does. No I/O."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.inputs import Input
+from crewlet.features.checks.machine.pull import Comparison, Job, MergeResult, PullRequest, Review
+from crewlet.features.checks.machine.row import Hold, Item
+
+
+class Filed(Input, frozen=True):
+    """The node has filed an item for work that had none."""
+
+    item: Item
+
+
+class Opening(Input, frozen=True):
+    """The node is about to ask the forge for a pull request."""
+
+    at: datetime
+
+
+class Opened(Input, frozen=True):
+    """The node has opened or found the pull request."""
+
+    found: PullRequest
+
+
+class Left(Input, frozen=True):
+    """The seat no longer has this forge, or the work needs no pull request any more."""
+
+
+class Unreachable(Input, frozen=True):
+    """The forge or its git has failed. With `is_lasting`, a person must remove the cause."""
+
+    reason: str
+    is_lasting: bool
+
+
+class Ended(Input, frozen=True):
+    """The pull request is merged or closed. The node has merged it if there is a `by_node`."""
+
+    found: PullRequest
+    by_node: Seen | None = None
+
+
+class Seen(Input, frozen=True, kw_only=True):
+    """One read of the open pull request, outside a turn. `base` is the base's commit.
+
+    `reviews` are those that count. `logs` has the ends of the red jobs' logs. `is_checked`: the
+    row's pass holds for `base`. `doubt` says why `auto` must ask."""
+
+    at: datetime
+    found: PullRequest
+    base: str
+    jobs: tuple[Job, ...] = ()
+    base_jobs: tuple[Job, ...] = ()
+    logs: str = ""
+    reviews: tuple[Review, ...] = ()
+    is_checked: bool = False
+    hold: Hold | None = None
+    spoken: int = 0
+    doubt: str = ""
+    retries: int = 0
+
+
+class Fetched(Input, frozen=True):
+    """The branch as git has it, while the row was at the commit `old`."""
+
+    old: str
+    work: Work
+    compared: Comparison
+
+
+class Postponed(Input, frozen=True):
+    """The forge has not merged at once."""
+
+    at: datetime
+    result: MergeResult

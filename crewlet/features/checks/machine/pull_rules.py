@@ -1,0 +1,218 @@
+"""What each input does to a landing that goes through a pull request. No I/O.
+
+Such a row is `submitted` where another would be `approved`, so the lander never pushes its base.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from crewlet.events.bodies import WorkItem
+from crewlet.features.checks.machine import pull_inputs, sentences
+from crewlet.features.checks.machine.inputs import Failed, Input, Passed, Stale
+from crewlet.features.checks.machine.pull import Head, Pull
+from crewlet.features.checks.machine.retries import MAX_CONFLICTS
+from crewlet.features.checks.machine.row import ENDED, Hold, Landing, State
+from crewlet.features.checks.machine.snapshot import (
+    after_reading,
+    approver,
+    for_forge,
+    for_person,
+    head_of,
+    is_outranked,
+    pull_of,
+    with_head,
+    with_pull,
+)
+from crewlet.features.checks.machine.transitions import (
+    entered,
+    held,
+    judged,
+    merged,
+    submitted,
+    with_check,
+    with_new_work,
+    withdrawn,
+)
+from crewlet.features.checks.machine.verdict import Finding
+from crewlet.sources.native import TRACKER
+
+JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
+"""The states in which more counts of a pull request than whether it is open."""
+
+MAX_UPDATES: Final = 3
+
+FOREIGN: Final = "It has commits of a person, so a person decides."
+
+
+def passed(row: Landing, given: Passed) -> Landing:
+    """The rule for a pass with `workspace.forge`."""
+    found = given.found
+    if not row.is_offered:
+        return judged(entered(row, "passed"), found.held_by(sentences.UNCLAIMED))
+    if row.state == "approved" and given.hold is not None:
+        row = with_pull(_wanting_pull(row), outranked=given.hold.code)
+    if given.hold is not None and not is_outranked(row, given.hold):
+        row = held(with_check(row, found), given.hold)
+        return judged(row, row.check or found)
+    if row.state == "waiting" and row.check is not None and pull_of(row).state == "open":
+        return judged(row, found.held_by(row.check.obstacle))
+    row = submitted(with_pull(_wanting_pull(row), merge=given.merge))
+    is_unmended = head_of(row).was_returned
+    return judged(row, found.held_by("This commit has failed on the forge." if is_unmended else ""))
+
+
+def _wanting_pull(row: Landing) -> Landing:
+    """A closed pull request is opened again, and work after a merge gets a new one."""
+    pull = pull_of(row)
+    if pull.is_followed:
+        return row
+    return replace(row, pull=Pull(number=pull.number) if pull.state == "closed" else Pull())
+
+
+def counted_failure(row: Landing, given: Failed) -> tuple[Landing, Failed]:
+    """Bound how often the base's moves send work back. A person mends their own commits."""
+    conflicts = pull_of(row).conflicts
+    if given.mender != "agent":
+        return row, given
+    if conflicts >= MAX_CONFLICTS or (head_of(row).is_foreign and given.found.reason != "conflict"):
+        return row, replace(given, mender="person")
+    return with_pull(row, conflicts=conflicts + 1), given
+
+
+def after_yes(row: Landing) -> Landing:
+    if row.state == "held" and row.hold is not None:
+        row = with_pull(row, outranked=row.hold.code)
+    if row.check is not None:
+        row = with_check(row, row.check.held_by(""))
+    return submitted(with_head(row, is_declined=False))
+
+
+def after_no(row: Landing) -> Landing:
+    return with_head(row, is_declined=True)
+
+
+# -- opening ---------------------------------------------------------------------------
+
+
+def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
+    """From now on, the work goes back to the agent in the item's turns."""
+    _expect(row, "submitted")
+    conversation = f"{TRACKER}:{given.item.key}"
+    origin = replace(
+        row.source.origin,
+        partition_key=conversation,
+        conversation_identity=conversation,
+        work_item=WorkItem(backend=TRACKER, id=given.item.key),
+    )
+    source = replace(row.source, origin=origin, conversation=conversation)
+    return replace(row, items=(given.item,), source=source)
+
+
+def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
+    _expect(row, "submitted")
+    pull = pull_of(row)
+    first = pull.first_try or given.at
+    return with_pull(row, number=0, tries=pull.tries + 1, first_try=first, last_try=given.at)
+
+
+def _opened(row: Landing, given: pull_inputs.Opened) -> Landing:
+    return with_pull(row, state="open", number=given.found.number, url=given.found.url)
+
+
+def _left(row: Landing, given: pull_inputs.Left) -> Landing:
+    row = replace(row, pull=None)
+    if row.state not in ("submitted", "waiting"):
+        return row
+    return held(row, Hold("check", "a check with the new `workspace`"))
+
+
+def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
+    wait = for_person if given.is_lasting else for_forge
+    return with_pull(wait(row, f"the forge: {given.reason}"), due="")
+
+
+# -- following -------------------------------------------------------------------------
+
+
+def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
+    _expect(row, *JUDGED)
+    return after_reading(row, given)
+
+
+def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
+    _expect(row, *JUDGED)
+    if given.old != row.head:
+        raise Stale(f"the branch is at {row.head[:7]} now")
+    old = head_of(row)
+    commit = given.work.head
+    row = with_pull(row, compared=given.compared)
+    if commit == row.head:
+        return row
+    new = submitted(with_new_work(row, given.work))
+    if commit == old.update:
+        head = Head(commit=commit, earlier=(*old.earlier, row.head), is_foreign=old.is_foreign)
+        opinion = None if row.open_review else row.opinion
+        return with_pull(replace(new, approved_by=row.approved_by, opinion=opinion), head=head)
+    return with_head(replace(new, needs_person=FOREIGN), is_foreign=True)
+
+
+def _postponed(row: Landing, given: pull_inputs.Postponed) -> Landing:
+    _expect(row, "submitted")
+    match given.result.outcome:
+        case "queued":
+            return for_forge(with_head(row, queued_since=given.at), "the merge queue")
+        case "behind" if row.check is not None and len(head_of(row).earlier) < MAX_UPDATES:
+            return with_pull(with_head(row, update=row.check.tested), due="update")
+        case "behind":
+            return for_person(
+                row, f"a person: {row.base} moved after each of {MAX_UPDATES} updates"
+            )
+        case "refused":
+            return for_person(row, f"the forge to allow its merge: {given.result.reason}")
+        case _:
+            return row
+
+
+def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
+    found = given.found
+    if found.state == "closed":
+        row = with_pull(row, state="closed")
+        return row if row.state in ENDED else withdrawn(row)
+    check = row.check
+    if check is None or check.head != found.head:
+        text = f"Not checked: the node has no verdict on {found.head[:7]}."
+        check = Finding(verdict="passed", head=found.head, text=text, skipped=True)
+    check = check.merged(found.base, found.merge)
+    if found.merged_by and given.by_node is None:
+        check = check.adding(f"The account {found.merged_by} merged it.")
+    if given.by_node and head_of(row).waiver:
+        check = check.adding("A person has waived CI.")
+    row = replace(
+        row,
+        approved_by=approver(row, given.by_node) if given.by_node else row.approved_by,
+        work=replace(row.work, head=found.head),
+        items=tuple(replace(item, claim="done") for item in row.items),
+    )
+    return merged(row, replace(check, reason=""), in_turn=False)
+
+
+def _expect(row: Landing, *states: State) -> None:
+    if row.state not in states or row.pull is None:
+        raise Stale(f"the work is {row.state}")
+
+
+RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
+    pull_inputs.Filed: _filed,
+    pull_inputs.Opening: _opening,
+    pull_inputs.Opened: _opened,
+    pull_inputs.Seen: _seen,
+    pull_inputs.Fetched: _fetched,
+    pull_inputs.Postponed: _postponed,
+    pull_inputs.Ended: _ended,
+    pull_inputs.Unreachable: _unreachable,
+    pull_inputs.Left: _left,
+}

@@ -1,0 +1,301 @@
+"""The row of one branch on its way to the base, and the effects that it may owe. No I/O."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Final, Literal, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.agents.log_store import digest_of
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.pull import Pull
+from crewlet.features.checks.machine.verdict import Finding
+from crewlet.sources.native import TRACKER
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Origin
+
+State: TypeAlias = Literal[
+    "pushed",
+    "failed",
+    "passed",
+    "held",
+    "reviewing",
+    "waiting",
+    "declined",
+    "approved",
+    "submitted",
+    "merged",
+    "withdrawn",
+]
+
+ENDED: Final[tuple[State, ...]] = ("merged", "withdrawn")
+MERGEABLE: Final[tuple[State, ...]] = (
+    "passed",
+    "held",
+    "reviewing",
+    "waiting",
+    "declined",
+    "submitted",
+)
+"""The states in which a person's yes counts."""
+
+Mender: TypeAlias = Literal["agent", "node", "person"]
+"""Who acts next after a failure."""
+
+NEVER: Final = datetime.fromtimestamp(0, UTC)
+
+
+class Item(Struct, frozen=True, omit_defaults=True):
+    """An item that the branch is for. `claim` is the state that the agent has asked for.
+
+    The agent has `read` the item's history up to this packed position."""
+
+    key: str
+    id: str
+    claim: str = ""
+    read: int = 0
+
+
+class Hold(Struct, frozen=True):
+    """Why work is neither merged nor offered yet. `text` follows the words "waits for"."""
+
+    code: str
+    text: str
+
+
+class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The review of `commit` for which `reviewer` is asked on the item `key`.
+
+    Its `verdict` is empty while it is open. It is given `by` the reviewer or a person."""
+
+    reviewer: str
+    key: str
+    commit: str
+    verdict: Literal["", "yes", "no", "none"] = ""
+    by: str = ""
+    reason: str = ""
+
+
+class Source(Struct, frozen=True, kw_only=True):
+    """The last turn that answered for the branch, and the name of its `conversation`.
+
+    `step` is equal in all attempts of that turn. `is_trusted`: only insiders woke it. `posts`: its
+    answer is posted. `sent_back` counts the failures that it got."""
+
+    origin: Origin = Origin(turn_id="")
+    conversation: str = ""
+    step: str = ""
+    began: datetime = NEVER
+    is_trusted: bool = False
+    posts: bool = False
+    sent_back: int = 0
+
+
+# -- effects: each may be repeated -----------------------------------------------------
+
+
+class Ask(Struct, frozen=True, tag=True):
+    """Open the request to merge."""
+
+
+class EndRequest(Struct, frozen=True, tag=True):
+    run_id: str
+
+
+class AskForHelp(Struct, frozen=True, tag=True):
+    """Ask a person on each item what the agent should do about the failure."""
+
+
+class AskReviewer(Struct, frozen=True, tag=True):
+    opinion: Opinion
+
+
+class EndReview(Struct, frozen=True, tag=True):
+    opinion: Opinion
+
+
+class CloseQuestion(Struct, frozen=True, tag=True):
+    text: str
+
+
+class SetState(Struct, frozen=True, tag=True):
+    key: str
+    state: str
+
+
+class Reopen(Struct, frozen=True, tag=True):
+    key: str
+
+
+class Comment(Struct, frozen=True, tag=True):
+    key: str
+    text: str
+
+
+class Post(Struct, frozen=True, tag=True):
+    """Post in a conversation that is no item."""
+
+    text: str
+
+
+class Record(Struct, frozen=True, tag=True):
+    """Record `work_checked`."""
+
+    found: Finding
+
+
+class Wake(Struct, frozen=True, tag=True):
+    """Start a turn with a person's `verdict`, with `text`, or else with the failure."""
+
+    verdict: Verdict | None = None
+    text: str = ""
+
+
+Effect: TypeAlias = (
+    Ask
+    | EndRequest
+    | AskForHelp
+    | AskReviewer
+    | EndReview
+    | CloseQuestion
+    | SetState
+    | Reopen
+    | Comment
+    | Post
+    | Record
+    | Wake
+)
+
+
+class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One branch of `repo`. `work` has its seat, name, commits and verdict."""
+
+    repo: str
+    work: Work
+    state: State = "pushed"
+    base: str = ""
+    starts: tuple[str, ...] = ()
+    """The commits of the base that the work was given."""
+    made_for: str = ""
+    """The id of the item whose conversation has made the branch."""
+    is_aside: bool = False
+    """A colleague of that item's assignee has made it, so no new assignee takes it over."""
+    items: tuple[Item, ...] = ()
+    source: Source = Source()
+    answer: str = ""
+    """The start of the agent's last answer."""
+
+    hold: Hold | None = None
+    must_claim: bool = False
+    """The agent has had news since its claim, so that claim lands nothing by itself."""
+    needs_person: str = ""
+    """Why `auto` asks. It stays until the branch is merged."""
+
+    request: str = ""
+    """The run that asks, or has asked, about this head."""
+    requests: int = 0
+    answered: str = ""
+    """The last run whose verdict the row has."""
+    approved_by: str = ""
+    send_backs: int = 0
+    in_turn: bool = False
+    """The turn that checked the work lands it too, and not the lander."""
+
+    opinion: Opinion | None = None
+    rejections: int = 0
+    """How often a review has sent the work back."""
+
+    mender: Mender = "agent"
+    rechecks: int = 0
+    """The lander's failed checks of this head."""
+
+    pull: Pull | None = None
+
+    effects: tuple[Effect, ...] = ()
+    changed_at: datetime = NEVER
+
+    @property
+    def id(self) -> str:
+        return digest_of(f"{self.repo}\0{self.branch}".encode(errors="replace"))
+
+    @property
+    def seat(self) -> str:
+        return self.work.seat
+
+    @property
+    def branch(self) -> str:
+        return self.work.branch
+
+    @property
+    def head(self) -> str:
+        return self.work.head
+
+    @property
+    def check(self) -> Finding | None:
+        return self.work.check
+
+    @property
+    def keys(self) -> tuple[str, ...]:
+        return tuple(sorted(item.key for item in self.items))
+
+    @property
+    def claims(self) -> dict[str, str]:
+        return {item.key: item.claim for item in self.items if item.claim}
+
+    @property
+    def needs_claim(self) -> bool:
+        """Outside the tracker, each answer offers its work."""
+        item = self.source.origin.work_item
+        return item is not None and item.backend == TRACKER
+
+    @property
+    def has_work(self) -> bool:
+        """Whether pushed changes are still to be merged."""
+        return bool(self.work.files) and self.work.verdict != "merged"
+
+    @property
+    def is_offered(self) -> bool:
+        return bool(self.claims) or not self.needs_claim
+
+    @property
+    def open_review(self) -> Opinion | None:
+        return None if self.opinion is None or self.opinion.verdict else self.opinion
+
+    @property
+    def is_mergeable(self) -> bool:
+        if self.pull is not None and self.pull.merge == "off":
+            return False
+        return self.state in MERGEABLE and self.work.verdict == "passed"
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the lander looks at it."""
+        is_idle = self.state in ("pushed", "passed") and not self.items
+        return bool(self.effects) or self.has_pull or not (is_idle or self.state in ENDED)
+
+    @property
+    def has_pull(self) -> bool:
+        """Whether its pull request is open, or about to be opened."""
+        return self.pull is not None and self.pull.is_followed
+
+    def is_for_forge(self, spec: WorkspaceSpec | None) -> bool:
+        return spec is not None and spec.repo == self.repo and bool(spec.forge)
+
+    @property
+    def is_under_way(self) -> bool:
+        """Whether it goes on towards its merge without a person."""
+        if self.state == "submitted":
+            return self.hold is None or self.hold.code != "review"
+        return self.state == "approved"
+
+    @property
+    def waits_for(self) -> str:
+        if self.state == "approved":
+            return "its merge"
+        return "" if self.hold is None else self.hold.text
+
+
+def new_landing(repo: str, seat: str, branch: str) -> Landing:
+    return Landing(repo=repo, work=Work(seat=seat, branch=branch))

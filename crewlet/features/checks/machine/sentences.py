@@ -1,0 +1,142 @@
+"""What people and agents read about a landing. No code depends on this wording. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.agents.prompt import fenced
+from crewlet.agents.tools.limits import cut
+from crewlet.features.checks.machine.row import Landing, Opinion
+from crewlet.features.checks.machine.verdict import Finding, one_line
+from crewlet.features.checks.people.items import REASON_CHARS, code_block
+from crewlet.features.tracker.reviews import options_for
+from crewlet.turns.runs.request import Verdict
+
+QUESTION_CHARS: Final = 1500
+"""Of the check's output, in the question to a person."""
+
+UNCLAIMED: Final = "Not merged: the agent has not set its item to review or done."
+CLOSED: Final = "Not merged: its item was closed or reassigned."
+
+ASKED_BEFORE: Final = "A person was asked about this branch before, and decides again."
+OUTSIDER: Final = "An outsider woke the agent, so a person decides."
+WANTS_REVIEW: Final = "The agent set the item to review, so a person decides."
+NOT_CLAIMED_AGAIN: Final = (
+    "The agent has had news since it finished, and has not confirmed the work, so a person decides."
+)
+HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
+
+STATES: Final = {
+    "auto": "The state done then merges it, and review makes it wait for a person.",
+    "ask": "The state done then asks a person to merge it, who reads your answer.",
+}
+
+NOT_POSTED: Final = "Your answer was not posted."
+BACK: Final = (
+    "{found}\n{how}, push, and answer again. Do not weaken the check. "
+    "If you cannot mend it, say why without a new commit; the check then runs once more, and if "
+    "it still fails, a person is asked."
+)
+
+
+def claim_again(row: Landing) -> str:
+    return (
+        f"Your work on {', '.join(row.claims)} is not merged yet. If it is finished after all that "
+        "you have now read, set the state to done again. If it must not be merged, set it to doing."
+    )
+
+
+def for_agent(found: Finding, base: str, *, in_turn: bool) -> str:
+    """A message that wakes an agent is fenced as a whole."""
+    facts = f"{found.text}\n{found.output}".strip()
+    how = "Mend it"
+    if found.reason == "conflict":
+        how = f"Run `git merge origin/{base}`, resolve the conflict"
+    if in_turn:
+        return f"{NOT_POSTED}\n{BACK.format(found=fenced(facts), how=how)}"
+    return f"Your work was not merged.\n{BACK.format(found=facts, how=how)}"
+
+
+def for_person(found: Finding, seat: str) -> str:
+    output = found.output
+    if len(output) > QUESTION_CHARS:
+        output = f"[cut; `crewlet work show` has more]\n{output[-QUESTION_CHARS:]}"
+    facts = code_block(f"{found.text}\n\n{output}".strip())
+    return f"The work did not pass its check. What should {seat} do?\n{facts}"
+
+
+def no_answer_needed(found: Finding) -> str:
+    return f"No answer is needed now.\n{code_block(found.text)}"
+
+
+def sent_back(verdict: Verdict) -> str:
+    """The tracker refuses a NUL."""
+    lines = cut(verdict.text, REASON_CHARS).replace("\x00", "").splitlines()
+    return "\n".join([f"{verdict.by} sent the work back:", "", *(f"> {line}" for line in lines)])
+
+
+def closed_unmerged(key: str, branches: list[str]) -> str:
+    return (
+        f"{key} is done, but its work is not merged and stays on {', '.join(branches)}. "
+        "To have it offered again, set the item to doing."
+    )
+
+
+def declined(row: Landing, verdict: Verdict) -> str:
+    why = f"{verdict.by} said no" if verdict.by else "no person answered in time"
+    return f"Not merged: {why}. The work stays on {row.branch}."
+
+
+def progress(row: Landing, doing: str) -> str:
+    name = ", ".join(row.keys) or row.branch
+    if doing:
+        return f"the merge of {name} {doing}"
+    return f"the work on {name} waits for {row.waits_for}"
+
+
+# -- the reviewer ----------------------------------------------------------------------
+
+REVIEW_ENDED: Final = "The node no longer waits for this review."
+
+
+def reviewed_first(reviewer: str) -> str:
+    return f"Before that, {reviewer} reviews it and may send it back."
+
+
+def please_review(row: Landing) -> str:
+    return f"Please review {row.head[:7]}, the work of {row.seat}, before it is merged."
+
+
+def for_reviewer(row: Landing, asked: Opinion, comment: int) -> str:
+    yes, no = options_for(asked.commit)
+    return (
+        f"Review the work of {row.seat} on {asked.key}. Your checkout has its commit "
+        f"{row.head[:7]}, and you cannot push. Look for what tests cannot see, such as a "
+        "hard-coded answer or work that misses the item's point. Then call `work_comment` with "
+        f'answers {comment} and choice "{yes}" or "{no}", and your reason as its text. '
+        f"If you approve, the node goes on to the merge. If not, {row.seat} gets your reason, so "
+        "say what to change. Do not change the item's state. If you have the tool `reply`, call "
+        "it in the same step as `work_comment`, with only your verdict."
+    )
+
+
+def rejected(opinion: Opinion) -> str:
+    return (
+        f"Your work was not merged. {opinion.by} reviewed {opinion.commit[:7]} and sent it back:\n"
+        f"{opinion.reason}\n\nMend it, push, and answer again. If you disagree, say why without a "
+        "new commit; a person then decides."
+    )
+
+
+def opinion_of(opinion: Opinion) -> str:
+    """The item's thread has the whole reason."""
+    reason = one_line(opinion.reason, 300)
+    if opinion.verdict == "yes":
+        return f'{opinion.by} has approved it: "{reason}"'
+    if opinion.verdict == "no":
+        return f'{opinion.by} has not approved it, so a person decides: "{reason}"'
+    return f"{opinion.reviewer} has given no verdict, so it waits for a person's review."
+
+
+def reviews_only_items(reviewer: str) -> str:
+    return f"{reviewer} reviews only the work on items, so a person decides."

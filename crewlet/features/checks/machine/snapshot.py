@@ -1,0 +1,302 @@
+"""What one read of an open pull request does to its landing. No I/O.
+
+The first of LINES that applies decides. If none does, the pull request is merged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from datetime import timedelta
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine.pull import Due, Head, Job, JobState, Pull
+from crewlet.features.checks.machine.pull_inputs import Seen
+from crewlet.features.checks.machine.row import AskForHelp, Hold, Landing, SetState, Wake
+from crewlet.features.checks.machine.transitions import (
+    entered,
+    held,
+    judged,
+    offered,
+    owing,
+    posted,
+    submitted,
+    why_auto_asks,
+)
+from crewlet.features.checks.machine.verdict import Finding, one_line
+from crewlet.turns.contract.branch import listed
+from crewlet.wording import with_work
+
+GREEN_FOR: Final = timedelta(seconds=30)
+"""Between the two green reads, in which a job that starts late can appear."""
+
+SILENT_AFTER: Final = timedelta(minutes=15)
+SLOW_AFTER: Final = timedelta(hours=2)
+NAME_CHARS: Final = 80
+
+
+def after_reading(row: Landing, seen: Seen) -> Landing:
+    before = _noted(row, seen)
+    row = with_pull(before, due="")
+    for line in LINES:
+        if (decided := line(row, seen)) is not None:
+            return decided
+    return before if pull_of(before).due == "merge" else _doing(row, "merge", "its merge")
+
+
+def _noted(row: Landing, seen: Seen) -> Landing:
+    pull = pull_of(row)
+    if seen.spoken > pull.spoken:
+        row = with_pull(row, spoken=seen.spoken, rounds=0, conflicts=0, outranked="")
+        row = with_head(row, was_returned=False)
+    if seen.found.head != row.head:
+        return row
+    expects_ci = pull.has_ci or bool(seen.jobs or seen.base_jobs)
+    is_green = all(job.state == "green" for job in seen.jobs)
+    is_silent = not seen.jobs and (expects_ci or pull.compared.has_ci_files)
+    head = head_of(row)
+    green_since = (head.green_since or seen.at) if is_green and not is_silent else None
+    row = with_head(row, since=head.since or seen.at, green_since=green_since)
+    return with_pull(row, has_ci=expects_ci)
+
+
+# -- the lines -------------------------------------------------------------------------
+
+
+def _set_aside(row: Landing, seen: Seen) -> Landing | None:
+    if seen.found.is_draft:
+        return for_person(row, "a person to mark the draft as ready")
+    if seen.found.base != row.base:
+        return for_person(row, f"a person to merge it, or to set its base back to {row.base}")
+    return None
+
+
+def _new_commits(row: Landing, seen: Seen) -> Landing | None:
+    compared = pull_of(row).compared
+    is_known = row.head == seen.found.head == compared.head and seen.base == compared.base
+    return None if is_known else with_pull(row, due="fetch")
+
+
+def _failed(row: Landing, seen: Seen) -> Landing | None:
+    """A person may run CI again in place of an answer."""
+    if row.state != "failed":
+        return None
+    was_asked = row.mender == "person" and row.check is not None and row.check.on_forge
+    if was_asked and head_of(row).green_since and not _objections(row, seen):
+        return _doing(with_head(row, was_returned=False), "check", "its check")
+    return row
+
+
+def _held(row: Landing, seen: Seen) -> Landing | None:
+    if seen.hold is None or is_outranked(row, seen.hold):
+        return None
+    return row if row.state == "declined" else held(row, seen.hold)
+
+
+def _declined(row: Landing, seen: Seen) -> Landing | None:
+    """Work that a person has refused costs nothing more."""
+    return row if row.state == "declined" and head_of(row).is_declined else None
+
+
+def _unchecked(row: Landing, seen: Seen) -> Landing | None:
+    """The check finds the conflict too, and sends it back."""
+    has_conflict = pull_of(row).compared.conflicts and not seen.is_checked
+    if has_conflict or row.work.verdict != "passed":
+        return _doing(row, "check", "its check")
+    return None
+
+
+def _red_ci(row: Landing, seen: Seen) -> Landing | None:
+    red = _named(seen.jobs, "red")
+    if not red or _named(seen.jobs, "running"):
+        return None
+    if set(red) <= set(_named(seen.base_jobs, "red")):
+        return _unless_waived(row, "base", f"CI fails on {row.base} too: {listed(red)}")
+    return _returned(row, seen, f"CI failed on {_place(row)}: {listed(red)}.", seen.logs)
+
+
+def _agents_review(row: Landing, seen: Seen) -> Landing | None:
+    if not (objections := _objections(row, seen)):
+        return None
+    return _returned(row, seen, f"An agent requests changes to {_place(row)}.", objections)
+
+
+def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
+    head = head_of(row)
+    waited = seen.at - (head.since or seen.at)
+    if head.green_since is not None:
+        if seen.at - head.green_since >= GREEN_FOR:
+            return None
+        return for_forge(row, "a second look, in case a job of CI starts late")
+    if running := _named(seen.jobs, "running"):
+        if waited < SLOW_AFTER:
+            return for_forge(row, "CI")
+        red = _named(seen.jobs, "red")
+        slow = f"CI has not finished in two hours: {listed(running)}"
+        if red:
+            return _unless_waived(row, "slow and red", f"{slow}; and {listed(red)} failed")
+        return _unless_waived(row, "slow", slow)
+    if _named(seen.jobs, "red"):  # and waived
+        return None
+    if cancelled := _named(seen.jobs, "cancelled"):
+        why = f"CI was cancelled, or needs a person to start it: {listed(cancelled)}"
+        return _unless_waived(row, "cancelled", why)
+    if waited < SILENT_AFTER:
+        return for_forge(row, "CI to start")
+    return _unless_waived(row, "silent", "CI has reported nothing for 15 minutes")
+
+
+def _needless_waiver(row: Landing, seen: Seen) -> Landing | None:
+    head = head_of(row)
+    if not head.waiver or head.green_since is None:
+        return None
+    return _doing(with_head(row, waiver=""), "check", "its check")
+
+
+def _changes_requested(row: Landing, seen: Seen) -> Landing | None:
+    people = [one.by for one in seen.reviews if not one.approves and not one.is_agents]
+    return for_person(row, f"a new review by {listed(people)}") if people else None
+
+
+def _asked(row: Landing, seen: Seen) -> Landing | None:
+    return row if row.state != "submitted" and not approver(row, seen) else None
+
+
+def _queued(row: Landing, seen: Seen) -> Landing | None:
+    if (since := head_of(row).queued_since) is None:
+        return None
+    if seen.at - since < SLOW_AFTER:
+        return for_forge(row, "the merge queue")
+    return for_person(row, "a person: the merge queue has not merged it in two hours")
+
+
+def _moved_base(row: Landing, seen: Seen) -> Landing | None:
+    return None if seen.is_checked else _doing(row, "check", f"its check on the new {row.base}")
+
+
+def _without_yes(row: Landing, seen: Seen) -> Landing | None:
+    pull = pull_of(row)
+    assert row.check is not None
+    if pull.merge == "off":
+        return for_person(row, "a person to merge it")
+    if approver(row, seen):
+        return None
+    why = pull.compared.doubt or seen.doubt or (why_auto_asks(row) if pull.merge == "auto" else "")
+    if pull.merge == "auto" and not why and not row.check.doubt:
+        return None
+    return offered(row, row.check.held_by(f"{why} {pull.url} is ready.".strip()))
+
+
+LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
+    _set_aside,
+    _new_commits,
+    _failed,
+    _held,
+    _declined,
+    _unchecked,
+    _red_ci,
+    _agents_review,
+    _unfinished_ci,
+    _needless_waiver,
+    _changes_requested,
+    _asked,
+    _queued,
+    _moved_base,
+    _without_yes,
+)
+
+
+# -- what they read --------------------------------------------------------------------
+
+
+def approver(row: Landing, seen: Seen) -> str:
+    """Return who has said yes to this change, to the node or in a review; or ''."""
+    if row.approved_by and not row.must_claim:
+        return row.approved_by
+    head = head_of(row)
+    if head.is_declined:
+        return ""
+    approvals = (one for one in seen.reviews if one.approves and not one.is_agents)
+    return next((one.by for one in approvals if one.commit in (row.head, *head.earlier)), "")
+
+
+def is_outranked(row: Landing, hold: Hold) -> bool:
+    return bool(row.approved_by) and hold.code == pull_of(row).outranked
+
+
+def _place(row: Landing) -> str:
+    return f"{row.head[:7]} ({pull_of(row).url})"
+
+
+def _named(jobs: Iterable[Job], state: JobState) -> list[str]:
+    return sorted({one_line(job.name, NAME_CHARS) for job in jobs if job.state == state})
+
+
+def _objections(row: Landing, seen: Seen) -> str:
+    of_agents = (one for one in seen.reviews if one.is_agents and one.commit == row.head)
+    return "\n\n".join(f"{one.by}: {one.text}" for one in of_agents if not one.approves)
+
+
+def pull_of(row: Landing) -> Pull:
+    return row.pull or Pull()
+
+
+def head_of(row: Landing) -> Head:
+    head = pull_of(row).head
+    return head if head.commit == row.head else Head(commit=row.head)
+
+
+# -- what they decide ------------------------------------------------------------------
+
+
+def with_pull(row: Landing, **changes: Any) -> Landing:
+    return replace(row, pull=replace(pull_of(row), **changes))
+
+
+def with_head(row: Landing, **changes: Any) -> Landing:
+    return with_pull(row, head=replace(head_of(row), **changes))
+
+
+def for_forge(row: Landing, what: str) -> Landing:
+    return _waiting(row, Hold("forge", what))
+
+
+def for_person(row: Landing, what: str) -> Landing:
+    return _waiting(row, Hold("review", what))
+
+
+def _waiting(row: Landing, hold: Hold) -> Landing:
+    """An open request or question stays, so that a person is asked only once."""
+    return replace(row, hold=hold) if row.state == "submitted" else row
+
+
+def _doing(row: Landing, due: Due, what: str) -> Landing:
+    return with_pull(for_forge(submitted(row), what), due=due)
+
+
+def _unless_waived(row: Landing, trouble: str, why: str) -> Landing | None:
+    """Only a yes to this very question waives CI. It leaves `auto` as it was, if CI recovers."""
+    assert row.check is not None
+    if pull_of(row).merge == "off":
+        return for_person(row, f"a person: {why}")
+    if row.state != "submitted":
+        return row
+    if row.approved_by and head_of(row).waiver == trouble:
+        return None
+    found = row.check.held_by(f"{why}. A yes merges {pull_of(row).url} without CI.")
+    return replace(offered(with_head(row, waiver=trouble), found), needs_person=row.needs_person)
+
+
+def _returned(row: Landing, seen: Seen, text: str, output: str) -> Landing:
+    rounds = pull_of(row).rounds
+    head = head_of(row)
+    found = Finding(
+        verdict="failed", head=row.head, text=text, output=output, reason="check", on_forge=True
+    )
+    row = owing(entered(row, "failed"), *(SetState(key, "doing") for key in row.claims))
+    row = with_head(judged(row, found), was_returned=True)
+    if head.was_returned or head.is_foreign or rounds >= seen.retries:
+        return owing(replace(row, mender="person"), AskForHelp())
+    row = posted(row, with_work(f"It goes back: round {rounds + 1} of {seen.retries}.", text))
+    return owing(with_pull(replace(row, mender="agent"), rounds=rounds + 1), Wake())

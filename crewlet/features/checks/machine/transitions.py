@@ -1,0 +1,147 @@
+"""The changes of a landing from which its rules are built. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.approvals.approvals import run_id_of
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.pull import Pull
+from crewlet.features.checks.machine.row import (
+    Ask,
+    Comment,
+    Effect,
+    EndRequest,
+    EndReview,
+    Hold,
+    Landing,
+    Post,
+    Record,
+    SetState,
+    State,
+)
+from crewlet.features.checks.machine.verdict import Finding
+from crewlet.sources.native import TRACKER
+from crewlet.wording import with_work
+
+ENDED_OUTPUT_CHARS: Final = 1000
+
+
+def owing(row: Landing, *effects: Effect) -> Landing:
+    return replace(row, effects=(*row.effects, *effects))
+
+
+def entered(row: Landing, state: State) -> Landing:
+    """Change the state, and end the request or review of the state before."""
+    if row.request and row.state in ("waiting", "approved"):
+        row = owing(row, EndRequest(row.request))
+    if row.open_review is not None:
+        row = owing(replace(row, opinion=None), EndReview(row.open_review))
+    return replace(row, state=state, hold=None, in_turn=False)
+
+
+def with_check(row: Landing, found: Finding) -> Landing:
+    return replace(row, work=replace(row.work, check=found))
+
+
+def judged(row: Landing, found: Finding) -> Landing:
+    return owing(with_check(row, found), Record(replace(found, output="")))
+
+
+def unclaimed(row: Landing) -> Landing:
+    return replace(row, items=tuple(replace(item, claim="") for item in row.items))
+
+
+def settled(row: Landing, state: str = "", *, but: tuple[str, ...] = ()) -> Landing:
+    """Give each claimed item this state. Without one, or if it is in `but`, it gets its claim."""
+    claims = row.claims.items()
+    changes = (SetState(key, claim if key in but else state or claim) for key, claim in claims)
+    return unclaimed(owing(row, *changes))
+
+
+def posted(row: Landing, text: str) -> Landing:
+    """Say it where the turn's answer went."""
+    kind, _, key = row.source.conversation.partition(":")
+    if kind == TRACKER:
+        return owing(row, Comment(key, text.strip()))
+    return owing(row, Post(text.strip())) if row.source.posts else row
+
+
+def held(row: Landing, hold: Hold) -> Landing:
+    if row.check is not None:
+        row = with_check(row, row.check.held_by(f"Not merged: it waits for {hold.text}."))
+    return replace(entered(row, "held"), hold=hold, must_claim=True, approved_by="")
+
+
+def offered(row: Landing, found: Finding) -> Landing:
+    """Ask a person to merge. From now on, only a yes lands this branch."""
+    request = run_id_of("approval", row.id, row.source.step, row.head, str(row.requests))
+    row = replace(
+        entered(row, "waiting"),
+        request=request,
+        requests=row.requests + 1,
+        approved_by="",
+        needs_person=row.needs_person or sentences.ASKED_BEFORE,
+    )
+    if row.opinion is not None:
+        found = found.held_by(f"{sentences.opinion_of(row.opinion)} {found.obstacle}".strip())
+    reviews = (SetState(key, "review") for key in row.claims)
+    return judged(owing(row, *reviews, Ask()), found)
+
+
+def approved(row: Landing, *, in_turn: bool) -> Landing:
+    """A request with a yes stays until the merge, so that an earlier version could make it."""
+    if row.request != row.answered or row.open_review:
+        row = entered(row, "approved")
+    return replace(row, state="approved", hold=None, in_turn=in_turn)
+
+
+def submitted(row: Landing) -> Landing:
+    """Leave the work to its pull request."""
+    if row.state == "submitted":
+        return row
+    row = owing(entered(row, "submitted"), *(SetState(key, "review") for key in row.claims))
+    pull = replace(row.pull or Pull(), due="")
+    return replace(row, pull=pull, hold=Hold("forge", "its pull request"))
+
+
+def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
+    row = replace(row, pull=row.pull and replace(row.pull, state="merged"))
+    row = judged(entered(row, "merged"), found)
+    if not in_turn:
+        by = f"Approved by {row.approved_by}." if row.approved_by else ""
+        row = posted(row, with_work(by, found.text))
+    starts = (*row.starts, found.head)
+    row = replace(row, needs_person="", must_claim=False, starts=starts)
+    return _shortened(settled(row, "done"))
+
+
+def withdrawn(row: Landing) -> Landing:
+    return _shortened(replace(unclaimed(entered(row, "withdrawn")), approved_by=""))
+
+
+def _shortened(row: Landing) -> Landing:
+    if row.check is None:
+        return row
+    return with_check(row, replace(row.check, output=row.check.output[-ENDED_OUTPUT_CHARS:]))
+
+
+def with_new_work(row: Landing, work: Work) -> Landing:
+    """Neither a verdict nor a yes holds for another change."""
+    work = replace(work, check=None)
+    if row.state == "merged":  # it has kept the count for the report
+        row = replace(row, rejections=0)
+    return replace(
+        entered(row, "pushed"), work=work, request="", approved_by="", rechecks=0, opinion=None
+    )
+
+
+def why_auto_asks(row: Landing) -> str:
+    if row.needs_person:
+        return row.needs_person
+    if "review" in row.claims.values():
+        return sentences.WANTS_REVIEW
+    return sentences.NOT_CLAIMED_AGAIN if row.must_claim else ""

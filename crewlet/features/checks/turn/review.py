@@ -1,0 +1,240 @@
+"""The node's look at one answer: it gives the row the turn's claims, and checks the work."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.job import job_of
+from crewlet.agents.log import ConversationLog
+from crewlet.agents.posting import posts_answer
+from crewlet.agents.programs.output import call_rows, stored
+from crewlet.agents.tools.limits import cut
+from crewlet.agents.turn_steps import CHECK
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.features.approvals.approvals import origin_of_request
+from crewlet.features.checks.git.trial import Ran, Tips
+from crewlet.features.checks.judging.judge import unchanged
+from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.machine import inputs, retries, sentences
+from crewlet.features.checks.machine.row import Landing, Source
+from crewlet.features.checks.machine.verdict import CheckNote, Finding
+from crewlet.features.checks.merge import Merger
+from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.store import LandingStore
+from crewlet.features.checks.turn.claims import can_mend
+from crewlet.features.checks.turn.reading import began, heard_by, item_for
+from crewlet.features.tracker.lookup import item_of
+from crewlet.redaction import redacted_for_storage
+from crewlet.turns.context import confirm, node_context
+from crewlet.turns.contract.branch import Branch
+from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.wording import CHECK_FAILED, argument
+
+ANSWER_CHARS: Final = 4000
+
+
+class AnswerReview:
+    """A crash may repeat each step. Methods raise as those of `Merger`."""
+
+    def __init__(self, keeper: Keeper, turn: Turn, log: ConversationLog, row: Landing) -> None:
+        context = node_context(turn)
+        assert context is not None
+        self._host = keeper.host
+        self._fence = keeper.fence
+        self._turn = turn
+        self._log = log
+        self._note = CheckNote.of(log)
+        self._step = f"{log.id}:{log.start}"
+        self._can_mend = can_mend(self._host.company(), turn.seat.handle)
+        self._merger = Merger(
+            keeper,
+            job_of(turn, is_trusted=log.state.insiders),
+            row,
+            in_turn=True,
+            report=partial(context.report, CHECK),
+            on_ran=self._record_run,
+            confirm=partial(confirm, turn),
+        )
+
+    @property
+    def _row(self) -> Landing:
+        return self._merger.row
+
+    async def run(self, branch: Branch) -> str:
+        """Return what goes back to the agent, or ''."""
+        tips = await self._merger.fetch("")
+        if tips.head != self._row.head:
+            work = await self._merger.work_at(tips, branch.unpushed)
+            own = await item_for(self._host, self._turn, self._log, item_of(self._turn))
+            await self._merger.apply(inputs.Pushed(work, own))
+        row = self._row
+        is_rerun = row.source.step == self._step
+        if is_rerun and row.state == "merged" and row.check is not None:
+            return await self._accept(row.check)
+        if not is_rerun and not self._is_due():
+            return ""
+        told = self._note.found or (None if is_rerun else row.check)
+        await self._merger.apply(await self._answered(tips))
+        if await self._must_remind():
+            return await self._remind()
+        found = await self._find(tips, branch.unpushed and branch.unpushed_and_why)
+        if found.verdict == "failed":
+            return await self._after_failure(found, told)
+        return await self._accept(found)
+
+    def _is_due(self) -> bool:
+        """A turn that only talks about judged work needs no verdict."""
+        row = self._row
+        if self._note.claims or (row.claims.keys() & self._note.taken_back):
+            return True
+        is_unjudged = row.check is None or row.state in ("pushed", "failed", "held") or row.in_turn
+        return bool(row.head) and is_unjudged
+
+    # -- the claims ---------------------------------------------------------------------
+
+    async def _answered(self, tips: Tips) -> inputs.Answered:
+        turn = self._turn
+        log = self._log
+        company = self._host.company()
+        claims = dict.fromkeys(self._note.taken_back & self._row.claims.keys(), "")
+        items = [
+            replace(item, claim=claim)
+            for key, claim in (claims | self._note.claims).items()
+            for item in await item_for(self._host, turn, log, key)
+        ]
+        source = Source(
+            origin=origin_of_request(turn, company, self._host.node_id, self._fence),
+            conversation=conversation_of(turn),
+            step=self._step,
+            began=began(log),
+            is_trusted=log.state.insiders,
+            posts=posts_answer(company, turn),
+            sent_back=self._note.sent_back,
+        )
+        return inputs.Answered(
+            source=source,
+            base=tips.base_name,
+            answer=cut(redacted_for_storage(log.answer or ""), ANSWER_CHARS),
+            items=tuple(items),
+            must_claim=await self._must_claim(),
+            needs_person=await self._needs_person(tips),
+        )
+
+    async def _must_claim(self) -> bool:
+        """Work without an item is claimed by a new commit."""
+        row = self._row
+        if not self._note.claims:
+            return row.must_claim and (bool(row.claims) or row.check is not None)
+        for key, heard in self._note.heard.items():
+            if heard != await heard_by(self._host, self._turn, self._log, key):
+                return True
+        return False
+
+    async def _needs_person(self, tips: Tips) -> str:
+        if not self._row.work.files or self._row.state == "merged":
+            return ""
+        if self._note.needs_person and not self._note.has_row:
+            return self._note.needs_person
+        if not self._log.state.insiders:
+            return sentences.OUTSIDER
+        repository = await self._merger.trials.repository()
+        for blocker in state_of(self._turn).blockers:
+            head = blocker.tip_in(tips.refs)[1]
+            is_included = head and await repository.contains(tips.head, head)
+            if is_included and not await repository.contains(tips.base, head):
+                return f"It contains the unmerged work of {blocker.key}, so a person decides."
+        return await self._left_behind(tips) if self._row.made_for else ""
+
+    async def _left_behind(self, tips: Tips) -> str:
+        """On another node, a former assignee may have pushed only after the hand-over."""
+        row = self._row
+        repository = await self._merger.trials.repository()
+        for other in await LandingStore(self._host.store).of_item(row.made_for):
+            is_former = other.made_for == row.made_for and other.id != row.id and not other.is_aside
+            if not (is_former and other.has_work and other.repo == row.repo):
+                continue
+            head = (await repository.fetch(other.branch)).get(HEADS + other.branch)
+            if head and not await repository.contains(tips.head, head):
+                return f"It lacks the item's work on {other.branch}, so a person decides."
+        return ""
+
+    async def _must_remind(self) -> bool:
+        """Whether only news after this turn's claim keeps `auto` from landing the work."""
+        row = self._row
+        if not (row.must_claim and self._note.claims and self._can_mend) or self._note.reminded:
+            return False
+        if self._merger.trials.spec.merge != "auto" or row.needs_person:
+            return False
+        return await Holds(self._host, row.seat, exact=False).first(row) is None
+
+    async def _remind(self) -> str:
+        self._note.reminded = True
+        await self._stage_note()
+        return f"{sentences.NOT_POSTED} {sentences.claim_again(self._row)} Then answer again."
+
+    # -- the verdict --------------------------------------------------------------------
+
+    async def _find(self, tips: Tips, unpushed: str) -> Finding:
+        row = self._row
+        spec = self._merger.trials.spec
+        is_meant = bool(row.claims) or (spec.merges and row.is_offered)
+        if unpushed and is_meant and not (row.state == "approved" and row.approved_by):
+            text = f"{CHECK_FAILED}: the checkout has work that is not pushed ({unpushed})."
+            return Finding(verdict="failed", head=row.head, text=text, reason="unpushed")
+        if row.state == "merged" or not row.work.files or tips.head != row.head:
+            found = replace(unchanged(tips), head=row.head)
+            goals = await Holds(self._host, row.seat, exact=True).finished_goals(row)
+            await self._merger.apply(inputs.Unchanged(found, spec.merge, goals))
+            return found
+        earlier = self._note.found
+        if earlier is not None and earlier.timed_out and earlier.head == tips.head:
+            return earlier
+        return await self._merger.attempt(tips, row.check)
+
+    async def _after_failure(self, found: Finding, told: Finding | None) -> str:
+        """`told` is the verdict that the agent has had last."""
+        note = self._note
+        limit = self._merger.trials.spec.check_retries
+        if self._can_mend and retries.goes_back(found, told, note, limit):
+            await self._merger.apply(inputs.Failed(found, "agent", in_turn=True))
+            if retries.is_new_conflict(found, note):
+                note.conflicts.append(found.base)
+            note.sent_back += 1
+            note.found = found
+            await self._stage_note()
+            return sentences.for_agent(found, self._row.base, in_turn=True)
+        if retries.needs_second_try(found, told):
+            found = await self._merger.attempt(await self._merger.on_current_base(), found)
+        if found.verdict == "failed":
+            mender = retries.mender_of(found, rechecks=0)
+            await self._merger.apply(inputs.Failed(found, mender, in_turn=True))
+        return await self._accept(found)
+
+    async def _accept(self, found: Finding) -> str:
+        """Put the verdict beside the answer."""
+        row = self._row
+        self._note.found = found
+        await self._stage_note()
+        state = state_of(self._turn)
+        state.verdict = found.reported
+        lines = [found.text, state.work]
+        if row.state == "waiting":
+            lines.append(f"To merge it: crewlet approve {argument(row.request)}")
+        if row.state == "failed" and row.waits_for:
+            lines.append(f"The node checks it again. It waits for {row.waits_for}.")
+        state.work = "\n".join(filter(None, lines))
+        return ""
+
+    async def _stage_note(self) -> None:
+        self._note.needs_person = self._row.needs_person
+        self._note.has_row = True
+        await self._log.stage(self._note.row())
+
+    async def _record_run(self, ran: Ran) -> None:
+        check = self._merger.trials.spec.check
+        for row in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
+            await self._log.stage(stored(row))

@@ -1,0 +1,76 @@
+"""Before a handler runs: finds the branches for its checkout, and records where that starts."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from crewlet.agents.turn_workspace import workspace_for
+from crewlet.agents.workspaces.service import branches_of
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.checks import upgrade
+from crewlet.features.checks.git.trial import workspaces_of
+from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.machine import inputs
+from crewlet.features.checks.machine.row import Item
+from crewlet.features.checks.people.views import work_of
+from crewlet.features.checks.turn.ownership import Ownership
+from crewlet.features.tracker.lookup import item_of, read_item
+from crewlet.features.tracker.results import Detail
+from crewlet.sources.native import TRACKER
+from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.contract.workspace import Blocker, Workspace
+
+
+async def find_branches(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> None:
+    """Give the turn the branch of its item, and those of that item's blockers."""
+    if (item := await _item(keeper, turn, spec)) is None:
+        return
+    state = state_of(turn)
+    state.item_branch = await Ownership(keeper, turn, spec, item).branch()
+    for other in item.blocked_by:
+        if blocker := await read_item(keeper.host.state_logs, other.key, stale=True):
+            state.blockers.append(await _blocker(keeper, blocker))
+
+
+async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
+    """Merged work comes with the base, unless a person has taken it off again.
+
+    That of a pull request comes only so, because a squashed branch is no ancestor of the base."""
+    rows = await keeper.store.of_item(item.id)
+    work = await work_of(keeper.host, item)
+    unmerged = (one for one in work if one.files and one.verdict != "merged")
+    names = [one.branch for one in unmerged if not one.pull_request]
+    names += (row.branch for row in rows if not row.head)  # its turn may not have ended yet
+    if item.assignee and item.turns and not rows and not work:  # as in an earlier release
+        names += branches_of(item.assignee, f"{TRACKER}:{item.key}")
+    starts = (start for row in rows if row.branch in names for start in row.starts)
+    return Blocker(item.key, item.state, tuple(names), tuple(starts))
+
+
+@asynccontextmanager
+async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[None]:
+    """The row is written before the turn can push, so that a crash cannot lose these facts."""
+    item = await _item(keeper, turn, spec)
+    async with workspace_for(turn) as workspace:
+        assert workspace is not None
+        if item is not None or spec.merges:
+            with suppress(inputs.Stale):  # another seat has the branch, so this one cannot push it
+                key = item_of(turn)
+                row = await upgrade.row_of_branch(keeper, workspace.branch, key, spec.repo)
+                await keeper.apply(row, _started(turn, workspace, item))
+        yield
+
+
+def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.Started:
+    inherited = (start for one in state_of(turn).blockers for start in one.starts)
+    starts = (*inherited, *workspaces_of(turn).checkout_of(workspace).starts)
+    if item is None:
+        return inputs.Started(workspace.base, starts)
+    is_aside = item.assignee not in (turn.seat.handle, None)
+    return inputs.Started(workspace.base, starts, (Item(item_of(turn), item.id),), is_aside)
+
+
+async def _item(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> Detail | None:
+    key = "" if spec.per == "seat" else item_of(turn)
+    return await read_item(keeper.host.state_logs, key, stale=True) if key else None
