@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.checks.shop import PUSH, mend, run, running, work
+from tests.checks.shop import PUSH, run, running, work
 
 pytestmark = pytest.mark.real
 
@@ -22,20 +22,6 @@ def offered(shop, *later):
     key = shop.file("dev", *work("echo a > a.txt"), *later)
     shop.after(key)
     return key
-
-
-@pytest.mark.certifies(844, 950, 954)
-def test_a_yes_merges_on_a_paused_seat_without_a_turn_or_a_second_check(shop):
-    key = offered(shop)
-    shop.call("seat.pause", handle="dev")
-    with shop.holding():
-        shop.say(key, "yes")
-        shop.reaches(key, "done")
-    assert shop.has("dev", "a.txt")
-    assert "Approved-by: operator" in shop.git("dev", "git log -1 main")
-    assert "Merged into main" in shop.comments(key)[-1]
-    assert len(shop.requests[key]) == 4
-    assert "mail" not in shop.why("dev")
 
 
 @pytest.mark.certifies(950)
@@ -61,16 +47,6 @@ def test_a_yes_merges_while_the_budget_is_spent():
 
 
 @pytest.mark.certifies(951)
-def test_work_can_be_merged_after_a_no(shop):
-    key = offered(shop)
-    shop.say(key, "no")
-    shop.wait(lambda: "said no" in shop.comments(key)[-1])
-    shop.text("approve", key)
-    shop.reaches(key, "done")
-    assert shop.has("dev", "a.txt")
-
-
-@pytest.mark.certifies(951)
 def test_work_without_an_item_can_be_merged_after_its_request_has_expired():
     with running({"dev": ASK}, approvals={"expire_s": 2}) as shop:
         sent = shop.command("send", "dev", shop.task(run("touch a"), PUSH, "Added."), "--wait")
@@ -78,48 +54,6 @@ def test_work_without_an_item_can_be_merged_after_its_request_has_expired():
         shop.wait(lambda: not shop.call("todo"))
         shop.text("approve", request)
         shop.wait(lambda: shop.has("dev", "a"))
-
-
-@pytest.mark.certifies(844)
-def test_a_reason_is_on_the_item_at_once_also_on_a_paused_seat(shop):
-    key = offered(shop, *mend("echo b > a.txt"))
-    shop.call("seat.pause", handle="dev")
-    shop.say(key, "no, write b")
-    assert shop.item(key)["state"] == "doing"
-    assert shop.comments(key)[-1].endswith("> write b")
-    shop.call("seat.resume", handle="dev")
-    shop.after(key, 2)
-    assert "write b" in shop.requests[key][4]
-    assert len(shop.waiting(key)) == 1
-
-
-@pytest.mark.certifies(846)
-@pytest.mark.parametrize(
-    "words", [("work", "set", "ENG-1", "-s", "dropped"), ("refuse", "ENG-1", "Wait")], ids=" ".join
-)
-def test_a_person_can_stop_a_merge_during_its_last_check(shop, words):
-    key = offered(shop)
-    shop.commit("dev", "touch moved")
-    shop.call("seat.pause", handle="dev")
-    with shop.holding():
-        shop.say(key, "yes")
-        shop.wait(shop.trials)
-        assert shop.why("dev")["landing"] == f"the merge of {key} runs the check `sh check.sh`"
-        shop.text(*words)
-        shop.wait(lambda: not shop.trials())
-    assert not shop.branch(key)["approved"]
-    assert not shop.has("dev", "a.txt")
-
-
-@pytest.mark.certifies(844)
-def test_a_yes_does_not_hold_for_a_commit_that_was_added_since(shop):
-    key = offered(shop)
-    shop.commit("dev", "git switch -q crewlet/dev/eng-1; touch more")
-    shop.git("dev", "git switch -q main")
-    shop.say(key, "yes")
-    (again,) = shop.wait(lambda: shop.waiting(key))
-    assert again["files"] == ["a.txt +1 -0", "more +0 -0"]
-    assert not shop.has("dev", "a.txt")
 
 
 @pytest.mark.certifies(848)

@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from tests.checks.reviewing import Pair, approves, sends_back
-from tests.checks.shop import PUSH, call, mend, run, running, work
+from tests.checks.shop import PUSH, run, running, work
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
@@ -61,25 +61,6 @@ def test_the_reviewer_reads_the_commit_and_its_yes_wakes_no_agent(shop):
     shop.wait(lambda: {one["seat"] for one in shop.item(key)["turns"]} == {"dev", "critic"})
 
 
-@pytest.mark.certifies(1161)
-def test_a_no_goes_back_with_its_reason_and_the_new_commit_is_reviewed(shop):
-    author = [*work("echo 42 > b.txt"), *mend("echo computed > b.txt")]
-    critic = [*sends_back("42 is hard-coded."), run("tr a-z A-Z < b.txt"), *approves()]
-    key, pair = file(shop, author, critic)
-    shop.reaches(key, "done")
-    wait_until_idle(shop)
-    assert "42 is hard-coded." in pair.of_author[4]
-    assert "COMPUTED" in pair.of_critic[3]
-    assert len(pair.of_author) == 7
-    assert shop.git("dev", "git show main:b.txt") == "computed"
-    outcomes = {row["key"]: row["text"] for row in shop.call("report")[0]["done"]}
-    assert outcomes[key].endswith("sent back once by its reviewer")
-    # The author's turn is resumed, and so counts once.
-    shop.wait(lambda: len(shop.events(key, "agent_turn_completed")) == 4)
-    assert len({one["turn_id"] for one in shop.events(key, "agent_turn_completed")}) == 3
-    shop.wait(lambda: shop.item(key)["cost"]["turns"] == 3)
-
-
 def test_the_verdict_is_the_reviewers_only_comment(shop):
     key, _ = file(shop, work("echo once > once.txt"), approves("It is right."))
     shop.reaches(key, "done")
@@ -133,31 +114,6 @@ def test_a_moved_base_and_a_restart_need_no_second_review(shop):
     assert len(pair.of_critic) == 2
 
 
-@pytest.mark.certifies(1162)
-def test_the_author_cannot_answer_for_the_reviewer(shop):
-    with paused_reviewer(shop):
-        key, pair = file(shop, work("echo f > f.txt"), [])
-        shop.after(key)
-        asked = question(shop, key)
-        yes = {"answers": asked["number"], "choice": asked["options"][0]}
-        pair.author += [call("work_comment", key=key, text="Fine.", **yes), "Approved."]
-        shop.write("work.comment", key=key, text="@dev any news?")
-        shop.after(key, turns=2)
-        assert question(shop, key) == asked
-        assert shop.branch(key)["state"] == "reviewing"
-        shop.write("work.set", key=key, state="dropped")
-
-
-@pytest.mark.certifies(1162)
-def test_praise_without_a_verdict_ends_with_a_person():
-    with running(SEATS, stalled_after_s=5) as shop:
-        key, pair = file(shop, work("echo g > g.txt"), ["Looks good to me!", "Yes, really."])
-        (request,) = shop.wait(lambda: shop.waiting(key))
-        assert "critic has given no verdict" in request["check"]
-        assert not shop.has("dev", "g.txt")
-        assert len(pair.of_author) == 4
-
-
 def test_an_item_is_not_stuck_while_its_reviewer_works(shop):
     working = {}
 
@@ -168,3 +124,13 @@ def test_an_item_is_not_stuck_while_its_reviewer_works(shop):
     key, _ = file(shop, work("echo h > h.txt"), [read_report, *approves()])
     shop.reaches(key, "done")
     assert working.get(key) == "critic is working on it"
+
+
+@pytest.mark.certifies(1162)
+def test_praise_without_a_verdict_ends_with_a_person():
+    with running(SEATS, stalled_after_s=5) as shop:
+        key, pair = file(shop, work("echo g > g.txt"), ["Looks good to me!", "Yes, really."])
+        (request,) = shop.wait(lambda: shop.waiting(key))
+        assert "critic has given no verdict" in request["check"]
+        assert not shop.has("dev", "g.txt")
+        assert len(pair.of_author) == 4

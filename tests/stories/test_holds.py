@@ -2,9 +2,10 @@
 
 import pytest
 
-from tests.checks.shop import call, claim, mend, run, running, work
+from tests.checks.embedded import embedded
+from tests.checks.shop import call, claim, mend, run, work
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.quick]
 
 AUTO = {"check": "sh check.sh", "merge": "auto", "sandbox": "off"}
 *PRICED, _ = work("echo 80 > price.txt")
@@ -12,7 +13,7 @@ AUTO = {"check": "sh check.sh", "merge": "auto", "sandbox": "off"}
 
 @pytest.fixture
 def shop():
-    with running({"dev": AUTO, "lead": {"sandbox": "off"}}) as shop:
+    with embedded({"dev": AUTO, "lead": {"sandbox": "off"}}) as shop:
         yield shop
 
 

@@ -1,0 +1,101 @@
+"""From a labelled issue to a merged pull request, on GitHub's double."""
+
+from datetime import timedelta
+
+import pytest
+
+from crewlet.features.checks.machine import snapshot
+from crewlet.features.forge import times
+from tests.checks.embedded import EmbeddedShop
+from tests.checks.shop import work
+from tests.forge.rig import on_github
+from tests.forge.team import Team, working
+
+pytestmark = [pytest.mark.real, pytest.mark.quick]
+
+
+class EmbeddedTeam(EmbeddedShop, Team):
+    pass
+
+
+@pytest.fixture
+def forge(tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.forge.team.Team", EmbeddedTeam)
+    monkeypatch.setattr(times, "READ_S", 0.5)
+    monkeypatch.setattr(times, "HASTENED_S", 0.2)
+    monkeypatch.setattr(snapshot, "GREEN_FOR", timedelta(seconds=0.1))
+    with on_github(tmp_path) as forge:
+        monkeypatch.setenv("TOKEN", forge.tokens["fixer"])
+        yield forge
+
+
+def stays_open(team, pull):
+    """Whether the node reads the pull request four more times without merging it."""
+    reads, path = team.forge.reads, f"pulls/{pull}/reviews"
+    end = reads[path] + 4
+    team.wait(lambda: reads[path] >= end or team.forge.pull(pull)["merged"])
+    return not team.forge.pull(pull)["merged"]
+
+
+@pytest.mark.certifies(1045, 1046, 1047)
+def test_an_issue_is_merged_only_after_its_check_and_its_ci_have_passed(forge):
+    with working(forge) as team:
+        tries = [*work("echo BUG > a.txt"), *work("echo one > a.txt"), *work("echo two > a.txt")]
+        key, issue = team.hand_over(*tries)
+        pull = team.pull(key)
+        head = team.ci(key, "pending")
+        assert forge.git(f"git show {head}:a.txt") == "one"
+        assert stays_open(team, pull)
+
+        forge.status(head, "failure", "expected two")
+        team.ci(key)
+        team.until_state(key, "done")
+        assert "expected two" in team.requests[key][8]
+        assert team.on_main("a.txt") == "two"
+        assert team.filed() == [key]
+        assert len(forge.pulls()) == 1
+        team.wait(lambda: forge.issue(issue)["state"] == "closed")
+
+
+@pytest.mark.certifies(1046)
+def test_only_a_writers_approval_is_a_yes(forge):
+    with working(forge, merge="ask") as team:
+        key, _ = team.hand_over(*work("echo one > a.txt"))
+        pull = team.pull(key)
+        team.ci(key)
+        team.wait(lambda: team.waiting(key))
+        forge.approve("triage", pull)
+        forge.comment("triage", pull, "yes")
+        assert stays_open(team, pull)
+
+        forge.approve("ada", pull)
+        team.until_state(key, "done")
+        assert team.on_main("a.txt") == "one"
+        assert len(team.requests[key]) == 4
+
+
+@pytest.mark.certifies(1046)
+def test_auto_asks_about_a_strangers_issue(forge):
+    with working(forge) as team:
+        key, _ = team.hand_over(*work("echo one > a.txt"), author="triage")
+        team.ci(key)
+        team.wait(lambda: team.waiting(key) or team.on_main("a.txt"))
+        assert team.on_main("a.txt") == ""
+        assert "a stranger's" in team.say(key, "yes")["check"]
+        team.until_state(key, "done")
+
+
+@pytest.mark.certifies(1046, 1047)
+def test_a_requested_change_reaches_the_agent_and_holds_the_merge(forge):
+    with working(forge) as team:
+        key, _ = team.hand_over(*work("echo one > a.txt"), *work("echo two > a.txt"))
+        pull = team.pull(key)
+        forge.request_changes("ada", pull, "Not yet", [("a.txt", 1, "Write two")])
+        team.after(key, turns=2)
+        assert "Write two" in team.requests[key][-1]
+        team.ci(key)
+        assert stays_open(team, pull)
+
+        forge.approve("ada", pull)
+        team.until_state(key, "done")
+        assert team.on_main("a.txt") == "two"
