@@ -8,6 +8,7 @@ import pytest
 
 from actors.system import SystemClock
 from crewlet import Node
+from crewlet.agents.workspaces.sandbox import is_confined
 from crewlet.broker.memory import MemoryBroker
 from crewlet.features.feature import Parts
 from tests.checks import shop
@@ -45,6 +46,9 @@ class EmbeddedShop(shop.Shop):
 
 @contextlib.contextmanager
 def embedded(seats, **top):
+    """On a machine without a sandbox, the seats do without one."""
+    if not is_confined("auto"):
+        seats = {name: {"sandbox": "off", **keys} for name, keys in seats.items()}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(shop, "Shop", EmbeddedShop)
         with shop.running(seats, **top) as one:

@@ -15,7 +15,9 @@ pytestmark = [pytest.mark.real, pytest.mark.quick]
 
 
 class EmbeddedTeam(EmbeddedShop, Team):
-    pass
+    def __init__(self, folder, vendor, forge, account, keys, *more, **named):
+        keys = {"sandbox": "off", **keys}
+        super().__init__(folder, vendor, forge, account, keys, *more, **named)
 
 
 @pytest.fixture
