@@ -142,7 +142,7 @@ INSTALLS = {
 @pytest.mark.parametrize("tool", INSTALLS)
 def test_other_tools_install_and_lock_the_mirrors_own_url(tmp_path, origin, mirror, tool):
     if not shutil.which(tool):
-        pytest.skip("it is not installed")
+        pytest.skip(f"{tool} is not installed")
     script, locked = INSTALLS[tool]
     output = output_of(tmp_path, f"export npm_config_fetch_retries=0; {script}", read=[])
     assert output.endswith("[exit code 0]"), output

@@ -33,8 +33,8 @@ def program(path, script):
 
 @pytest.mark.parametrize("command", ["cargo --version", "pyenv exec python -V", "go version"])
 def test_an_installed_tool_says_the_same_as_outside(tmp_path, origin, command):
-    if not shutil.which(command.split()[0]):
-        pytest.skip("it is not installed")
+    if not shutil.which(tool := command.split()[0]):
+        pytest.skip(f"{tool} is not installed")
     assert Seat(tmp_path, run(command), **CLOSED).work() == [sh(tmp_path, command) + OK]
 
 
