@@ -11,7 +11,7 @@ import contextvars
 from asyncio import events
 from collections.abc import Callable, Coroutine, Generator
 from random import Random
-from typing import Any, Final, TypeVar, TypeVarTuple, Unpack
+from typing import Any, Final, TypeVar, TypeVarTuple, Unpack, cast
 
 from actors.system.virtual import VirtualTime
 
@@ -97,8 +97,10 @@ class SimulatedLoop(VirtualTime, asyncio.AbstractEventLoop):
         *,
         name: str | None = None,
         context: contextvars.Context | None = None,
+        **options: Any,
     ) -> asyncio.Task[T]:
-        return asyncio.Task(coro, loop=self, name=name, context=context)
+        coro = cast("Coroutine[Any, Any, T]", coro)  # only Python 3.11 takes a generator
+        return asyncio.Task(coro, loop=self, name=name, context=context, **options)
 
     def call_later(
         self,

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Generator
 from datetime import datetime, timedelta
 from random import Random
-from typing import Any, Final, TypeVar, TypeVarTuple, Unpack
+from typing import Any, Final, TypeVar, TypeVarTuple, Unpack, cast
 
 from actors.simulation.loop import Call, SimulatedLoop, close_tasks, enter, running
 from actors.simulation.world import World
@@ -67,8 +67,10 @@ class Process(SimulatedLoop):
         *,
         name: str | None = None,
         context: contextvars.Context | None = None,
+        **options: Any,
     ) -> asyncio.Task[T]:
-        task = asyncio.Task(coro, loop=self, name=name, context=context)
+        coro = cast("Coroutine[Any, Any, T]", coro)  # only Python 3.11 takes a generator
+        task = asyncio.Task(coro, loop=self, name=name, context=context, **options)
         if not self.alive:  # code that is still unwinding must not start a task
             task._log_destroy_pending = False  # type: ignore[attr-defined]
             coro.close()

@@ -107,6 +107,7 @@ class Period:
             f"SELECT seat, model, item, {sums} FROM spend {where} AND at >= :since "
             "AND at < :until AND :seat IN ('', seat) GROUP BY 1, 2, 3"
         )
+        values: dict[str, int | str]
         values = {"last": last, "since": since, "until": until, "seat": self.seat, "sign": sign}
         return db.execute(sql, values).fetchall()
 

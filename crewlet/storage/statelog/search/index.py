@@ -283,7 +283,7 @@ class SearchIndex:
             self._delete(db, id)
             db.execute("INSERT INTO document VALUES (NULL, ?, ?, ?)", (id, digest, group))
             texts = (f"{indexed(text)}\n{name_parts(text)}" for text in (title, body))
-            values = (db.last_insert_rowid(), *texts)
+            values: tuple[int | str, ...] = (db.last_insert_rowid(), *texts)
             for table in (_STEMS, _SPELLED):
                 db.execute(f"INSERT INTO {table} (rowid, title, body) VALUES (?, ?, ?)", values)
             if self._documents is not None and digest != _HIDDEN:
