@@ -19,8 +19,13 @@ from crewlet.wording import CHECK_FAILED
 
 REPOSITORY: Final = "demo-app"
 URL: Final = "http://demo.invalid/v1"
+SEAT: Final = "coder"
 KEY: Final = "APP-1"
 TITLE: Final = "Make shipping free from 50 EUR"
+INVITATION: Final = (
+    f"{KEY} waits for you. Its first try failed the check, and {SEAT} has mended it.",
+    "Open the dashboard, read the diff and press Merge.",
+)
 
 # ENG becomes the company's own project, so that it stays the default beside APP.
 _TOP: Final = f"""
@@ -46,7 +51,7 @@ _UNIT: Final = """
           repo: "${CREWLET_DEMO_REPO}"
           check: sh test.sh
           protect: [test.sh]  # by default every shell script asks, and the shop is one
-          merge: auto
+          merge: ask
           sandbox: off
 """
 _FILES: Final = {
@@ -55,14 +60,16 @@ _FILES: Final = {
     'test "$cost" = 5\n',
 }
 _WRONG: Final = 'cost=5\n[ "$1" -le 50 ] && cost=0'
+_CLAIM: Final = Step("work_update", {"key": KEY, "state": "done"})
 _FIRST: Final = (
     Step("workspace_edit", {"path": "shipping.sh", "old": "cost=5", "new": _WRONG}),
     Step("workspace_push", {"message": TITLE}),
-    Step("work_update", {"key": KEY, "state": "done"}),
+    _CLAIM,
 )
 _SECOND: Final = (
     Step("workspace_edit", {"path": "shipping.sh", "old": "-le", "new": "-ge"}),
     Step("workspace_push", {"message": "Keep charging for small orders"}),
+    _CLAIM,
 )
 
 
@@ -83,7 +90,7 @@ async def file_item(logs: StateLogService, data: Path) -> None:
     with suppress(CrewletError, OSError, subprocess.SubprocessError):  # the other story goes on
         await asyncio.to_thread(_make_repository, data / REPOSITORY)
         if await read_item(logs, KEY) is None:
-            item = CreateItem(title=TITLE, project="APP", assignee="coder")
+            item = CreateItem(title=TITLE, project="APP", assignee=SEAT)
             await logs.write(CREATE, item, by=Author(name="boss", role=OPERATOR, seat="boss"))
 
 

@@ -130,9 +130,9 @@ def _qa(seen: Seen) -> Step:
         tested = TEST in pull["files"]
         text = "Fixed and tested." if tested else "The CSS is right. Please add a test."
         return _board("review", number=number, approve=tested, text=text)
-    if _has(seen.mail, types.RUN_COMPLETED) or _has(seen.mail, types.RUN_FAILED):
-        return reply(f"#{number} stays open. `crewlet send qa merge` makes me ask again.")
-    return _board("merge", number=number)
+    if _has(seen.mail, types.TASK_ASSIGNED):
+        return _board("merge", number=number)
+    return reply(f"#{number} stays open. `crewlet send qa merge` makes me ask for its merge.")
 
 
 _ROLES: Final[dict[str, Callable[[Seen], Step]]] = {

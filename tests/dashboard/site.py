@@ -115,17 +115,21 @@ def running(company: str = "", node: str = "", env: str = "") -> Iterator[Site]:
 
 
 def wait_for_the_demo(site: Site) -> None:
-    """Wait until the demo company has worked its way to the approval of a merge, and its
-    writer, who works beside that, has finished the item that asks for a page."""
+    """Take the demo to the point where its items are done, and only a call of qa waits."""
 
-    def asking() -> bool:
-        return any(row["state"] == "asking" for row in site.call("run.ls"))
+    def request_of(seat: str):
+        rows = site.call("run.ls")
+        return next((r for r in rows if (r["handle"], r["state"]) == (seat, "asking")), None)
 
-    def written() -> bool:
+    def is_done(key: str) -> bool:
         with contextlib.suppress(CallFailed):
-            [item] = site.call("state.read", verb="work.show", args={"key": "ENG-1"})
+            [item] = site.call("state.read", verb="work.show", args={"key": key})
             return item["state"] == "done"
         return False
 
-    until(asking, 120, why="the demo waits for an approval")
-    until(written, 120, why="the demo has an item and a page")
+    merge = until(lambda: request_of("coder"), 120, why="the item with code waits")
+    site.call("run.answer", handle="coder", run_id=merge["run_id"], text="yes")
+    until(lambda: "#13 stays open" in site.log.read_text(), 120, why="qa has approved")
+    site.call("send", handle="qa", text="merge")
+    until(lambda: request_of("qa"), 120, why="the demo waits for an approval")
+    until(lambda: is_done("ENG-1") and is_done("APP-1"), 120, why="the demo's items are done")

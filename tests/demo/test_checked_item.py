@@ -8,13 +8,21 @@ from tests.end_to_end.harness import until
 from tests.workspaces.conftest import sh
 
 
+@pytest.mark.quick
 @pytest.mark.real
-def test_the_demo_shows_an_item_that_is_sent_back_and_then_merged():
+def test_the_demo_shows_an_item_that_is_sent_back_and_merged_after_a_yes():
     with site.running() as demo:
-        until(lambda: "Merged into main" in demo.log.read_text(), 90)
+        until(lambda: coding.INVITATION[0] in demo.log.read_text(), 120)
+        (request,) = demo.call("todo")
+        assert request["conversation"] == f"tracker:{coding.KEY}"
+        assert "Check passed" in request["arguments"]
+        assert sh(demo.data / coding.REPOSITORY, "sh shipping.sh 50") == "5"
+
+        demo.text("approve", coding.KEY)
+        until(lambda: "state       done" in demo.text("work", "show", coding.KEY), 120)
         shown = demo.text("work", "show", coding.KEY)
         print(demo.log.read_text(), shown)
         assert "APP-1 the work failed its check 1 time and was sent back" in demo.log.read_text()
-        assert "state       done" in shown and "All tests pass" not in shown
+        assert "All tests pass" not in shown
         assert "ENG-" in demo.text("work", "new", "Mine", "--assignee", "dev")
         assert sh(demo.data / coding.REPOSITORY, "sh shipping.sh 49; sh shipping.sh 50") == "5\n0"

@@ -12,7 +12,7 @@ import pytest
 
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import ApiSettings, NodeSettings, load_company
-from crewlet.demo import agent, relay
+from crewlet.demo import agent, coding, relay
 from crewlet.demo.board import Board, Refused
 from crewlet.demo.board_server import call
 from crewlet.node import Node, foreground
@@ -71,6 +71,9 @@ def test_the_story_waits_for_a_person_and_goes_on_after_a_no(tmp_path, monkeypat
     async def play(node):
         ask = Operated(node).ask
         await printed("triage +asks +writer: Do our docs")
+        await printed("#13 stays open")
+        assert await ask("todo") == []
+        await ask("send", handle="qa", text="merge")
         await printed(r"qa +waits +for boss to approve: board__merge .* tokens, 0\.\d+ USD\)")
         run_id = (await printed(r"crewlet approve (\S+) --data"))[1]
         await ask("send", handle="dev", text="Read the README")
@@ -148,13 +151,16 @@ def test_up_continues_after_each_stop_and_repeats_nothing(tmp_path, stop):
         return process
 
     try:
-        for text in ("opened issue", "commented on #12", "requested changes", " approve approval-"):
+        for text in ("opened issue", "commented on #12", "requested changes", coding.INVITATION[0]):
             process = up(text)
             os.killpg(process.pid, stop)
             assert process.wait(60) == (0 if stop == signal.SIGINT else -stop)
         assert actions(data) == UNTIL_THE_APPROVAL
-        up(" approve approval-")
-        line = until(lambda: re.search(r".* approve approval-.*\n", output.read_text()))[0]
+        up(coding.INVITATION[0])
+        send = [sys.executable, "-m", "crewlet", "send", "qa", "merge"]
+        subprocess.run(send, cwd=tmp_path, check=True)
+        request = r"board__merge.*\n.*\n(.* approve approval-.*\n)"
+        line = until(lambda: re.search(request, output.read_text()))[1]
         subprocess.run(shlex.split(line), cwd=tmp_path, check=True)
         until(lambda: THE_END in output.read_text(), 90)
     finally:
