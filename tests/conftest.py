@@ -28,7 +28,7 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 from crewlet import logs, redaction
 from crewlet.commit import commit
 from crewlet.node.garbage import YOUNG
-from tests import clocks, heavy
+from tests import clocks, selection
 from tests.certified import plugin
 from tests.doubles import UNEXPECTED
 from tests.wall_clock import WallClock
@@ -51,20 +51,23 @@ providers._get_local_constants = lambda: providers._local_constants
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     plugin.add_options(parser)
-    parser.addoption("--weigh", action="store_true", help="write tests/heavy.txt from this run")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     plugin.configure(config)
     commit()  # it asks git once in a process, which would count against the first test to need it
     config.pluginmanager.register(WallClock())
-    if config.getoption("--weigh"):
-        config.pluginmanager.register(heavy.Scales())
     clocks.is_benchmark = config.getoption("markexpr") == "timed"
     logs.use_standard_logging()
     gc.set_threshold(YOUNG[0])  # as in a node; the default collects 30 times as often
     if not config.getoption("markexpr").startswith("long"):
         os.environ.setdefault("PYTHONHASHSEED", "0")  # for the workers and other child processes
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.getoption("markexpr") == "quick" and collection_path.match("test_*.py"):
+        return selection.has_no_quick_test(collection_path) or None
+    return None
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
@@ -79,7 +82,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             if seen[test] % sampled.kwargs["every"]:
                 item.add_marker(pytest.mark.long)
             seen[test] += 1
-    heavy.mark_quick(items)
+    selection.mark_quick(items)
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,6 @@ import re
 import pytest
 
 from tests.certified.test_certified import run_suite
-from tests.heavy import heavy_cases
 
 SUITE = """
 import asyncio, subprocess, time
@@ -26,7 +25,6 @@ def test_loop_without_a_timer(): asyncio.run(asyncio.sleep(0))
 """
 
 
-@pytest.mark.quick
 @pytest.mark.real
 def test_an_unmarked_test_may_use_no_process_and_no_wall_clock(tmp_path):
     run, _ = run_suite(tmp_path, SUITE)
@@ -34,7 +32,24 @@ def test_an_unmarked_test_may_use_no_process_and_no_wall_clock(tmp_path):
     assert refused == ["later_user_of_a_fixture", "process", "sleep", "deadline"]
 
 
-def test_the_cheapest_case_of_a_contract_line_is_never_heavy():
-    cpu_s = {"light": 0.1, "covered": 1.0, "cheapest": 2.0, "dearer": 3.0, "no line": 1.0}
-    lines = {"light": [1], "covered": [1], "cheapest": [1, 2], "dearer": [2], "no line": []}
-    assert heavy_cases(cpu_s, lines) == ["covered", "dearer", "no line"]
+@pytest.mark.real
+def test_a_mark_leaves_out_a_test_a_file_or_a_folder_unless_the_test_is_quick(tmp_path):
+    slow = "pytestmark = pytest.mark.slow\n"
+    two = "def test_plain(): pass\n@pytest.mark.quick\ndef test_story(): pass\n"
+    files = {
+        "test_file.py": slow + two,
+        "test_one.py": "@pytest.mark.slow\ndef test_slow(): pass\ndef test_plain(): pass\n",
+        "frozen/__init__.py": slow,
+        "frozen/inner/__init__.py": "",
+        "frozen/inner/test_folder.py": two,
+        "frozen/test_never_imported.py": "raise SystemError",
+    }
+    (tmp_path / "frozen/inner").mkdir(parents=True)
+    for name, text in files.items():
+        (tmp_path / name).write_text(f"import pytest\n{text}")
+    run, _ = run_suite(tmp_path, "", "-m", "quick", "-rp")
+    assert re.findall(r"^PASSED (\S+)", run.stdout, re.MULTILINE) == [
+        "frozen/inner/test_folder.py::test_story",
+        "test_file.py::test_story",
+        "test_one.py::test_plain",
+    ]

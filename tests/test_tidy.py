@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import gc
 import re
 from collections.abc import Iterator
 from functools import cache
@@ -75,6 +76,15 @@ IMPURE_CALLS = {
 }
 
 
+@pytest.fixture(autouse=True)
+def _no_garbage_collection() -> Iterator[None]:
+    """Each collection would walk all cached syntax trees."""
+    gc.disable()
+    yield
+    gc.freeze()
+    gc.enable()
+
+
 def name_of(path: Path) -> str:
     return path.relative_to(ROOT).as_posix()
 
@@ -131,7 +141,6 @@ def test_the_sources_are_found():
     assert len(SOURCES) > 20
 
 
-@pytest.mark.quick
 def test_functions_are_short():
     fail_on(
         [
@@ -159,7 +168,6 @@ def test_every_module_has_a_docstring():
     fail_on([name_of(path) for path in SOURCES if not ast.get_docstring(tree_of(path))])
 
 
-@pytest.mark.quick
 def test_nothing_turns_data_into_code():
     found = [
         f"{name_of(path)}:{line}: import {module}"

@@ -56,6 +56,7 @@ def test_an_invalid_handle_has_no_topics(text: str) -> None:
             build(text)
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(16, 17, 18, 24)
 @thorough
 @given(HANDLES)
@@ -128,6 +129,7 @@ def test_webhooks_share_one_inbound_mailbox() -> None:
 # -- dead letters ---------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(23)
 @thorough
 @given(SUBJECTS, GROUPS)
@@ -138,6 +140,7 @@ def test_dead_letters_lie_outside_the_engines_topics(topic: str, group: str) -> 
     assert topics.namespace(dead) == "dlq"
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(23, 61)
 @thorough
 @given(SUBJECTS, SUBJECTS, SUBJECTS, SUBJECTS)
@@ -183,6 +186,7 @@ def test_a_namespace_that_would_alias_is_refused(subject: str) -> None:
         topics.namespace(subject)
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(25, 26)
 @thorough
 @given(SUBJECTS, SUBJECTS)

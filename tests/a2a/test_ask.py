@@ -14,6 +14,8 @@ from crewlet.events.bodies import A2AChannelClosed, A2AChannelOpened, A2AMessage
 from crewlet.turn import Ack, Suspend, Turn
 from tests.a2a.scene import Scene, asks_ops, is_task
 
+pytestmark = pytest.mark.slow
+
 
 async def answers(_: Turn) -> str:
     await asyncio.sleep(30.0)

@@ -17,6 +17,8 @@ from crewlet.turn import Suspend, Turn
 from tests.a2a.scene import Scene, asks_ops, is_task
 from tests.node.operated import COMPANY
 
+pytestmark = pytest.mark.slow
+
 HOUR_S = 3600.0
 
 

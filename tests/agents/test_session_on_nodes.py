@@ -302,6 +302,7 @@ class Killer:
             await asyncio.Event().wait()
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(312)
 @pytest.mark.parametrize("handler", [model, script])
 def test_fifty_crashes_never_double_an_effect_unless_the_model_was_told(board, handler):

@@ -25,7 +25,7 @@ from tests.agents.sessions import Seat, call, on_seat
 from tests.agents.test_log import said, shown
 from tests.end_to_end.commands import nats_server
 
-pytestmark = pytest.mark.certifies(400)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(400)]
 
 DAY_S = 24 * 3600
 STEPS = ("get", "create", "update", "put", "names", "following", "erase")

@@ -10,6 +10,8 @@ from crewlet.broker.coordination.store import FOLLOWERS
 from crewlet.features.outbound import Poster, Receipt
 from tests.approvals.office import Office, in_office
 
+pytestmark = pytest.mark.slow
+
 OTHER = {"dev": "ops", "ops": "dev"}
 
 

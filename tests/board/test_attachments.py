@@ -14,6 +14,8 @@ from crewlet.features.artifacts.arguments import ListArtifacts
 from crewlet.features.artifacts.operations import list_artifacts
 from tests.board.team import COMPANY, in_team
 
+pytestmark = pytest.mark.slow
+
 PICTURE = (Path(__file__).parents[2] / "docs/dashboard.png").read_bytes()
 WITH_FILES = COMPANY + "artifacts: true\nartifact_tools: none\n"
 

@@ -15,6 +15,8 @@ from crewlet.features.tracker.arguments import ListEdit
 from tests.board.team import COMPANY, in_team, writes
 from tests.wakes.scene import ADA, in_scene, seat
 
+pytestmark = pytest.mark.slow
+
 LEAD = seat("lead")
 CLOSE_IT = "set ENG-1 to done"
 

@@ -8,6 +8,8 @@ from crewlet.features.feature import Parts
 from crewlet.turns.hooks import TurnHooks
 from tests.board.team import COMPANY, Team, in_team, writes
 
+pytestmark = pytest.mark.slow
+
 PRICED = COMPANY.replace("openai: m,", "openai: m, price: {input: 1, output: 9},")
 
 

@@ -19,6 +19,8 @@ from crewlet.features.tracker import arguments, operations
 from tests.board.team import COMPANY, in_team
 from tests.wakes.scene import ADA
 
+pytestmark = pytest.mark.slow
+
 KEYS = ("ENG-1", "ENG-2")
 SEATS = ("dev", "ops")
 WIDE = COMPANY.replace("{name: Dev}", "{name: Dev, max_concurrent: 3}")

@@ -23,7 +23,7 @@ from crewlet.features.vectors.embedder import NotEmbedded, TextRefused
 from crewlet.features.vectors.endpoint import EndpointEmbedder
 from tests.node.operated import on_nodes
 
-pytestmark = pytest.mark.certifies(354, 369, 900)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(354, 369, 900)]
 
 URL = "http://vendor.invalid/v1"
 COMPANY = f"""

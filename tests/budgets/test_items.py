@@ -12,6 +12,8 @@ from crewlet.storage.statelog.domain import Rejected
 from tests.doubles import Answer, Vendor
 from tests.wakes.scene import in_scene, seat
 
+pytestmark = pytest.mark.slow
+
 COMPANY = """
 name: Company T
 project: ENG

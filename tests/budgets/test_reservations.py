@@ -12,6 +12,8 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.features.budgets import BudgetExhausted, Remaining
 from tests.budgets.spending import COMPANY, MOST, FaultyStore, budgets_on, spend_all, turn_of
 
+pytestmark = pytest.mark.slow
+
 
 def on_a_store(test) -> None:
     async def main() -> None:

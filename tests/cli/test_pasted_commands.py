@@ -14,6 +14,8 @@ from crewlet.turns.runs.state_machine import command_for
 from tests.approvals.office import in_office
 from tests.test_tidy import SOURCES
 
+pytestmark = pytest.mark.slow
+
 PLAIN = re.compile(
     r"(?:argument|shlex\.quote)\(.*"
     # Handles, and the ids and names whose characters crewlet chooses or checks.

@@ -19,6 +19,8 @@ from actors.simulation.history import KINDS
 from crewlet.cli.app import run
 from crewlet.turns.ledger import Ledger
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 
 PLAYING_S = 4.0

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crewlet.company import Company, FileRefused, load_node_settings, parse_company
 from crewlet.company.environment import Missing, expand
 from crewlet.errors import ConfigError
+
+pytestmark = pytest.mark.slow
 
 PIECES = [
     *["name:", "roles:", "units:", "routes:", "handler:", "integrations:", "manages:", "lead:"],

@@ -17,6 +17,8 @@ from crewlet.company.yaml import (
 )
 from tests.clocks import at_most_cpu
 
+pytestmark = pytest.mark.slow
+
 COMPANY = "name: Octo\nroles:\n  - name: Dev\n"
 
 

@@ -11,6 +11,8 @@ from crewlet.handlers import OverdueCalls
 from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.turns.running import TurnRegistry
 
+pytestmark = pytest.mark.slow
+
 ROLE = """\
       - name: Seat {n}
         handle: s{n}

@@ -11,6 +11,8 @@ from crewlet.company import parse_company
 from crewlet.company.yaml import LIBYAML_ABOVE
 from tests.company.test_typos import CRON, DEV, errors, warnings
 
+pytestmark = pytest.mark.slow
+
 SPACED = """\
 name:~Acme~# the company
 ~

@@ -13,6 +13,8 @@ from crewlet.company.load import read_company
 from crewlet.company.problems import Report
 from crewlet.company.yaml import LIBYAML_ABOVE
 
+pytestmark = pytest.mark.slow
+
 DEV = "name: Acme\nroles:\n  - name: Dev\n"
 GITHUB = 'integrations: {github: {secret: "${HOOK}"}}\n'
 CRON = DEV + "    schedules:\n      - name: sweep\n        text: Look\n        cron: "

@@ -23,6 +23,8 @@ from crewlet.broker.queue.publisher import Publisher
 from crewlet.testing.conformance import queue_cases
 from tests.conformance import queue_memory
 
+pytestmark = pytest.mark.slow
+
 CASES = {case.name: case for case in queue_cases}
 Plant = Callable[[pytest.MonkeyPatch], None]
 

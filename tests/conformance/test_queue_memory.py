@@ -7,6 +7,8 @@ import pytest
 from crewlet.testing.conformance import QueueCase, queue_cases
 from tests.conformance import queue_memory
 
+pytestmark = pytest.mark.slow
+
 SEEDS = (0, 1, 2)
 
 KNOWN: dict[str, str] = {}

@@ -11,6 +11,8 @@ from actors.machines import lease_renewal as lease
 from tests.docs import draw_consumer, draw_handoff, draw_session
 from tests.docs.draw_consumer import walk
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     "draw", [draw_consumer, draw_handoff, draw_session], ids=lambda each: each.PAGE.stem

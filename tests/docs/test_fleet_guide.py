@@ -15,7 +15,7 @@ from actors.system import run_virtual
 from crewlet.testing.strategies import boards
 from tests.actors.fleet.fleet_bench import TIMING, Fleet
 
-pytestmark = pytest.mark.certifies(282)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(282)]
 
 GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "fleet.md"
 

@@ -88,7 +88,7 @@ class Phone(Vendor):
 @pytest.fixture
 def sandbox():
     if not is_confined("auto"):
-        pytest.skip("the manual's company needs a sandbox")
+        pytest.skip("the manual's company needs bubblewrap")
 
 
 @pytest.mark.quick

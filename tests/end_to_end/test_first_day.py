@@ -58,10 +58,9 @@ def crewlet(tmp_path):
     return Terminal(tmp_path / "acme")
 
 
-@pytest.mark.quick
 def test_from_an_empty_folder_to_a_merged_commit_with_one_key(crewlet):
     if not is_confined("auto"):
-        pytest.skip("the company of `init` needs a sandbox")
+        pytest.skip("the company of `init` needs bubblewrap")
     look = f"echo hello > README; env; cat {crewlet.folder}/.env {crewlet.folder}/company.yaml"
     steps = [("workspace_run", {"command": look}), ("workspace_push", {"message": "Add a README"})]
     with Vendor(*(Answer(calls=[step]) for step in steps), "Pushed.").serving() as vendor:

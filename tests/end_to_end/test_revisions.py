@@ -81,7 +81,6 @@ def test_a_revision_applied_on_one_node_reaches_both(tmp_path: Path) -> None:
             again.end()
 
 
-@pytest.mark.quick
 def test_a_single_node_applies_an_edited_company_file_at_start(
     tmp_path: Path,
 ) -> None:

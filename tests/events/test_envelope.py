@@ -56,6 +56,7 @@ def raw(values: dict[str, Any]) -> dict[str, bytes]:
     return {key: bytes(value) for key, value in values.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(174, 177, 178)
 @thorough
 @given(FIELDS, FIELDS, st.sampled_from(["x", types.TASK_ASSIGNED]))
@@ -73,6 +74,7 @@ def test_unknown_keys_are_relayed_byte_for_byte(
         assert raw(dict(event.payload)) == {key: value.encode() for key, value in payload.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(174, 180)
 @thorough
 @given(

@@ -14,6 +14,8 @@ from crewlet.features.outbound import api
 from crewlet.node import Node
 from tests.doubles.github_issues import TOKEN, GitHub, user
 
+pytestmark = pytest.mark.slow
+
 ROLES = """
 name: Acme
 roles:

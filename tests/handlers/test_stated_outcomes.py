@@ -26,7 +26,7 @@ from crewlet.turn import (
 )
 from crewlet.turns.contract.outcomes import MAX_BYTES, said
 
-pytestmark = pytest.mark.certifies(275)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(275)]
 
 STATED: tuple[tuple[str, Outcome], ...] = (
     (

@@ -81,6 +81,7 @@ async def live_stream(node, http):
         await served
 
 
+@pytest.mark.quick
 def test_each_verb_has_a_row_that_holds_over_http_and_on_the_live_stream():
     async def test(school):
         node = Operated(school.node)

@@ -13,6 +13,8 @@ from tests.outbound import scene as hooks
 from tests.wakes.scene import in_scene
 from tests.wakes.test_several_turns import SlowModel
 
+pytestmark = pytest.mark.slow
+
 AGENT = """
 models: {m: {openai: m, base_url: "http://m.test/v1", context_tokens: 100000}}
 retry: {first_s: 300, most_s: 300}

@@ -13,7 +13,7 @@ from crewlet.turn import Ack, Nak
 from tests.handlers.model_server import calls, raw, status, text
 from tests.loop.rig import Rig, costing, events
 
-pytestmark = pytest.mark.certifies(333)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(333)]
 
 TOO_LONG = raw({"error": {"message": "too many", "code": "context_length_exceeded"}}, 400)
 

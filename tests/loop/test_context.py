@@ -16,7 +16,7 @@ from crewlet.turn import Ack, Misconfigured, Nak
 from tests.doubles import Answer, Failure, Vendor
 from tests.loop.rig import TOOLS, Rig
 
-pytestmark = pytest.mark.certifies(337)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(337)]
 
 LARGE_TOOLS = [structs.replace(one, description="word " * 1000) for one in TOOLS]
 TOO_LONG = Failure(400, "the request exceeds the available context size")

@@ -20,7 +20,7 @@ from crewlet.turn import Ack
 from tests.doubles import Answer, Failure, Vendor
 from tests.loop.rig import MODELS, TOOLS, Rig
 
-pytestmark = pytest.mark.certifies(313, 334)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(313, 334)]
 
 CONTEXT_TOKENS = 9000
 

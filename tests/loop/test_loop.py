@@ -17,7 +17,7 @@ from tests.handlers.handler_turns import a_turn
 from tests.handlers.model_server import calls, completion, status, text
 from tests.loop.rig import TOOLS, Rig, answer, costing, events
 
-pytestmark = pytest.mark.certifies(275, 330)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(275, 330)]
 
 COMMENT = ("comment", {"text": "hi"})
 DONE = ("reply", {"text": "done"})
@@ -83,6 +83,7 @@ def test_unavailable_tools_hold_the_seat_and_cost_no_request(monkeypatch) -> Non
 # -- a turn that is run again ---------------------------------------------------------
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("write", [1, 2, 3, 4, 5, 7, 8, 9, 10])
 def test_after_a_crash_at_any_row_no_answer_is_paid_twice(monkeypatch, write: int) -> None:
     """Row 6 is `begun`: a crash there leaves the outcome unknown, which the next test covers."""

@@ -15,6 +15,8 @@ from tests.doubles import Answer, Vendor
 from tests.doubles.common import Failure
 from tests.loop.rig import MODELS, Rig, unfenced
 
+pytestmark = pytest.mark.slow
+
 COMPANY = """
 name: acme
 project: ENG

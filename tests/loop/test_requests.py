@@ -23,7 +23,7 @@ from tests.doubles import Answer, Failure, Vendor
 from tests.handlers.handler_turns import a_turn
 from tests.loop.rig import TOOLS, Rig, answer
 
-pytestmark = pytest.mark.certifies(334)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(334)]
 
 LOOK = Answer(calls=[("look", {})])
 UNUSABLE = [Answer("half", cut=True), Answer("")]

@@ -18,6 +18,8 @@ from tests.doubles import Answer, Vendor
 from tests.loop.rig import Rig
 from tests.loop.test_requests import read, turns
 
+pytestmark = pytest.mark.slow
+
 TEST, EDIT = ("comment", {}), ("comment", {"fixed": True})
 FINDING = "The cause is a missing index."
 
@@ -37,6 +39,7 @@ def test_a_write_that_the_model_repeats_is_made_again(monkeypatch, answers) -> N
     assert [one[:2] for one in rig.made] == [TEST, EDIT, TEST] and REPLAYED not in read(vendor)
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(313)
 @pytest.mark.parametrize("row", range(2, 12))
 def test_a_crash_among_equal_writes_repeats_none_and_a_replay_says_so(monkeypatch, row) -> None:

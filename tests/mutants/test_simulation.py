@@ -15,6 +15,8 @@ from tests.mutants.mutant import Mutant
 from tests.simulation.planned import played
 from tests.simulation.test_table import PROMISED
 
+pytestmark = pytest.mark.slow
+
 TIERS = ("simulation", "promises", "invariants", "leased")
 SEEN = [
     mutant

@@ -13,6 +13,8 @@ from crewlet.turn import Answered, Turn
 from crewlet.turns.steps import ANSWERED_IN_THREAD
 from tests.node.conversing import COMPANY, Talk, talking
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.certifies(87, 97, 102, 107)
 def test_ten_comments_on_one_issue_during_a_turn_are_one_more_turn_with_one_digest() -> None:

@@ -15,6 +15,8 @@ from crewlet.company import NodeSettings, parse_company
 from crewlet.errors import NodeRefused
 from tests.node.conversing import talking
 
+pytestmark = pytest.mark.slow
+
 
 @dataclass
 class Result:

@@ -16,6 +16,8 @@ from crewlet.events import Event, Trace, decode, types
 from crewlet.turn import Abandon, Answered, Turn
 from tests.node.conversing import Talk, talking
 
+pytestmark = pytest.mark.slow
+
 End: TypeAlias = Literal["ack", "nak", "raise", "defer", "abandon", "shown"]
 
 CONVERSATIONS = ("slack:C9:1718.001", "slack:D1", "")

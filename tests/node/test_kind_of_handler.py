@@ -10,6 +10,8 @@ from tests.node.operated import on_nodes
 from tests.outbound.scene import COMPANY, github, play
 from tests.outbound.test_answers import ISSUE
 
+pytestmark = pytest.mark.slow
+
 MODEL = """
 models: {main: {openai: gpt-4o, base_url: "http://127.0.0.1:9/v1"}}
 handler: {agent: {models: [main]}}

@@ -25,6 +25,8 @@ from tests.doubles import strictly
 from tests.node.operated import Operated
 from tests.node.revised import DEV, HEAD, Fleet, on_a_fleet, text
 
+pytestmark = pytest.mark.slow
+
 SEATS = ("dev", "ops", "qa")
 COMPANY = "name: Company T\nroles:\n" + "".join(
     f"  - {{name: {seat}, handle: {seat}, "

@@ -23,7 +23,7 @@ from tests.node.conversing import Talk, talking
 
 HOUR = 3600.0
 
-pytestmark = pytest.mark.field("C02")
+pytestmark = [pytest.mark.slow, pytest.mark.field("C02")]
 
 
 async def broken(_: Turn) -> Nak:

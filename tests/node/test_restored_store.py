@@ -13,6 +13,8 @@ from crewlet.broker.memory.store import Shelves
 from tests.coordination.restorable import Restorable
 from tests.node.revised import DEV, FIRST, OPS, QA, Fleet, text
 
+pytestmark = pytest.mark.slow
+
 SEATS = ("dev", "ops")
 TTL_S = Timing().ttl_s
 

@@ -25,6 +25,8 @@ from crewlet.turn import Suspend, Turn
 from tests.node.operated import Operated
 from tests.node.revised import DEV, FIRST, OPS, Fleet, Handler, done, text
 
+pytestmark = pytest.mark.slow
+
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
 

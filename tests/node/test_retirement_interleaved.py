@@ -22,6 +22,8 @@ from tests.node.operated import Operated
 from tests.node.revised import FIRST, Fleet
 from tests.node.test_retirement import boxes, left_behind, over_days, record
 
+pytestmark = pytest.mark.slow
+
 RETIRING: ContextVar[bool] = ContextVar("retiring", default=False)
 
 VERBS = ("get", "list", "create", "update")

@@ -13,6 +13,8 @@ from crewlet.turns.contract.outcomes import written
 from tests.node.operated import Operated
 from tests.node.test_wrong_setup import Seat, on_a_node
 
+pytestmark = pytest.mark.slow
+
 
 def company(retry: str) -> str:
     return f"name: Acme\nroles: [{{name: Dev, handle: dev, retry: {retry}}}]\n"

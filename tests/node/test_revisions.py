@@ -22,6 +22,8 @@ from crewlet.turns.steps import NO_HANDLER
 from tests.node.operated import Operated
 from tests.node.revised import DEV, FIRST, HEAD, OPS, QA, Fleet, assigned, on_a_fleet, text
 
+pytestmark = pytest.mark.slow
+
 SECOND = text(DEV, QA)
 """Removes ops and adds qa."""
 

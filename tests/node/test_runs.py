@@ -14,6 +14,8 @@ from crewlet.events import types
 from tests.node.operated import Operated, on_nodes
 from tests.node.suspended import Worker, holds, runs, say, until, values, waiting
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.certifies(17, 137)
 def test_a_suspended_turn_resumes_with_the_result_of_its_run() -> None:

@@ -25,6 +25,8 @@ from crewlet.turns.runs.state_machine import Run, RunState
 from tests.node.operated import COMPANY
 from tests.node.suspended import CHAT, Worker
 
+pytestmark = pytest.mark.slow
+
 WATCHED = {RUNS.name, LEDGER.name}
 SOON_S = 120.0
 """Longer than a takeover: a lease lasts 20 s."""

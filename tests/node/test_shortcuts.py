@@ -23,6 +23,8 @@ from crewlet.events import Trace, decode, types
 from crewlet.inbound import recent_deliveries
 from crewlet.sources.skip_reasons import ALREADY_ACCEPTED
 
+pytestmark = pytest.mark.slow
+
 COMPANY = """
 name: T
 roles:

@@ -17,6 +17,8 @@ from crewlet.features.failures import explained
 from crewlet.turn import Turn
 from tests.node.operated import Operated, Row, on_nodes, settled
 
+pytestmark = pytest.mark.slow
+
 
 def away(node: Operated) -> None:
     """Make the node's server unreachable."""

@@ -12,6 +12,8 @@ from crewlet.node.verbs import operations_of
 from crewlet.turn import Turn
 from tests.node.operated import Operated, Row, on_nodes
 
+pytestmark = pytest.mark.slow
+
 POSITION = {"stream": "LOG", "generation": 1, "seq": 1}
 
 GOOD: dict[str, dict[str, object]] = {

@@ -16,6 +16,8 @@ from crewlet.node.verbs.streaming import FORGOTTEN_S
 from crewlet.turn import Turn
 from tests.node.operated import COMPANY, Operated, Row, on_nodes
 
+pytestmark = pytest.mark.slow
+
 
 def owner(*nodes: Operated) -> tuple[Operated, Operated]:
     """Return the node that runs dev, and another node."""

@@ -9,6 +9,8 @@ import pytest
 from actors.delivery import MAX_DELIVERIES
 from tests.node.operated import on_nodes
 
+pytestmark = pytest.mark.slow
+
 on_both_nodes = pytest.mark.parametrize("asked", ["owner", "other"])
 
 

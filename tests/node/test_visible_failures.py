@@ -23,6 +23,8 @@ from crewlet.turn import Abandon, Turn
 from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_retirement import DAY_S, WITHOUT, boxes, left_behind, over_days
 
+pytestmark = pytest.mark.slow
+
 TO_OPS = COMPANY + "dead_letters: {to: ops}\n"
 UNTIL_DEAD_S = 700
 
@@ -41,6 +43,7 @@ def single(broker: MemoryBroker, text: str, turn=fails) -> Node:
     return Node(parse_company(text), turn=turn, broker=client, clock=clock, web=False, admin=False)
 
 
+@pytest.mark.quick
 @pytest.mark.field("A2")
 def test_a_dead_letter_is_an_event_a_warning_a_column_and_a_reason():
     async def test(one: Operated) -> None:

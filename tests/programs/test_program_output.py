@@ -25,6 +25,8 @@ from crewlet.company.load import check_text
 from crewlet.company.sections.program import ProgramSpec
 from crewlet.turn import Misconfigured, Nak, Unavailable
 
+pytestmark = pytest.mark.slow
+
 
 def failed(name, message, status=0):
     """Return stdout and stderr of a failed run."""

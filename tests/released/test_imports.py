@@ -294,6 +294,7 @@ def old_names_in(source: str) -> Iterator[tuple[int, str]]:
             yield line, dotted
 
 
+@pytest.mark.slow
 def test_the_project_uses_only_current_names():
     folders = ("actors", "crewlet", "tests", "benchmarks", "examples")
     found = [

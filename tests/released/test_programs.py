@@ -21,7 +21,7 @@ from tests.released.programs.support import FILES, fields, load, missing
 from tests.released.record import LATER
 from tests.released.runner import PROGRAMS, run_program
 
-SMOKE = ("config_files", "webhooks", "merges")
+SMOKE = ("config_files", "webhooks")
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from tests.report.night import COMPANY, NOTIFY, idle, play
 from tests.wakes.scene import ADA, seat
 
-pytestmark = pytest.mark.certifies(920)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(920)]
 
 DEV_IN_A_TURN = Author(name="dev", role=SEAT, seat="dev", turn="t-1")
 
@@ -31,6 +31,7 @@ def test_a_forgetful_agent_finishes_after_one_chase():
     play(test, "Later.", Step("work_update", {"key": "ENG-1", "state": "done"}), "Done.")
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("nodes", [("n1",), ("n1", "n2")])
 def test_an_agent_that_never_works_costs_two_turns_and_one_question(nodes):
     async def test(night):
@@ -192,6 +193,7 @@ async def was_for_insiders(night, key):
     return row.insiders
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("outsider", [False, True])
 def test_a_chase_has_the_rights_of_the_last_wake(outsider):
     async def test(night):

@@ -19,6 +19,8 @@ from tests.report import night
 from tests.report.night import play
 from tests.web.scene import SECRET
 
+pytestmark = pytest.mark.slow
+
 COMPANY = night.COMPANY
 for name in ("Ada", "Dev", "Ops", "Code"):
     logins = "{github_login: X, gitea_login: X, gitlab_username: X}".replace("X", name.lower())

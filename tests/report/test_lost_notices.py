@@ -7,6 +7,8 @@ import pytest
 from tests.report.night import NOTIFY, play
 from tests.wakes.scene import seat
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.certifies(871)
 @pytest.mark.parametrize("end", ["crash", "stop"])

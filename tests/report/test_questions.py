@@ -8,7 +8,7 @@ from crewlet.features.tracker import wakes
 from tests.report.night import NOTIFY, play
 from tests.wakes.scene import ADA, seat
 
-pytestmark = pytest.mark.certifies(1076)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(1076)]
 
 
 def ask(night, question="How do we round?"):

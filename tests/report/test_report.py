@@ -30,6 +30,8 @@ from tests.report.night import COMPANY, NOTIFY, idle, play
 from tests.report.test_chase import slow
 from tests.wakes.scene import ADA, seat
 
+pytestmark = pytest.mark.slow
+
 EVERY_FIVE = 'notify: {url: "${HOOK}", report: "*/5 * * * *"}\n'
 
 

@@ -13,6 +13,8 @@ from crewlet.company.model import FIELDS
 from crewlet.company.secret import Masked, Secret
 from crewlet.node.revisions.difference import Difference, SeatChange, difference, listed
 
+pytestmark = pytest.mark.slow
+
 ENV = {"ONE": "the first secret", "TWO": "the second secret"}
 
 

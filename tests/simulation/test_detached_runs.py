@@ -31,6 +31,8 @@ from crewlet.turns.runs.programs import UNKNOWN, ProgramRuns
 from crewlet.turns.runs.state_machine import Process, Run
 from crewlet.turns.suspend import run_origin
 
+pytestmark = pytest.mark.slow
+
 COMPANY = parse_company("{name: T, roles: [{name: Dev}, {name: Ops}, {name: Qa}]}")
 ENDS = (types.RUN_COMPLETED, types.RUN_FAILED)
 

@@ -18,6 +18,8 @@ from crewlet.testing import simulate
 from crewlet.testing.simulation import Different, Promise, Record, play
 from crewlet.turn import Nak, Suspend, Turn, Unavailable
 
+pytestmark = pytest.mark.slow
+
 COMPANY = parse_company("""
 name: Company T
 roles:

@@ -26,6 +26,8 @@ from crewlet.turn import Turn
 from crewlet.turns.ledger import Ledger
 from tests.simulation import planned
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 COMPANY = parse_company("""
 name: Company T
@@ -48,6 +50,7 @@ def commanded(*arguments: str, seed: str = "0") -> Any:
     return json.loads(ran.stdout)
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_every_promise_is_kept(seed: int):
     outcome = play(Task(seed, "swarm", 60.0))

@@ -14,6 +14,8 @@ from tests.mutants.catalogue.cases import SEEDS, read_seeds
 from tests.mutants.mutant import VARIABLE
 from tests.simulation.planned import played
 
+pytestmark = pytest.mark.slow
+
 CASES = sorted(
     {
         case.removeprefix(f"{SEEDS}[").removesuffix("]")

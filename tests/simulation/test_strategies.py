@@ -26,6 +26,8 @@ from crewlet.testing.simulation import play
 from crewlet.testing.strategies import boards, fleet_plans, handoff_inputs, plans, session_plans
 from crewlet.turn import Turn
 
+pytestmark = pytest.mark.slow
+
 GUIDE = Path(__file__).parents[2] / "docs" / "reference" / "simulation.md"
 ROW = re.compile(r"^\| `(\w+)` \|", re.MULTILINE)
 KINDS = ("crash", "pause", "cut", "move", "leave")

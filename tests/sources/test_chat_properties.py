@@ -26,6 +26,8 @@ from crewlet.sources.generic_rule import PATHS, Rule, written
 from crewlet.sources.skip_reasons import PHRASES
 from tests.clocks import at_most_cpu, within
 
+pytestmark = pytest.mark.slow
+
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 CASES = [
     (vendor, name, case["payload"])

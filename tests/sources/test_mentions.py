@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 from crewlet.sources.mentions import MAX_MENTIONS, added, mentions
 from tests.clocks import at_most_cpu
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("text", "names"),

@@ -16,6 +16,8 @@ from oddities import ODD, ODD_VALUES, assert_sound, mutate, places
 from crewlet.sources import Notification, parse
 from tests.clocks import at_most_cpu, within
 
+pytestmark = pytest.mark.slow
+
 PAYLOADS = {name: own.body(name) for name in own.own_names()}
 
 

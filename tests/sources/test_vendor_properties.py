@@ -21,6 +21,8 @@ from oddities import DROP, ODD, ODD_VALUES, assert_sound, mutate, places
 from crewlet.sources import Notification, parse
 from tests.clocks import at_most_cpu, within
 
+pytestmark = pytest.mark.slow
+
 OWN = vendors.own()
 BY_VENDOR = {name: vendors.own(name) for name in vendors.VENDORS}
 SLOWEST_S = 0.05

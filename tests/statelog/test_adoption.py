@@ -16,6 +16,8 @@ from crewlet.testing.statelog.registers import NAME, OLD_REGISTERS, SET
 from tests.statelog.kept import beats, with_keepers
 from tests.statelog.replicas import STREAM, refused, settle
 
+pytestmark = pytest.mark.slow
+
 
 async def trimmed(fleet, **options):
     """A node with five records, of which the log has only the last."""

@@ -20,6 +20,8 @@ from crewlet.storage.statelog.refusals import HEARTBEAT_S, READ_REFUSALS, WRITE_
 from crewlet.storage.statelog.retention.rows import RETENTION
 from tests.statelog.served import LOG, on_fleet
 
+pytestmark = pytest.mark.slow
+
 TWO_BEATS_S = 2 * HEARTBEAT_S + 5
 
 

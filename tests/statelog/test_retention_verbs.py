@@ -8,6 +8,8 @@ from crewlet.company.node_file import RetentionSettings
 from crewlet.storage.statelog.surfaces import LAG_UNKNOWN
 from tests.statelog.served import LOG, on_fleet
 
+pytestmark = pytest.mark.slow
+
 AT_ONCE = RetentionSettings(min_age_days=0, wait_for_backup=False)
 
 

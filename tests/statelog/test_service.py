@@ -29,6 +29,8 @@ from tests.api.served import OWN, browser, client, token
 from tests.node.operated import COMPANY
 from tests.statelog.served import LOG, USING, on_fleet
 
+pytestmark = pytest.mark.slow
+
 UNITS = """
 name: T
 project: all

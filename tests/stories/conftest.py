@@ -1,8 +1,10 @@
 import pytest
 
+from crewlet.features.checks import lander
 from tests.checks import shop
 
 
 @pytest.fixture(autouse=True)
 def _short_polls(monkeypatch):
-    monkeypatch.setattr(shop, "POLL_S", 0.08)
+    monkeypatch.setattr(shop, "POLL_S", 0.1)
+    monkeypatch.setattr(lander, "LOOK_S", 0.3)

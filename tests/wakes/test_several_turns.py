@@ -57,7 +57,7 @@ def model(monkeypatch):
     return slow
 
 
-pytestmark = pytest.mark.usefixtures("model")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("model")]
 
 
 def run(test, dev="", **more):

@@ -18,6 +18,8 @@ from crewlet.sources.body import RULE
 from crewlet.sources.generic_rule import Rule, written
 from tests.clocks import run_on_idle_time
 
+pytestmark = pytest.mark.slow
+
 SECRET = b"signing-secret-8f742231b10e8888"
 TOKEN = b"4xp9fdt77pncbef59f4k1qe83o"
 FORM = "application/x-www-form-urlencoded"

@@ -14,6 +14,8 @@ from crewlet.node.verbs import VerbDispatcher, operations_of
 from crewlet.turn import Turn
 from tests.web.scene import Scene, play
 
+pytestmark = pytest.mark.slow
+
 COMPANY = """
 name: Company T
 notification_rate_limit: %d

@@ -10,6 +10,8 @@ import pytest
 from tests.web.scene import Scene
 from tests.web.scene import play as play_company
 
+pytestmark = pytest.mark.slow
+
 DEV, BOSS, ITEM = (
     f"{digit * 8}-{digit * 4}-4{digit * 3}-8{digit * 3}-{digit * 12}" for digit in "123"
 )

@@ -14,6 +14,8 @@ from crewlet.company import parse_company
 from crewlet.sources.body import RECEIVED
 from tests.web.scene import SECRET, Scene, play
 
+pytestmark = pytest.mark.slow
+
 COMPANY = """
 name: Company S
 roles:

@@ -12,6 +12,8 @@ from crewlet.errors import NodeRefused
 from crewlet.web import Limits, WebServer, make_app
 from tests.clocks import run_on_idle_time
 
+pytestmark = pytest.mark.slow
+
 BODY = b'{"action":"opened"}'
 SMALL = Limits(body_bytes=1000, body_s=0.3)
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import httpx
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from web_edge import FakeEdge, signature, signed
 
 from crewlet.web import make_app
 from tests.clocks import run_on_idle_time
+
+pytestmark = pytest.mark.slow
 
 REAL = msgspec.json.encode(
     {

@@ -90,6 +90,7 @@ def remote(site) -> dict:
     return {"repo": f"{site}/origin.git", "token": "${T}"}
 
 
+@pytest.mark.quick
 @needs_bwrap
 @pytest.mark.certifies(363)
 def test_a_command_reaches_only_listed_hosts(tmp_path, site) -> None:
@@ -181,6 +182,7 @@ def test_lfs_files_go_through_the_gateway(tmp_path, origin, site) -> None:
     assert Turns(tmp_path, script, **remote(site), network=[]).said.endswith("\nlarge")
 
 
+@pytest.mark.quick
 @needs_bwrap
 @pytest.mark.certifies(365)
 def test_with_read_a_command_sees_only_what_is_listed(tmp_path, origin, monkeypatch) -> None:
@@ -207,6 +209,7 @@ def test_a_command_is_ended_at_its_limits(tmp_path, origin) -> None:
     assert "raise `workspace.processes`" in processes and fine == "fine\n[exit code 0]"
 
 
+@pytest.mark.quick
 @needs_bwrap
 @pytest.mark.long
 def test_a_models_commands_have_no_way_to_push(tmp_path, origin, site) -> None:

@@ -40,6 +40,7 @@ def always(moves: Any) -> Callable[[Board], Any]:
     return lambda board: moves
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(282)
 @settings(derandomize=True, max_examples=200, deadline=None, database=None)
 @given(boards())
@@ -53,6 +54,7 @@ def test_held_and_ineligible_seats_are_not_acquired() -> None:
     assert decide(always(greedy), BOARD) == Moves(take=("free",), unplaceable=("pinned",))
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(282)
 @settings(derandomize=True, max_examples=200, deadline=None, database=None)
 @given(boards())

@@ -78,6 +78,7 @@ def test_the_limit_follows_how_quickly_seats_are_acquired(took_s: float, at_last
     assert len(pacer.due(now)) == int(at_last)
 
 
+@pytest.mark.slow
 @settings(derandomize=True, max_examples=100, deadline=None)
 @given(st.data())
 def test_every_seat_is_released_once_for_any_order_of_events(data: st.DataObject) -> None:

@@ -104,6 +104,7 @@ Fleet.TestCase.settings = settings(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(272)
 class TestFleet(Fleet.TestCase):
     pass

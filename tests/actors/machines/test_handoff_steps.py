@@ -255,6 +255,7 @@ Three.TestCase.settings = settings(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(272)
 class TestThree(Three.TestCase):
     pass
@@ -273,6 +274,7 @@ def test_a_seat_whose_teardown_failed_is_not_released() -> None:
     assert node.attached and not node.awaits(h.WriteRelease)
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(272)
 @settings(derandomize=True, max_examples=100, deadline=None, database=None)
 @given(st.lists(handoff_inputs(), max_size=30))

@@ -75,6 +75,7 @@ def cache_of(log: list[Lease], now: float = 0.0) -> LeaseCache:
     return view
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(272)
 @thorough
 @given(st.lists(ACTS, max_size=40), st.integers(0, 40))
@@ -103,6 +104,7 @@ def test_a_seat_is_free_exactly_when_no_session_holds_it(
             assert view.seats_of(node, now) == mine
 
 
+@pytest.mark.slow
 @thorough
 @given(st.lists(ACTS, max_size=40), st.data())
 def test_repeated_rows_change_nothing(
@@ -118,6 +120,7 @@ def test_repeated_rows_change_nothing(
     assert (view.sessions(), view.rows(), view.next_silence()) == before
 
 
+@pytest.mark.slow
 @thorough
 @given(st.lists(ACTS, max_size=40))
 def test_saw_reports_every_change_but_a_renewal(acts: list[tuple[str, str, str]]) -> None:
@@ -130,6 +133,7 @@ def test_saw_reports_every_change_but_a_renewal(acts: list[tuple[str, str, str]]
         known[row.resource] = row
 
 
+@pytest.mark.slow
 @thorough
 @given(st.lists(st.tuples(st.sampled_from(NODES), st.floats(0.1, 15)), max_size=12))
 def test_a_session_is_silent_a_ttl_after_it_was_last_seen_renewed(

@@ -49,6 +49,7 @@ def boards(draw: st.DrawFn) -> list[Board]:
     return [Board(member.id, members, places) for member in members]
 
 
+@pytest.mark.slow
 @thorough
 @given(boards())
 def test_all_nodes_decide_consistently_on_the_same_board(same: list[Board]) -> None:
@@ -84,6 +85,7 @@ def test_all_nodes_decide_consistently_on_the_same_board(same: list[Board]) -> N
         assert set(taken) == free - unplaceable, "a placeable seat stays free"
 
 
+@pytest.mark.slow
 @thorough
 @given(boards())
 def test_no_node_exceeds_its_share_without_an_order(same: list[Board]) -> None:
@@ -106,6 +108,7 @@ def test_no_node_exceeds_its_share_without_an_order(same: list[Board]) -> None:
             assert new <= max(0, -(-len(places) // len(able)) - held) + ordered
 
 
+@pytest.mark.slow
 @thorough
 @given(boards(), st.randoms(use_true_random=False))
 def test_the_order_of_seats_does_not_matter(same: list[Board], random) -> None:  # type: ignore[no-untyped-def]
@@ -137,6 +140,7 @@ def assert_balanced(fleet: SmallFleet) -> None:
                     assert held[one] <= held[other], (demand, one, other)
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(272)
 @settings(derandomize=True, max_examples=200, deadline=None)
 @given(

@@ -98,6 +98,7 @@ Sessions.TestCase.settings = settings(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(272)
 class TestSessions(Sessions.TestCase):
     pass

@@ -121,6 +121,7 @@ class Monkey(Actor):
                 self.ledger.effects -= 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_everything_started_ends_and_each_message_runs_once(seed: int):
     async def main() -> Ledger:

@@ -117,6 +117,7 @@ def test_a_repeating_timer_behind_a_flood_never_piles_up():
     assert 1 <= diary.count("tick") <= 51
 
 
+@pytest.mark.slow
 def test_a_zero_delay_timer_loop_is_detected_as_a_livelock():
     class Zeno(Actor):
         def pre_start(self) -> None:

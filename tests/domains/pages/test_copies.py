@@ -14,6 +14,8 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused, WriteRefused
 from tests.domains.pages.wiki import DEV, QA, Wiki
 
+pytestmark = pytest.mark.slow
+
 NEWER = dataclasses.replace(PAGES, version=2)
 
 

@@ -13,6 +13,8 @@ from crewlet.features.pages.folder.state import FolderRefused
 from crewlet.testing.statelog.domain_tester import TESTER
 from tests.domains.pages.wiki import Wiki
 
+pytestmark = pytest.mark.slow
+
 
 class Folder:
     """A folder and the client that connects it to a copy of the pages."""

@@ -8,6 +8,8 @@ import pytest
 from actors.admin import Refused
 from tests.statelog.served import USING, on_fleet
 
+pytestmark = pytest.mark.slow
+
 WITH_A_UNIT = USING + "units: [{name: Sales, space: sales, roles: [{name: Seller}]}]\n"
 
 

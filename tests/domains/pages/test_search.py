@@ -12,7 +12,7 @@ from crewlet.storage.statelog.search.index import SearchIndex
 from crewlet.storage.statelog.search.text import MAX_PHRASE_TOKENS, MAX_QUERY_TOKENS, terms
 from tests.domains.pages.wiki import Wiki
 
-pytestmark = pytest.mark.certifies(277)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(277)]
 
 
 def test_a_title_ranks_above_a_body_and_the_snippet_shows_the_words(wiki):

@@ -15,6 +15,8 @@ from crewlet.storage.statelog.migration import Migration
 from tests.domains.pages.wiki import DEV, Wiki
 from tests.statelog.replicas import with_fleet
 
+pytestmark = pytest.mark.slow
+
 LINES = st.sampled_from(
     ["\n", "a\n", "a line that is long enough\n", "another long line, ü\n", "x"]
 )

@@ -15,6 +15,8 @@ from tests.api.served import client, token
 from tests.statelog.served import USING, on_fleet
 from tests.wakes.scene import ROOT, in_scene
 
+pytestmark = pytest.mark.slow
+
 
 async def send(scene, *handles):
     for handle in handles:
@@ -36,6 +38,7 @@ def in_a_turn(work):
         raise result
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(560)
 def test_of_two_agents_that_take_one_item_one_has_it_and_the_other_is_told_who():
     results, both = {}, asyncio.Barrier(2)
@@ -60,6 +63,7 @@ def test_of_two_agents_that_take_one_item_one_has_it_and_the_other_is_told_who()
     in_scene(test, handler, nodes=("n1", "n2"))
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("step", ["after_write_called", "after_write_recorded"])
 @pytest.mark.certifies(561)
 def test_a_turn_that_dies_after_filing_an_item_leaves_one(step, monkeypatch):

@@ -10,6 +10,8 @@ from crewlet.features.tracker.domain import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 from tests.domains.tracker.board import Board
 
+pytestmark = pytest.mark.slow
+
 SEATS, PROJECTS = ("dev", "qa"), ("ENG", "OPS", "WEB")
 OPEN = ("todo", "doing")
 NEWER = dataclasses.replace(TRACKER, version=2)
