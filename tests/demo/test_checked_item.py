@@ -18,7 +18,7 @@ def test_the_demo_shows_an_item_that_is_sent_back_and_merged_after_a_yes():
         assert "Check passed" in request["arguments"]
         assert sh(demo.data / coding.REPOSITORY, "sh shipping.sh 50") == "5"
 
-        demo.text("approve", coding.KEY)
+        demo.text("approve", request["id"])
         until(lambda: "state       done" in demo.text("work", "show", coding.KEY), 120)
         shown = demo.text("work", "show", coding.KEY)
         print(demo.log.read_text(), shown)
