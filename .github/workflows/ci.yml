@@ -16,18 +16,34 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.14"]
+        python: ["3.11", "3.12", "3.13", "3.14"]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+        with:
+          python: ${{ matrix.python }}
+      - run: bash .ci/run
+
+  # All that `make test` leaves out, but for the campaigns and tests/real. The patterns also take
+  # a folder that is added later.
+  other-tests:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        folders: ["[a-b]*/", "c*/", "d*/", "[e-m]*/", "[n-r]*/", "[s-t]*/", "[u-z]*/ test_*.py"]
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # some tests run earlier releases
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: ${{ matrix.python }}
-      - name: Allow the user namespaces of the sandbox
-        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: bash .ci/run
+      - uses: ./.github/actions/prepare
+      - run: bash .ci/run test-real MARKS='not (quick or campaign)' FOLDER="$FOLDERS"
+        env:
+          FOLDERS: ${{ matrix.folders }}
 
   # Only a Mac can show that the sandbox's profile compiles, and that launchd runs the service.
   macos:
