@@ -24,7 +24,7 @@ KEY: Final = "APP-1"
 TITLE: Final = "Make shipping free from 50 EUR"
 INVITATION: Final = (
     f"{KEY} waits for you. Its first try failed the check, and {SEAT} has mended it.",
-    "Open the dashboard, read the diff and press Merge.",
+    f"Open the dashboard, click {KEY} for its diff and its verdict, and press Merge.",
 )
 
 # ENG becomes the company's own project, so that it stays the default beside APP.
@@ -117,4 +117,4 @@ def _next_step(asked: ModelRequest) -> str | Step:
     steps = (*_FIRST, *_SECOND) if was_sent_back else _FIRST
     if len(asked.results) < len(steps):
         return steps[len(asked.results)]
-    return mended if was_sent_back else "Done. All tests pass."
+    return f"The check failed: {mended}" if was_sent_back else "Done. All tests pass."

@@ -8,7 +8,6 @@ from tests.end_to_end.harness import until
 from tests.workspaces.conftest import sh
 
 
-@pytest.mark.quick
 @pytest.mark.real
 def test_the_demo_shows_an_item_that_is_sent_back_and_merged_after_a_yes():
     with site.running() as demo:
@@ -18,7 +17,9 @@ def test_the_demo_shows_an_item_that_is_sent_back_and_merged_after_a_yes():
         assert "Check passed" in request["arguments"]
         assert sh(demo.data / coding.REPOSITORY, "sh shipping.sh 50") == "5"
 
-        demo.text("approve", request["id"])
+        demo.text("refuse", request["id"], "Are you sure?")
+        (again,) = until(lambda: [r for r in demo.call("todo") if r["id"] != request["id"]], 120)
+        demo.text("approve", again["id"])
         until(lambda: "state       done" in demo.text("work", "show", coding.KEY), 120)
         shown = demo.text("work", "show", coding.KEY)
         print(demo.log.read_text(), shown)
