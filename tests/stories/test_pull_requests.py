@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 
+import httpx
 import pytest
 
 from crewlet.features.checks.machine import snapshot
@@ -101,3 +102,34 @@ def test_a_requested_change_reaches_the_agent_and_holds_the_merge(forge):
         forge.approve("ada", pull)
         team.until_state(key, "done")
         assert team.on_main("a.txt") == "two"
+
+
+@pytest.mark.certifies(1046)
+def test_green_ci_does_not_merge_work_that_fails_on_the_newer_base(forge):
+    with working(forge) as team:
+        key, _ = team.hand_over(*work("echo needs hello.txt > a.txt"))
+        pull = team.pull(key)
+        head = team.ci(key, "pending")
+        team.merge_other("mv hello.txt other.txt")
+        forge.status(head, "success")
+        team.wait(lambda: len(team.requests[key]) > 4 or forge.pull(pull)["merged"])
+        assert team.on_main("a.txt") == ""
+        assert "No such file" in team.requests[key][4]
+
+
+@pytest.mark.certifies(1046, 1048)
+def test_a_comment_that_no_poll_has_seen_is_read_before_the_merge(forge):
+    def hide_from_polls(request, send):
+        is_poll = request.url.path.endswith("/issues")
+        return httpx.Response(200, json=[]) if is_poll else send(request)
+
+    with working(forge) as team:
+        key, issue = team.hand_over(*work("echo 10 > a.txt"))
+        pull = team.pull(key)
+        forge.fault = hide_from_polls
+        head = team.ci(key, "pending")
+        forge.comment("ada", issue, "The price is 12")
+        forge.status(head, "success")
+        team.wait(lambda: len(team.requests[key]) > 4 or forge.pull(pull)["merged"])
+        assert team.on_main("a.txt") == ""
+        assert "The price is 12" in team.requests[key][4]
