@@ -106,6 +106,17 @@ def flush_to_disk(descriptor: int) -> None:
     os.fsync(descriptor)
 
 
+def flush_file_system(descriptor: int) -> None:
+    """Flush all files of the descriptor's file system. macOS can only flush all file systems."""
+    import ctypes
+
+    if MACOS:
+        os.sync()
+        flush_to_disk(descriptor)
+    elif ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
 def boot_id() -> str:
     """Return what names this boot of this host, or '' if it is unknown."""
     import subprocess

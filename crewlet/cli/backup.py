@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 import click
 import msgspec
 
+from crewlet import disk
 from crewlet.cli.exits import PARTIAL, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import data_option, examples, output_option
@@ -140,8 +141,7 @@ def _move(source: Path, target: Path) -> None:
         except OSError:  # another file system
             with _progress(path.name, path.stat().st_size) as progress:
                 files.copy(path, target / path.name, progress)
-    files.sync(target)
-    files.sync(target.absolute().parent)
+    disk.flush_named(*target.iterdir())
 
 
 @click.command(epilog=examples("restore backups/monday --data /var/lib/acme"))
@@ -184,6 +184,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
                 aside = backups.restore(folder, entry, data / FOLDER, datetime.now(UTC), progress)
             if aside is not None:
                 _warn(f"the previous copy of {entry.log} is now {aside}")
+        disk.flush_named(*data.iterdir())
     finally:
         held.release()
     streams = manifest.streams if whole else ()

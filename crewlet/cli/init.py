@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, OK, REFUSED, USAGE, Failed
 from crewlet.cli.machine_limits import proposed_limits
@@ -341,6 +342,7 @@ def _write(folder: Path, files: Mapping[str, str]) -> list[Path]:
             written.append(folder / name)
             with os.fdopen(descriptor, "w", encoding="utf-8") as file:
                 file.write(text)
+        disk.flush_named(*written)
     except OSError as error:
         for path in written:
             path.unlink(missing_ok=True)

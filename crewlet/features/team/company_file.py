@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from actors.syscalls import flush_to_disk
+from crewlet import disk
 from crewlet.company.load import read_source
 from crewlet.company.problems import Report
 
@@ -43,8 +44,4 @@ def replace_text(path: Path, old: str, new: str) -> None:
         Path(draft).replace(target)
     finally:
         Path(draft).unlink(missing_ok=True)
-    folder = os.open(target.parent, os.O_RDONLY)
-    try:
-        flush_to_disk(folder)
-    finally:
-        os.close(folder)
+    disk.flush([target.parent])

@@ -1,0 +1,53 @@
+"""Puts files on the disk, so that they survive a power cut. All of it blocks and raises OSError."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from actors.syscalls import flush_file_system, flush_to_disk
+
+MAX_SINGLE: Final = 200
+"""Each flush waits for the drive, so more paths than these are flushed with their file system."""
+
+_NOTHING_TO_DO: Final = (errno.ENOENT, errno.EACCES, errno.EINVAL, errno.ENOTSUP, errno.EROFS)
+"""The path is gone or another user's, or its file system has no such call."""
+
+
+def flush(paths: Iterable[Path]) -> None:
+    """Flush the content of files and the entries of folders. Other paths are skipped."""
+    found = [one for one in dict.fromkeys(paths) if os.path.isfile(one) or os.path.isdir(one)]  # noqa: PTH112, PTH113
+    is_many = len(found) > MAX_SINGLE
+    devices = set()
+    for path in found:
+        try:
+            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+            try:
+                if not is_many:
+                    flush_to_disk(descriptor)
+                elif (device := os.fstat(descriptor).st_dev) not in devices:
+                    flush_file_system(descriptor)
+                    devices.add(device)
+            finally:
+                os.close(descriptor)
+        except OSError as error:
+            if error.errno not in _NOTHING_TO_DO:
+                raise
+
+
+def flush_named(*paths: Path, below: Path | None = None) -> None:
+    """Also flush the folders that lead to the paths, from `below` or else from the root."""
+    folders = (folder for path in paths for folder in path.absolute().parents)
+    flush([*paths, *(one for one in folders if below is None or one.is_relative_to(below))])
+
+
+def flush_everything(folder: Path) -> None:
+    """Flush the whole file system that has this folder."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        flush_file_system(descriptor)
+    finally:
+        os.close(descriptor)
