@@ -74,6 +74,10 @@ def kernels(folder, packages):
     run("sh", ROOT / "tests/real/eval/kernels.sh", cwd=folder)
 
 
+def debian(folder, packages):
+    run("unshare", "--mount", "sh", ROOT / "tests/real/debian.sh", *packages, cwd=folder)
+
+
 def embedding_model(folder, packages):
     """The node's own download puts it into the Hugging Face cache."""
     for name, path in zip(FILES, model_files(""), strict=True):
@@ -133,7 +137,13 @@ EVAL_PARTS = {
     "smollm3": Part(small_model, f"HuggingFaceTB/SmolLM3-3B {CONVERTER}"),
     "granite": Part(small_model, f"ibm-granite/granite-3.3-2b-instruct {CONVERTER}"),
 }
-ALL_PARTS = PARTS | EVAL_PARTS
+# Only `python -m tests.real.machine` installs this, as root.
+DEBIAN = Part(
+    debian,
+    "systemd-sysv udev dbus-user-session libpam-systemd kmod python3-venv git make bubblewrap "
+    "podman crun uidmap catatonit",
+)
+ALL_PARTS = PARTS | EVAL_PARTS | {"debian": DEBIAN}
 
 
 def is_installed(name):

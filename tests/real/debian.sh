@@ -1,0 +1,17 @@
+#!/bin/sh
+# Builds a Debian 12 with these packages in ./root, and puts its kernel beside it.
+set -eu
+debootstrap --variant=minbase --include="$(echo "$@" | tr ' ' ,)" bookworm root
+# The kernel has NVMe and ext4 built in. It is only unpacked, so that no initrd is made.
+chroot root sh -ec '
+  apt-get update
+  cd /tmp
+  apt-get download $(apt-cache depends linux-image-cloud-amd64 | sed -n "s/.*Depends: //p")
+  dpkg -x linux-image-*.deb kernel
+  mkdir -p /lib/modules
+  mv kernel/lib/modules/* /lib/modules
+  depmod $(ls /lib/modules)
+  apt-get clean
+'
+mv root/tmp/kernel/boot/vmlinuz-* vmlinuz
+rm -r root/tmp/* root/var/lib/apt/lists/*
