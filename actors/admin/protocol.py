@@ -10,7 +10,7 @@ import msgspec
 from msgspec import UNSET, Raw, Struct, UnsetType, field
 
 MAX_REQUEST_BYTES: Final = 9 * 1024 * 1024
-"""An event is at most 8 MiB (docs/internals/contract.md 49); the rest is the JSON around it."""
+"""An event is at most 8 MiB (tests/contract.md 49); the rest is the JSON around it."""
 
 MAX_FRAME_BYTES: Final = 64 * 1024 * 1024
 """The longest reply line that a client accepts. An escaped dead letter of 8 MiB fits."""

@@ -59,7 +59,7 @@ _EXTERNAL: Final = (
 _DOMAIN: Final = re.compile(r"[^\s.*>]*")
 
 EVENT_RETENTION_HOURS: Final = 720
-"""30 days (docs/internals/contract.md 29)."""
+"""30 days (tests/contract.md 29)."""
 
 LOG_RETENTION_HOURS: Final = 720
 """How long a finished turn stays in its conversation log."""

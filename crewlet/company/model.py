@@ -1,7 +1,7 @@
 """The company: the list of its sections, its fields, and the lookup of a seat.
 
 This module does no I/O. A lookup depends only on the company, so every node gives the same answer
-(docs/internals/contract.md 124, 125).
+(tests/contract.md 124, 125).
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ Kind: TypeAlias = type[T]
 """`type[T]`, aliased because the field `Event.type` shadows the builtin."""
 
 MAX_EVENT_BYTES: Final = 8 * 1024 * 1024
-"""Maximum size of a published event (docs/internals/contract.md 49)."""
+"""Maximum size of a published event (tests/contract.md 49)."""
 
 _encoder: Final = msgspec.json.Encoder()
 _fields: Final = msgspec.json.Decoder(dict[str, Raw])

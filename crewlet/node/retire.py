@@ -36,7 +36,7 @@ from crewlet.turns.runs.runs import Runs
 from crewlet.wording import counted
 
 SWEEP_S: Final = 900.0
-"""Interval between sweeps: 15 minutes (docs/internals/contract.md 152)."""
+"""Interval between sweeps: 15 minutes (tests/contract.md 152)."""
 
 REMINDER: Final = timedelta(hours=1)
 """Each sweep in this time before a deletion of messages announces it again."""

@@ -1,1 +1,1 @@
-"""Records which lines of docs/internals/contract.md have a passing test."""
+"""Records which lines of tests/contract.md have a passing test."""

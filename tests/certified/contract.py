@@ -1,11 +1,11 @@
-"""Reads the numbered lines of docs/internals/contract.md."""
+"""Reads the numbered lines of tests/contract.md."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-CONTRACT = Path(__file__).parents[2] / "docs" / "internals" / "contract.md"
+CONTRACT = Path(__file__).parents[2] / "tests" / "contract.md"
 
 _LINE = re.compile(r"(\d+)\. (\S.*)")
 

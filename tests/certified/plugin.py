@@ -76,7 +76,7 @@ class Certified:
     def _wrong(self, item: pytest.Item) -> Iterable[str]:
         for number in numbers(item):
             if number not in self._known:
-                yield f"certifies({number!r}): docs/internals/contract.md has no such line"
+                yield f"certifies({number!r}): tests/contract.md has no such line"
 
 
 def numbers(item: pytest.Item) -> list[object]:
@@ -88,7 +88,7 @@ def add_options(parser: pytest.Parser) -> None:
     parser.addoption(
         "--certified",
         metavar="FILE",
-        help="write which lines of docs/internals/contract.md the tests of this run check",
+        help="write which lines of tests/contract.md the tests of this run check",
     )
 
 

@@ -1,4 +1,4 @@
-"""Lists the lines of docs/internals/contract.md with and without a passing test, for `make gate`.
+"""Lists the lines of tests/contract.md with and without a passing test, for `make gate`.
 
 Reads the files that `pytest --certified=FILE` wrote. Exits with 1 if a number is not in the
 contract, or if a line has a failing test or no passing one.
@@ -46,7 +46,7 @@ def report(lines: Mapping[int, str], result: Mapping[str, Tests]) -> tuple[str, 
         parts.append(_part(f"{len(broken)} lines have a failing test", broken, lines, failed))
     if unknown:
         parts.append(
-            f"docs/internals/contract.md has no such lines: {', '.join(map(str, unknown))}"
+            f"tests/contract.md has no such lines: {', '.join(map(str, unknown))}"
         )
     return "\n\n".join(parts), 1 if unknown or broken or uncovered else 0
 

@@ -86,7 +86,7 @@ def test_an_unknown_number_is_a_collection_error(tmp_path: Path, options: tuple[
     suite = "import pytest\n\n@pytest.mark.certifies(43, 9999)\ndef test_of_nothing(): pass\n"
     run, _ = run_suite(tmp_path, suite, *options)
     assert run.returncode != 0
-    assert "certifies(9999): docs/internals/contract.md has no such line" in run.stdout
+    assert "certifies(9999): tests/contract.md has no such line" in run.stdout
 
 
 def test_the_report_separates_lines_with_and_without_a_test():

@@ -23,7 +23,7 @@ AGE_S: Final = {
     topics.namespace_of_pattern(topics.EVENTS): 30 * 24 * 3600.0,
     topics.namespace_of_pattern(topics.CONFIG): 3600.0,
 }
-"""Namespaces that retain messages, and for how long (docs/internals/contract.md 29, 30)."""
+"""Namespaces that retain messages, and for how long (tests/contract.md 29, 30)."""
 
 _DEAD: Final = topics.namespace_of_pattern(topics.DEAD_LETTERS)
 

@@ -24,7 +24,7 @@ from crewlet import topics
 from crewlet.broker.port import Waiting
 
 ACK_WINDOW_S: Final = 1800.0
-"""How long a delivered message is hidden from other readers (docs/internals/contract.md 42)."""
+"""How long a delivered message is hidden from other readers (tests/contract.md 42)."""
 
 ROUTER_ACK_WINDOW_S: Final = 20.0
 """The ack window of the router's mailbox, which several nodes read (contract 278)."""

@@ -93,7 +93,7 @@ def turn_spans(
     """Return the spans of the delivery and of the attempt. `text` is the captured input.
 
     Both are children of the first trigger's span: an event names one parent, and that of
-    `agent_turn_started` is its trigger (docs/internals/contract.md 202).
+    `agent_turn_started` is its trigger (tests/contract.md 202).
     """
     handle = turn.seat.handle
     error = end.outcome if end.failed else ""

@@ -68,7 +68,7 @@ class Projection:
             self._recent_spend.append((row.at, spend))
             if self._spend is not None:
                 self._spend = _sum((self._spend, spend))
-        if event.type in types.NOT_IN_FEED:  # docs/internals/contract.md 165
+        if event.type in types.NOT_IN_FEED:  # tests/contract.md 165
             return
         self._new.append(row)
         self._arrived += 1

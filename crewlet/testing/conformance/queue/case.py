@@ -16,7 +16,7 @@ Need: TypeAlias = Literal["outage", "virtual_time"]
 
 
 class QueueCase(Struct, frozen=True):
-    """`lines` are the lines of docs/internals/contract.md that the case checks."""
+    """`lines` are the lines of tests/contract.md that the case checks."""
 
     name: str
     lines: tuple[int, ...]
