@@ -18,7 +18,7 @@ from crewlet.broker.server import files as server_files
 from tests.broker.real import started, until
 
 JETSTREAM = 'max_payload: 8650752\njetstream { store_dir: "store" }'
-"""The least configuration that docs/guide/fleet.md asks of a server."""
+"""The least configuration that docs/reference/broker.md asks of a server."""
 
 
 @contextlib.asynccontextmanager

@@ -1,4 +1,4 @@
-"""The permissions that docs/guide/fleet.md lists are enough for a user of a managed account."""
+"""The permissions that docs/reference/broker.md lists are enough for a user of a managed account."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from crewlet.broker.jetstream.client import JetStreamBroker
 from tests.broker.real import box, emptied, send, shared, started, work
 from tests.broker.servers import JETSTREAM, plain_server
 
-GUIDE = Path(__file__).parents[2] / "docs" / "guide" / "fleet.md"
+GUIDE = Path(__file__).parents[2] / "docs" / "reference" / "broker.md"
 SUBJECTS = ["crewlet.>", "dlq.crewlet.>", "_ASK.>", "_INBOX.>", "$KV.>", "$JS.>"]
 
 ACCOUNT = f"""{JETSTREAM}
