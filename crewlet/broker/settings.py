@@ -358,7 +358,7 @@ class StreamSettings(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
       nats-server's default: faster, but a power loss loses the writes since the last sync).
     - `url`: for `type: nats`, the servers, separated by commas. Credentials are percent-encoded.
     - `domain`, `user`, the `*_file` and the `tls_*` fields: for `type: nats`, see
-      docs/guide/fleet.md.
+      docs/reference/broker.md.
     - `replicas`: how many servers store each message.
     - `ack_window_s`: when a shared mailbox redelivers an unsettled message. It is applied to each
       mailbox that this client ensures. With None, a new one gets 1800 and others keep theirs.

@@ -14,7 +14,8 @@ PAGES = [
     *ROOT.glob("*.md"),
     *DOCS.rglob("*.md"),
     *ROOT.glob("examples/**/*.md"),
-    ROOT / "tests" / "field-reports.md",
+    *ROOT.glob("tests/*.md"),
+    *ROOT.glob("benchmarks/results/*.md"),
 ]
 
 

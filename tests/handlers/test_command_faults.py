@@ -19,7 +19,7 @@ from crewlet.errors import ConfigError
 from crewlet.handlers import build_handler
 from crewlet.turn import Ack, Misconfigured, Nak, Suspend, TurnEvent
 
-GUIDES = Path(__file__).parents[2] / "docs" / "guide"
+DOCS = Path(__file__).parents[2] / "docs"
 
 
 def handler(*command, folder=None):
@@ -31,8 +31,10 @@ def script(path, text):
     path.chmod(0o755)
 
 
-def printed_script(page, name):
-    blocks = re.findall(r"```sh\n(.*?)```", (GUIDES / page).read_text(), re.DOTALL)
+def printed_script(name):
+    pages = ("guide/handlers.md", "reference/turn.md", "reference/sources.md")
+    text = "".join((DOCS / page).read_text() for page in pages)
+    blocks = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
     return next(block for block in blocks if f"# {name}\n" in block)
 
 
@@ -175,7 +177,7 @@ def test_a_job_that_is_slow_to_reach_setsid_survives(tmp_path, monkeypatch):
 @pytest.mark.field("A5")
 def test_the_guides_long_run_starts_one_build_and_ends_with_its_result(tmp_path, monkeypatch):
     for name in ("work.sh", "build.sh"):
-        script(tmp_path / name, printed_script("handlers.md", name))
+        script(tmp_path / name, printed_script(name))
     script(tmp_path / "make", "#!/bin/sh\n")
     script(tmp_path / "crewlet", '#!/bin/sh\necho "$@" > told.new; mv told.new told\n')
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
@@ -191,7 +193,7 @@ def test_the_guides_long_run_starts_one_build_and_ends_with_its_result(tmp_path,
 @needs_jq
 @pytest.mark.field("G1")
 def test_the_guides_script_posts_its_answer_to_the_issue(tmp_path, monkeypatch):
-    script(tmp_path / "reply.sh", printed_script("github.md", "reply.sh"))
+    script(tmp_path / "reply.sh", printed_script("reply.sh"))
     script(tmp_path / "agent", "#!/bin/sh\njq -r '.events[0].body'\n")
     script(tmp_path / "gh", "#!/bin/sh\nprintf '%s\\n' \"$@\" >> posted\n")
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")

@@ -13,7 +13,7 @@ from tests.forge.rig import HURRIED
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
 
 PAGE = (Path(__file__).parents[2] / "docs/guide/github.md").read_text()
-START = PAGE.partition("\n## A team with its own accounts")[0]
+START = PAGE.partition("\n## Other ways")[0]
 APP = r"""printf 'def add(a, b):\n    return a - b\n' > calc.py
 printf '.PHONY: test\ntest:\n\tpython3 -c "import calc"\n' > Makefile"""
 

@@ -60,7 +60,7 @@ PUBLIC = {module: sorted(RELEASED[module]) for module in PUBLIC_MODULES.split()}
 }
 
 TAKE_A_PATH = ("setattr", "patch", "import_module")
-HOW = "Add each to MODULES, NAMES or REMOVED in compat.py (docs/reference/names.md):\n"
+HOW = "Add each to MODULES, NAMES or REMOVED in compat.py (CONTRIBUTING.md):\n"
 
 
 def table_of(module: str) -> AliasFinder:

@@ -38,7 +38,7 @@ INVARIANTS: Final = (
     "progress",
     "crash",
 )
-"""docs/internals/reliability.md describes each."""
+"""tests/README.md describes each."""
 
 FLOOR_NEWS_S: Final = 60.0
 """A node may miss a new floor for this long: a stale store, then heartbeats that time out."""
