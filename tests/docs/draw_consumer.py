@@ -119,7 +119,6 @@ def page() -> str:
         "`python -m tests.docs.draw_consumer` generates this page; a test keeps it current.",
         "",
         "Quiesce, deferral, pause, holds and detach are flags that stop fetching in any state.",
-        "`settle!` waits for the broker's confirmation; `settle` does not.",
         "",
         "```mermaid",
         "stateDiagram-v2",
@@ -127,16 +126,7 @@ def page() -> str:
         *_arrows(found),
         "```",
         "",
-        "The tables list each input's possible next states and effects.",
-        "",
     ]
-    for state in State:
-        rows = [(t, kinds) for t, kinds in found.items() if t[0] == state.value]
-        lines += [f"## {state.value}", "", "| input | next | effects (one line per case) |"]
-        lines += ["| --- | --- | --- |"]
-        for (_, name, after), kinds in sorted(rows):
-            lines.append(f"| {name} | {after} | {'<br>'.join(sorted(kinds))} |")
-        lines.append("")
     return "\n".join(lines)
 
 

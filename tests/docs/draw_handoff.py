@@ -14,7 +14,7 @@ from actors.fleet.lease import Lease
 from actors.machines import handoff as h
 from actors.machines.handoff import ALARM_BEATS, Handoff, State
 from actors.machines.signals import IllegalInput
-from tests.docs.states import Found, Walk, diagram, tables
+from tests.docs.states import Found, Walk, diagram
 
 PAGE = Path(__file__).parents[2] / "docs" / "internals" / "handoff.md"
 ROW = Lease(resource="seat:s", owner="a:1", node="a", epoch=2, session=1, revision=7)
@@ -77,17 +77,12 @@ def page() -> str:
             "(`actors/machines/handoff.py`, [ADR 9](adr/0009-sessions-and-leases.md)).",
             "`python -m tests.docs.draw_handoff` generates this page; a test keeps it current.",
             "",
-            "- An input that is missing from a state's table is refused and changes nothing.",
             "- `undead` is a stuck seat: its teardown failed and is retried at each renewal.",
-            "- `gone(released)`: the seat was released. `gone(lost)`: fenced or never acquired.",
             "- A takeover has the same steps as a planned hand-off: the messages of a dead owner",
             "  are still in the mailbox ([ADR 21](adr/0021-the-stream-is-the-mailbox.md)).",
             "",
             *diagram(found, State.FREE.value),
             "",
-            "The tables list each input's possible next states and effects.",
-            "",
-            *tables(found, [state.value for state in State]),
         ]
     )
 

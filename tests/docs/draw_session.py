@@ -16,7 +16,7 @@ from actors.fleet.lease import Lease
 from actors.machines import lease_renewal as m
 from actors.machines.lease_renewal import SessionMachine, State
 from actors.machines.timing import Timing
-from tests.docs.states import Found, Walk, diagram, tables
+from tests.docs.states import Found, Walk, diagram
 
 PAGE = Path(__file__).parents[2] / "docs" / "internals" / "session.md"
 TIMING = Timing()
@@ -142,9 +142,6 @@ def page() -> str:
             "",
             *diagram(found, State.OUT.value, State.LEFT.value),
             "",
-            "The tables list each input's possible next states and effects.",
-            "",
-            *tables(found, [state.value for state in State]),
         ]
     )
 

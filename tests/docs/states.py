@@ -1,4 +1,4 @@
-"""Shared code of the generated state machine pages: exploration, diagram and tables."""
+"""Shared code of the generated state machine pages: exploration and diagram."""
 
 from __future__ import annotations
 
@@ -58,15 +58,3 @@ def diagram(found: Found, first: str, last: str = "") -> list[str]:
         more = " ..." if len(names) > MOST_NAMED else ""
         lines.append(f"    {state} --> {after}: {', '.join(names[:MOST_NAMED])}{more}")
     return [*lines, *([f"    {last} --> [*]"] if last else []), "```"]
-
-
-def tables(found: Found, states: Iterable[str]) -> list[str]:
-    """Return one table of transitions per state."""
-    lines: list[str] = []
-    for state in states:
-        rows = sorted((t, words) for t, words in found.items() if t[0] == state)
-        lines += [f"## {state}", "", "| input | next | effects (one line per case) |"]
-        lines += ["| --- | --- | --- |"]
-        lines += [f"| {t[1]} | {t[2]} | {'<br>'.join(sorted(words))} |" for t, words in rows]
-        lines.append("")
-    return lines
