@@ -72,10 +72,6 @@ def propose_setup(files: Files) -> str:
     return propose(files).setup
 
 
-def propose_check(files: Files) -> str:
-    return propose(files).check
-
-
 def tools_of(files: Files) -> list[str]:
     return list(propose(files).tools)
 

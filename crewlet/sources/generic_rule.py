@@ -7,7 +7,7 @@ the delivery with the rule that was in force when it arrived.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, Literal, TypeAlias, get_args
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 from msgspec import Struct
@@ -22,8 +22,6 @@ ANYBODY: Final = "anybody"
 Verify: TypeAlias = Literal["hmac", "token"]
 Algorithm: TypeAlias = Literal["sha256", "sha1", "sha512"]
 
-PROOFS: Final[tuple[str, ...]] = get_args(Verify)
-ALGORITHMS: Final[tuple[str, ...]] = get_args(Algorithm)
 PATHS: Final = ("event", "sender", "subject", "conversation", "body", "addressed", "delivery")
 """The keys of a rule that contain JSON paths."""
 
