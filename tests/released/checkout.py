@@ -11,9 +11,8 @@ import pytest
 RELEASE = "29f3e6b"
 RELEASE_WITH_AGENTS = "8a125823"
 RELEASE_WITH_PEOPLE = "f4d34cd1"
-LAST_RELEASE = "078e6b54"
-WITH_LANDINGS = "2ee4ee28"
-"""A commit with all the formats of 0.4.0."""
+WITH_MERGES = "078e6b54"
+LAST_RELEASE = "e80f399e"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

@@ -13,6 +13,7 @@ from tests.released.checkout import (
     LAST_RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
+    WITH_MERGES,
     checkout,
     environment,
 )
@@ -22,10 +23,11 @@ RECORDING = ("command_line", "config_files", "handlers")
 LATER = (
     ("0.2", RELEASE_WITH_AGENTS, "agents"),
     ("0.3", RELEASE_WITH_PEOPLE, "team"),
-    ("078e6b54", LAST_RELEASE, "merges"),
+    ("078e6b54", WITH_MERGES, "merges"),
+    ("e80f399e", LAST_RELEASE, "landings"),
 )
 """The version, commit and program of each release after the first. Two releases call themselves
-0.3, so the later one goes by its commit."""
+0.3, so the later ones go by their commits."""
 
 # Reads internals of the release, so it is not one of the programs.
 TABLES = """
