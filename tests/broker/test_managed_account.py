@@ -1,4 +1,4 @@
-"""The permissions that docs/reference/broker.md lists are enough for a user of a managed account."""
+"""The permissions in docs/reference/broker.md are enough for a user of a managed account."""
 
 from __future__ import annotations
 

@@ -45,9 +45,7 @@ def report(lines: Mapping[int, str], result: Mapping[str, Tests]) -> tuple[str, 
     if broken:
         parts.append(_part(f"{len(broken)} lines have a failing test", broken, lines, failed))
     if unknown:
-        parts.append(
-            f"tests/contract.md has no such lines: {', '.join(map(str, unknown))}"
-        )
+        parts.append(f"tests/contract.md has no such lines: {', '.join(map(str, unknown))}")
     return "\n\n".join(parts), 1 if unknown or broken or uncovered else 0
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from actors.delivery import Ack, BatchOptions, Defer, Delivery, Mailbox, Nak, ReceivedMessage
 from actors.machines import signals
-from actors.machines.consumer import RESUME, RETRY_PULL, Consumer, IllegalInput, State
+from actors.machines.consumer import RESUME, RETRY_PULL, Consumer, IllegalInput
 
 PAGE = Path(__file__).parents[2] / "docs" / "internals" / "consumer.md"
 BOX = Mailbox("topic", "group")

@@ -325,6 +325,7 @@ def test_a_use_of_an_old_name_is_found(source: str):
 
 def test_the_guide_and_the_examples_use_only_public_modules():
     pages = [ROOT / "README.md", *ROOT.glob("docs/guide/*.md"), *ROOT.glob("examples/**/*.py")]
+    pages.append(ROOT / "docs/reference/turn.md")
     found = []
     for page in pages:
         for dotted in documented(page.read_text(encoding="utf-8")):
