@@ -228,3 +228,11 @@ def test_the_files_of_a_node_are_what_its_settings_lead_to(keys, changes, tmp_pa
     own = {change[2:]: change[0] for change in changes}
     others = {"app.py": "M", "README.md": "M", "lib/new.py": "A"}
     assert files.among(own | others) == {tmp_path: list(own)}
+
+
+@pytest.mark.certifies(1346)
+def test_a_release_note_is_no_setting():
+    notes = [".changeset/red-cats.md", "web/.changelog/12.txt", ".changes/unreleased/Fixed-1.yaml"]
+    others = [".changeset/config.json", ".changeset/AGENTS.md", ".changeset/format.js"]
+    others += [".cursor/.changeset/a.md", ".changelog/requirements.txt", ".cursor/rules.md"]
+    assert protected(dict.fromkeys(notes + others, "A"), WorkspaceSpec(tests=("tests",))) == others

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 from functools import lru_cache
@@ -46,6 +47,12 @@ NAMES_PACKAGES: Final = (
 )
 """Manifests and lock files. They choose code that will run on the user's machine."""
 
+_RELEASE_NOTE: Final = re.compile(
+    r"(?<![^/])\.(changesets?|changelogs?|changes|nx/version-plans)/(?=[^/]+\.(md|rst|txt)$)"
+    r"|(?<![^/])\.(changes/unreleased|yarn/versions)/(?=[^/]+\.ya?ml$)"
+)
+"""The dot folder of a note that a release tool wants with each change."""
+
 
 def protected(
     changes: Mapping[str, str], spec: WorkspaceSpec, files: Mapping[str, str] | None = None
@@ -67,6 +74,7 @@ def _is_named(path: str, spec: WorkspaceSpec, *, is_new: bool) -> bool:
         return True
     if spec.protect is not None:
         return not is_new and _matches(path, spec.protect)
+    path = _RELEASE_NOTE.sub("", path)
     if spec.tests is None and not is_new and _matches(path, PROTECT):
         return True
     return posixpath.basename(path) != ".gitignore" and _matches(path, RUNS_TESTS + NAMES_PACKAGES)
