@@ -147,6 +147,10 @@ def summary(team: Team, found: Found) -> Iterator[str]:
         yield "Add `check: COMMAND` and `merge: ask` to `workspace` in company.yaml."
     if team.check == FIRST_CHECK:
         yield 'Until the repository has a Makefile with the target `test`, work is "not checked".'
+    elif found.proposal.has_linters:
+        yield "If your CI demands more than this check, add that to `check`."
+    elif team.check:
+        yield "The check has only the tests. Add what your CI demands, such as lint and types."
     if missing := [name for name in found.proposal.tools if not shutil.which(name)]:
         yield f"The repository needs programs that are not on the PATH: {', '.join(missing)}"
     yield from _about_the_server(team, found)

@@ -26,9 +26,11 @@ _NEEDS: Final = {
     r"|\b(karma|wdio|testcafe|nightwatch|web-test-runner)( |$)|vitest .*--browser",
     "the Python versions of tox or nox": r"(^|[ /])[tn]ox( |$)",
     "a virtual environment of its own": r"(?<![\w.])v?env/bin/",
-    "a person to end it": r" --watch(All)?( |$)",
+    "a person to end it": r" --watch(All)?( |$)|\btsc( .*)? -w( |$)",
 }
 """What a check cannot count on, and an expression for a line that needs it."""
+
+_REWRITES: Final = re.compile(r" --(fix|write|apply)\b")
 
 _CI_FILE: Final = re.compile(r"\.(github|gitea|forgejo)/workflows/.*\.ya?ml|\.gitlab-ci\.yml")
 _CI_SERVICES: Final = re.compile(r"(?m)^ +services:|docker[- ]compose .*\bup\b")
@@ -44,6 +46,7 @@ class Proposal(Struct, frozen=True, kw_only=True):
     tools: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
+    has_linters: bool = False
 
 
 FOR_NEW: Final = Proposal(
@@ -65,6 +68,7 @@ def propose(files: Files) -> Proposal:
         tools=_unique(name for one in installed for name in one.tool.programs.split()),
         hosts=_unique(host for one in installed for host in one.tool.hosts),
         left_out=_unique([*_unreadable(projects), *check.left_out, *_services(files)]),
+        has_linters=check.has_linters,
     )
 
 
@@ -77,12 +81,13 @@ def tools_of(files: Files) -> list[str]:
 
 
 class _Check:
-    """Takes one command for each project whose tests no earlier command runs."""
+    """Takes one command for each project whose tests no earlier command runs, then linters."""
 
     def __init__(self, projects: Sequence[Project]) -> None:
         self.commands: list[str] = []
         self.tested: list[Project] = []
         self.left_out: list[str] = []
+        self.has_linters = False
         self._folders = list({one.folder.path: one.folder for one in projects}.values())
         self._lines: list[tuple[str, str]] = []
         for project in projects:
@@ -92,6 +97,11 @@ class _Check:
                 place = project.folder.path or "the top folder"
                 tests = f"the {project.ecosystem.name} tests in {place}"
                 self.left_out.append(f"{tests}, for which no command was found")
+        for project in projects if self.commands else ():
+            is_installed = project in self.tested or not project.folder.path
+            if project.tool.linters and is_installed:
+                for command in project.tool.linters(project.folder):
+                    self._add_linter(project, command)
 
     def _runs_tests_of(self, project: Project) -> bool:
         if project.ecosystem.tests_members and project.owner in self.tested:
@@ -100,19 +110,31 @@ class _Check:
         return any(re.search(project.ecosystem.runner, line) for line in lines)
 
     def _add(self, project: Project) -> bool:
-        for command in project.tool.checks_in(project.folder):
-            whole = project.from_top(command)
-            if len(self.commands) == MAX_COMMANDS:
-                self.left_out.append(f"`{whole}`, as the check has {MAX_COMMANDS} commands already")
-                break
-            lines = lines_run(command, project.folder, self._folders)
-            if need := _need_of(line for _, line in lines):
-                self.left_out.append(f"`{whole}`, which needs {need}")
-                continue
-            self.commands.append(whole)
-            self._lines += ((folder.path, line) for folder, line in lines)
-            return True
-        return False
+        return any(self._take(project, one) for one in project.tool.checks_in(project.folder))
+
+    def _add_linter(self, project: Project, command: str) -> None:
+        _, *scripts = self._lines_of(project, command)
+        if any(_REWRITES.search(line) for _, line in scripts):
+            self.left_out.append(f"`{project.from_top(command)}`, which changes files")
+        elif set(scripts) <= set(self._lines) or self._take(project, command):
+            self.has_linters = True
+
+    def _take(self, project: Project, command: str) -> bool:
+        whole = project.from_top(command)
+        if len(self.commands) == MAX_COMMANDS:
+            self.left_out.append(f"`{whole}`, as the check has {MAX_COMMANDS} commands already")
+            return False
+        lines = self._lines_of(project, command)
+        if need := _need_of(line for _, line in lines):
+            self.left_out.append(f"`{whole}`, which needs {need}")
+            return False
+        self.commands.append(whole)
+        self._lines += lines
+        return True
+
+    def _lines_of(self, project: Project, command: str) -> list[tuple[str, str]]:
+        lines = lines_run(command, project.folder, self._folders)
+        return [(folder.path, line) for folder, line in lines]
 
 
 def _need_of(lines: Iterable[str]) -> str:

@@ -49,6 +49,7 @@ def test_init_prints_the_keys_that_it_writes(crewlet):
     assert keys in out
     assert keys in Path("company.yaml").read_text()
     assert "Left out: `(cd web && npm test)`, which needs a browser" in out
+    assert "The check has only the tests. Add what your CI demands" in out
 
 
 def test_init_says_which_python_the_check_runs(crewlet):

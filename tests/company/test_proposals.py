@@ -196,3 +196,25 @@ def test_the_patterns_match_the_tests_and_no_source(tests, sources):
     repository = files(f"{tests} {sources}")
     patterns = propose(repository).tests
     assert [path for path in repository if is_test(path, patterns)] == tests.split()
+
+
+@pytest.mark.certifies(1346)
+@pytest.mark.parametrize(
+    ("scripts", "added"),
+    [
+        ({"lint": "eslint .", "typecheck": "tsc --noEmit"}, ["lint", "typecheck"]),
+        ({"check_types": "tsc", "build": "vite build"}, ["check:types"]),
+        ({"lint": "eslint --fix .", "lint_check": "eslint ."}, ["lint:check"]),
+        ({"lint": "biome check --write", "tsc": "tsc -w"}, []),
+        ({"lint": "docker run linter"}, []),
+        ({"lint": "eslint .", "pretest": "npm run lint"}, []),
+        ({"lint": "npm run typecheck && eslint .", "typecheck": "tsc"}, ["lint"]),
+    ],
+)
+def test_the_check_has_the_scripts_for_types_and_lint(scripts, added):
+    check = propose({"package.json": package(test="jest", **scripts)}).check
+    assert check.split(" && ") == ["npm test", *(f"npm run {name}" for name in added)]
+
+
+def test_lint_alone_is_no_check():
+    assert propose({"package.json": package(lint="eslint .")}).check == ""

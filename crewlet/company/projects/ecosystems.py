@@ -14,6 +14,9 @@ from crewlet.company.projects.folder import Folder
 from crewlet.company.projects.scripts import MAKEFILES, make_rules, package_scripts
 
 _UNIT_SCRIPT: Final = re.compile(r"(test[:-])?(unit|mocha|jest|vitest)(:unit)?|test[:-](node|ci)")
+_LINT_SCRIPT: Final = re.compile(
+    r"type[:-]?check|(check|test|lint)[:-](types?|lint)|(lint|types)[:-](check|ci)|(es)?lint|tsc"
+)
 _OF_GO: Final = ("storage.googleapis.com",)
 _OF_GRADLE: Final = ("github.com", "release-assets.githubusercontent.com")
 _GRADLEW: Final = "./gradlew --no-daemon"
@@ -32,6 +35,8 @@ class Tool(Struct, frozen=True):
     having: str = ""
     hosts: tuple[str, ...] = ()
     """Where its registry redirects. Anyone can store data there, so `registries` lacks them."""
+    linters: Callable[[Folder], Iterable[str]] | None = None
+    """Gives the commands that check types and style."""
 
     def applies(self, folder: Folder) -> bool:
         names = folder.find(self.file)
@@ -77,10 +82,16 @@ def _node_checks(manager: str, folder: Folder) -> Iterator[str]:
         yield f"{manager} run {name}"
 
 
+def _node_linters(manager: str, folder: Folder) -> Iterator[str]:
+    for name in filter(_LINT_SCRIPT.fullmatch, package_scripts(folder)):
+        yield f"{manager} run {name}"
+
+
 def _node(file: str, setup: str) -> Tool:
     manager = setup.partition(" ")[0]
     programs = manager if manager == "bun" else f"{manager} node"
-    return Tool(file, programs, setup, partial(_node_checks, manager))
+    linters = partial(_node_linters, manager)
+    return Tool(file, programs, setup, partial(_node_checks, manager), linters=linters)
 
 
 def _pip(file: str, having: str = "") -> Tool:
