@@ -19,7 +19,7 @@ _NOTHING_TO_DO: Final = (errno.ENOENT, errno.EACCES, errno.EINVAL, errno.ENOTSUP
 
 def flush(paths: Iterable[Path]) -> None:
     """Flush the content of files and the entries of folders. Other paths are skipped."""
-    found = [one for one in dict.fromkeys(paths) if os.path.isfile(one) or os.path.isdir(one)]  # noqa: PTH112, PTH113
+    found = list(filter(_is_file_or_folder, dict.fromkeys(paths)))
     is_many = len(found) > MAX_SINGLE
     devices = set()
     for path in found:
@@ -36,6 +36,13 @@ def flush(paths: Iterable[Path]) -> None:
         except OSError as error:
             if error.errno not in _NOTHING_TO_DO:
                 raise
+
+
+def _is_file_or_folder(path: Path) -> bool:
+    try:
+        return path.is_file() or path.is_dir()
+    except OSError:  # a link may lead anywhere
+        return False
 
 
 def flush_named(*paths: Path, below: Path | None = None) -> None:

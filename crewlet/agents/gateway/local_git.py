@@ -15,6 +15,7 @@ from crewlet.agents.gateway.pushes import Push
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.workspaces.credentials import git_settings
+from crewlet.agents.workspaces.durable import flush_repository, receive_pack
 
 _NAME: Final = "/local"
 _GREETING: Final = b"001f# service=git-receive-pack\n0000"
@@ -51,7 +52,7 @@ class LocalGitRoute(GitRoute):
     ) -> None:
         options = ["--stateless-rpc", *(["--advertise-refs"] if push is None else [])]
         git = await asyncio.create_subprocess_exec(
-            *("git", "receive-pack", *options, self._url.removeprefix("file://")),
+            *(*receive_pack(), *options, self._url.removeprefix("file://")),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
@@ -66,7 +67,7 @@ class LocalGitRoute(GitRoute):
             await exchange.skip_body()
             kind = b"advertisement" if push is None else b"result"
             headers = [(b"content-type", b"application/x-git-receive-pack-" + kind)]
-            chunks = _output(_GREETING * (push is None), git.stdout)
+            chunks = self._output(_GREETING * (push is None), git.stdout)
             await exchange.stream(200, headers, self._reported(push, chunks) if push else chunks)
         except BaseException:
             git.stdin.close()
@@ -74,6 +75,12 @@ class LocalGitRoute(GitRoute):
                 os.killpg(git.pid, signal.SIGTERM)  # with it, git removes its lock files
             raise
         await git.wait()
+
+    async def _output(self, start: bytes, pipe: asyncio.StreamReader) -> AsyncIterator[bytes]:
+        yield start
+        while chunk := await pipe.read(CHUNK_BYTES):
+            yield chunk
+        await flush_repository(self._url)
 
 
 async def _feed(pipe: asyncio.StreamWriter, body: AsyncIterable[bytes]) -> None:
@@ -83,12 +90,6 @@ async def _feed(pipe: asyncio.StreamWriter, body: AsyncIterable[bytes]) -> None:
             await pipe.drain()
         except ConnectionError:  # git has refused the pack, and its output says why
             return
-
-
-async def _output(start: bytes, pipe: asyncio.StreamReader) -> AsyncIterator[bytes]:
-    yield start
-    while chunk := await pipe.read(CHUNK_BYTES):
-        yield chunk
 
 
 async def _no_token() -> str:

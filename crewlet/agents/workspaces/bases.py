@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from crewlet import disk
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
 
@@ -31,6 +32,7 @@ async def keep_base(url: str, clone: BareClone, known: str = "") -> str:
     if found != kept_base(clone):
         _file_of(clone).parent.mkdir(exist_ok=True)
         _file_of(clone).write_bytes(os.fsencode(found))
+        disk.flush_named(_file_of(clone))
     return found
 
 

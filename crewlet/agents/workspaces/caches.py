@@ -116,6 +116,14 @@ class Caches:
         await self._delete_dropped()
         return True
 
+    def drop_all(self) -> list[Path]:
+        """Leave every cache for `trim` to delete. Return the folders that have changed."""
+        for stamp in list(self._root.glob("*/*.stamp")):
+            stamp.unlink()
+        for cache in [*self._root.glob("*/seat"), *self._root.glob("*/check")]:
+            cache.rename(cache.with_name(f"dropped-{secrets.token_hex(8)}"))
+        return list(self._root.glob("*"))
+
     async def trim(self) -> None:
         """A cache that is in use loses its excess before a later use."""
         oldest = (self._clock.now() - KEPT_FOR).timestamp()

@@ -16,9 +16,11 @@ from typing import Final
 import structlog
 from msgspec import Struct, structs
 
+from crewlet import disk
 from crewlet.agents.workspaces import refs, submodules
 from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
+from crewlet.agents.workspaces.durable import flush_repository, push_options, receive_pack
 from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.index import Index
@@ -45,6 +47,9 @@ MAX_FILES: Final = 200
 SAVED: Final = ".saved"
 """The suffix of a checkout that was put away."""
 
+LOST: Final = ".lost"
+"""The suffix of the note that a power cut has taken a checkout's edits."""
+
 SET_UP: Final = "crewlet-setup-"
 """With the script's digest, the mark in `.git` that `workspace.setup` has run."""
 
@@ -58,6 +63,8 @@ class Origin(Struct, frozen=True, kw_only=True):
     branch: str
     name: str
     email: str
+    is_direct: bool = False
+    """Whether a turn's own git pushes straight into a repository on this machine."""
 
 
 class Fetched(Struct, frozen=True, kw_only=True):
@@ -124,6 +131,7 @@ class Checkout:
         new = Checkout(path, self.clone, self.origin, self._env, self._one_host, fetched.base)
         await asyncio.to_thread(remove_tree, new.path)
         remove_tree(self.path.with_suffix(SNAPSHOT))  # of a checkout that was here before
+        self._moving_file.unlink(missing_ok=True)
         new.path.mkdir()
         await new._tree.init(self.origin.branch)
         new._tree.exclude(["__pycache__/"])  # or each run of Python would look like work
@@ -209,13 +217,15 @@ class Checkout:
         try:
             if await tree.uses_lfs("HEAD"):  # its hook does not run
                 await tree.git("lfs", "push", "origin", "HEAD")
-            await tree.git("push", "--quiet", *lease, "origin", f"HEAD:{HEADS}{branch}")
+            options = ("--quiet", *lease, *push_options(tree.url))
+            await tree.git("push", *options, "origin", f"HEAD:{HEADS}{branch}")
         except GitFailed as error:
             self.note_refusal(error.said)
             if "! [rejected]" not in error.said:  # a server's own refusal is "[remote rejected]"
                 raise
             await tree.succeeds("fetch", "--quiet", "--no-auto-gc", "origin", branch)
             raise Behind(str(error), error.said) from None
+        await flush_repository(tree.url)
         self.note_refusal("")
         return await self._head()
 
@@ -431,6 +441,7 @@ class Checkout:
         kept += (str(one.path.relative_to(self.path)) for one in await submodules.registered(tree))
         for mark in tree.git_dir.glob(f"{SET_UP}*"):
             remove_tree(mark)
+        await asyncio.to_thread(disk.flush_everything, self.path)  # the commit is the only copy
         # Renamed first, so that after a crash the missing files do not look like edits.
         saved = self.path.rename(self.path.with_suffix(SAVED))
         await asyncio.to_thread(remove_all_but, saved, kept)
@@ -452,6 +463,7 @@ class Checkout:
         with suppress(FileNotFoundError):
             self.path.rename(doomed)
         self._written_file.unlink(missing_ok=True)
+        self.path.with_suffix(LOST).unlink(missing_ok=True)
         self._moving_file.unlink(missing_ok=True)
         self._refusal_file.unlink(missing_ok=True)
         remove_tree(self.path.with_suffix(SNAPSHOT))
@@ -477,9 +489,10 @@ class Checkout:
 
     def _reclaim(self, tree: Tree) -> None:
         branches = filter(None, (self.origin.branch, self._base))
-        tree.reclaim(
-            {f"branch {quoted(b)}": {"remote": "origin", "merge": HEADS + b} for b in branches}
-        )
+        config = {f"branch {quoted(b)}": {"remote": "origin", "merge": HEADS + b} for b in branches}
+        if self.origin.is_direct:
+            config['remote "origin"'] = {"receivepack": " ".join(receive_pack())}
+        tree.reclaim(config)
         (tree.git_dir / "objects/info").mkdir(parents=True, exist_ok=True)
         borrowed = bytes(self.clone.path / "objects") + b"\n"
         (tree.git_dir / "objects/info/alternates").write_bytes(borrowed)

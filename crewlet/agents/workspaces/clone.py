@@ -12,6 +12,7 @@ from typing import Final
 
 import structlog
 
+from crewlet.agents.workspaces.durable import flush_repository, remove_ref_locks
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git, run_git
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.salvage import has_empty_object, salvage
@@ -23,6 +24,9 @@ TAGS: Final = "refs/tags/"
 
 MAX_LOOSE: Final = 16
 """With more packs or loose refs, the clone is packed. Most git commands would open each of them."""
+
+DISTRUSTED: Final = "distrusted"
+"""With this file, which a power cut leads to, the next fetch makes the clone anew."""
 
 log = structlog.get_logger(__name__)
 
@@ -51,7 +55,10 @@ class BareClone:
         With `only`, other branches than those may be as old as the last whole fetch."""
         known = self._fetched
         self._fetched = {}
-        if not (self.path / "HEAD").exists():
+        if (mark := self.path / DISTRUSTED).exists():
+            await asyncio.to_thread(remove_ref_locks, url, mark.stat().st_mtime)
+            await self._rebuild(url, env, "the machine went down")
+        elif not (self.path / "HEAD").exists():
             known = {}
             await self._create(url, env)
         elif not self._was_used and await asyncio.to_thread(has_empty_object, self.path):
@@ -84,6 +91,7 @@ class BareClone:
         fetch = ("fetch", "--quiet", "--prune", "--update-shallow", "--no-write-fetch-head")
         tidying = "--no-auto-gc" if only else "--auto-gc"  # each turn starts with a whole fetch
         await git(self.path, *fetch, tidying, "--", url, *refspecs, env=env)
+        await flush_repository(url)  # the node is about to record what it has found there
         if not only:
             await self._pack()
         listed = tuple(branches) if known else (HEADS,)

@@ -67,6 +67,10 @@ _REFUSED: Final = re.compile(
     r"|does not exist|Authorization error|mismatched algorithms"
     r"|denied|read.only|not (allowed|authorized|granted)"
 )
+_DAMAGED: Final = re.compile(
+    r"object file .* is empty|is corrupt|bad (tree )?object|bad config line|line in \S*packed-refs"
+    r"|not our ref|unable to read [0-9a-f]{40}|Could not read [0-9a-f]{40}"
+)
 
 
 class GitFailed(Exception):
@@ -164,14 +168,27 @@ def message_of(lines: Iterable[str]) -> str:
     return text[:half] + gap + text[-half:]
 
 
+def folder_of(url: str) -> Path | None:
+    """Return the folder of a repository on this machine."""
+    path = url.removeprefix("file://")
+    return Path(path) if path.startswith("/") else None
+
+
 def fetch_failed(url: str, error: GitFailed) -> SeatBlocked:
-    """A refusal is a wrong set-up, and anything else an outage."""
+    """A refusal and damage on this machine need a person. Anything else is an outage."""
     if "promisor remote" in error.said:
         whole = "git config --unset remote.origin.partialclonefilter; git fetch --refetch origin"
         fix = f"run `{whole}` there, or name its server as `workspace.repo`"
         return SeatBlocked(f"{url} is a partial clone, which lacks older files", fix=fix)
+    if folder_of(url) and is_damage(error):
+        fix = "run `git fsck` there, and restore what it names from another clone or a backup"
+        return SeatBlocked(f"the repository {url} is damaged ({error})", fix=fix)
     fix = "check `workspace.repo` and `workspace.token`, or the node's SSH key"
     return SeatBlocked(f"cannot fetch {url} ({error})", fix=fix if is_refusal(error) else "")
+
+
+def is_damage(error: GitFailed) -> bool:
+    return _DAMAGED.search(error.said) is not None
 
 
 def is_refusal(error: GitFailed) -> bool:

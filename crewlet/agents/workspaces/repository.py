@@ -13,10 +13,13 @@ from msgspec import Struct
 
 from crewlet.agents.workspaces.bases import keep_base
 from crewlet.agents.workspaces.clone import HEADS, BareClone
+from crewlet.agents.workspaces.durable import common_dir, flush_repository, push_options
 from crewlet.agents.workspaces.git import (
     GitFailed,
     fetch_failed,
+    folder_of,
     git,
+    is_damage,
     is_refusal,
     message_of,
     run_git,
@@ -69,7 +72,9 @@ class Repository(Struct, frozen=True):
         """Move a branch if it is still at `old`, or delete it. Return what the server has said."""
         ref = HEADS + branch
         only = (f"--force-with-lease={ref}:{old}", "--", self.url, f"{new}:{ref}")
-        ended = await run_git(self.clone.path, "push", "--quiet", *only, env=self.env)
+        options = ("--quiet", *push_options(self.url))
+        ended = await run_git(self.clone.path, "push", *options, *only, env=self.env)
+        await flush_repository(self.url)
         return message_of(line for line in ended.messages if line.startswith("remote:"))
 
     async def existing(self, branches: Sequence[str]) -> list[str]:
@@ -139,16 +144,23 @@ class Repository(Struct, frozen=True):
         return await git(self.clone.path, "commit-tree", *options, tree, env=env)
 
 
-def folder_of(url: str) -> Path | None:
-    """Return the folder of a repository on this machine."""
-    path = url.removeprefix("file://")
-    return Path(path) if path.startswith("/") else None
-
-
 def is_checkout(url: str) -> bool:
     """Whether the repository has a work tree. The HEAD of a bare one is set on purpose."""
     folder = folder_of(url)
     return folder is not None and (folder.name == ".git" or (folder / ".git").exists())
+
+
+async def require_whole(url: str) -> None:
+    """Raise SeatBlocked if git cannot read the branches of a repository on this machine.
+
+    A fetch may still work then, because the clone has the objects. A push does not."""
+    if (folder := folder_of(url)) is None:
+        return
+    try:
+        await git(common_dir(folder), "rev-list", "--quiet", "--no-walk", "--branches")
+    except GitFailed as error:
+        if is_damage(error):
+            raise fetch_failed(url, error) from None
 
 
 async def try_push(url: str, env: Mapping[str, str]) -> None:
@@ -157,6 +169,7 @@ async def try_push(url: str, env: Mapping[str, str]) -> None:
         for objects in (folder / "objects", folder / ".git/objects"):
             if objects.with_name("HEAD").exists() and not os.access(objects, os.W_OK):
                 raise SeatBlocked(f"cannot push to {url}", fix="let the node's user write there")
+        await require_whole(url)
         return
     with TemporaryDirectory(prefix="crewlet-push-") as empty:
         await git(Path(empty), "init", "--quiet", "--bare", "--template=")

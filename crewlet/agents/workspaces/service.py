@@ -27,19 +27,20 @@ from actors.ports import Clock
 from crewlet.agents.origins import log_of_event
 from crewlet.agents.workspaces.blockers import start_after
 from crewlet.agents.workspaces.caches import Caches
-from crewlet.agents.workspaces.checkout import SAVED, Checkout, Conflicts, Fetched, Origin
+from crewlet.agents.workspaces.checkout import LOST, SAVED, Checkout, Conflicts, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.follow import OwnNote
-from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.git import GitFailed, folder_of
 from crewlet.agents.workspaces.pull_requests import (
     ITEM_NAME,
     is_branch_of,
     own_pull_request,
     pull_ref,
 )
-from crewlet.agents.workspaces.repository import Repository, folder_of, try_push
+from crewlet.agents.workspaces.repository import Repository, require_whole, try_push
 from crewlet.agents.workspaces.tree import Damaged, remove_tree
+from crewlet.agents.workspaces.unflushed import Unflushed, loss_of, set_aside
 from crewlet.company.secret import Secret, as_written
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
@@ -119,18 +120,24 @@ class Workspaces:
         self._locks: WeakValueDictionary[Path, asyncio.Lock] = WeakValueDictionary()
         self._open: dict[Path, Checkout] = {}
         self._may_push: set[tuple[str, Secret | None]] = set()
-        self._sweeper: asyncio.Task[None] | None = None
+        self._unflushed = Unflushed(self._root, clock, self.caches, self._is_busy)
+        self._tasks: list[asyncio.Task[None]] = []
 
     def start(self) -> None:
-        """Start deleting expired checkouts, if this node has ever had one."""
-        if self._sweeper is None and self._root.is_dir():
-            self._sweeper = asyncio.create_task(self._sweep_periodically())
+        """Start flushing idle checkouts and deleting expired ones, if this node has had any."""
+        if not self._tasks and self._root.is_dir():
+            with suppress(OSError):  # the next turn tries again, and its seat is held
+                self._unflushed.begin()
+            jobs = (self._sweep_periodically(), self._unflushed.flush_periodically())
+            self._tasks = [asyncio.create_task(job) for job in jobs]
 
     async def close(self) -> None:
-        if self._sweeper is not None:
-            self._sweeper.cancel()
-            await asyncio.gather(self._sweeper, return_exceptions=True)
-            self._sweeper = None
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._tasks = []
+        with suppress(OSError):  # the end then counts as unclean
+            await self._unflushed.end()
 
     @asynccontextmanager
     async def open(self, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Workspace]:
@@ -154,8 +161,10 @@ class Workspaces:
         notes: list[str] = []
         async with self._lock(path):
             try:
-                if not is_adopted:
-                    self._root.mkdir(mode=0o700, exist_ok=True)
+                self._root.mkdir(mode=0o700, exist_ok=True)
+                await self._unflushed.mark(path)
+                loss = loss_of(path)
+                if not is_adopted or (loss and not path.exists()):
                     self._write(path, record)  # first, so that a sweep keeps the clone
                     self.start()
                     prepare = partial(
@@ -166,6 +175,8 @@ class Workspaces:
             except (GitFailed, Damaged, OSError) as error:
                 fix = f"check the disk and the folder {path}, or move that folder away"
                 raise SeatBlocked(f"cannot prepare the workspace ({error})", fix=fix) from None
+            if loss:
+                notes = [OwnNote(loss), *(note for note in notes if note != NEW)]
             about = f"The git checkout of {url} has the branch {branch}."
             own = [about, *takewhile(lambda note: isinstance(note, OwnNote), notes)]
             told = "\n".join([about, *notes])[:MAX_NOTES_CHARS]
@@ -177,10 +188,13 @@ class Workspaces:
                     base=record.base,
                     notes=told,
                     own_notes=len(own),
+                    loss=loss,
                     env={"CREWLET_WORKSPACE": str(path), "CREWLET_WORKSPACE_NOTES": told, **env},
                     readable=(self._clone(url).path, *_local(url)),
                     writable=(path, *([] if spec.limits_pushes else _written_by_a_push(url))),
                 )
+                if loss and not is_adopted:
+                    path.with_suffix(LOST).unlink(missing_ok=True)
             finally:
                 del self._open[path]
                 with suppress(OSError):  # the record of the turn's start remains
@@ -237,6 +251,8 @@ class Workspaces:
         branch = await checkout.branch(credentials(checkout.origin.url, await self.token_of(spec)))
         if branch.unpushed:  # the credentials may have lost their right
             self._may_push.discard((spec.repo, spec.token))
+        if branch.refusal:
+            await require_whole(checkout.origin.url)
         return branch
 
     async def commit_edits(self, turn: Turn, message: str) -> None:
@@ -247,6 +263,7 @@ class Workspaces:
                 continue
             try:
                 async with self._lock(path):
+                    await self._unflushed.mark(path)
                     await self._checkout(path, record).commit_edits(message)
             except (GitFailed, Damaged, SeatBlocked, OSError) as error:  # the files stay
                 log.warning("workspace_not_committed", path=str(path), error=str(error))
@@ -316,6 +333,7 @@ class Workspaces:
     async def _save(self, checkout: Checkout, record: Record, work: str) -> None:
         path = checkout.path
         try:
+            await self._unflushed.mark(path)
             await checkout.put_away()
         except (GitFailed, Damaged, SeatBlocked, OSError) as error:
             if record.expires <= self._clock.now():  # that of a closed item is tried each minute
@@ -348,19 +366,14 @@ class Workspaces:
             try:
                 return await prepare()
             except Damaged as error:
-                self._set_aside(checkout.path, error)
+                set_aside(checkout.path, self._clock, str(error))
             except GitFailed as error:
                 if await repository.repair():
                     continue
                 if not await checkout.is_damaged():
                     raise
-                self._set_aside(checkout.path, error)
+                set_aside(checkout.path, self._clock, str(error))
         return await prepare()
-
-    def _set_aside(self, path: Path, error: Exception) -> None:
-        aside = path.with_suffix(f".damaged-{self._clock.now():%Y%m%dT%H%M%S%f}")
-        (path if path.exists() else path.with_suffix(SAVED)).rename(aside)
-        log.warning("workspace_damaged", error=str(error), moved_to=str(aside))
 
     async def _bring_up_to_date(
         self,
@@ -473,6 +486,8 @@ class Workspaces:
         seat = turn.seat
         conversation = "" if spec.per == "seat" else conversation_of(turn)
         origin = origin_for(turn, self.url_of(spec.repo), branch_of(seat.handle, conversation))
+        if spec.pushes is None and folder_of(origin.url):
+            origin = structs.replace(origin, is_direct=True)
         return Record(
             seat=seat.handle,
             conversation=conversation,
@@ -498,6 +513,9 @@ class Workspaces:
 
     def _lock(self, path: Path) -> asyncio.Lock:
         return self._locks.setdefault(path, asyncio.Lock())
+
+    def _is_busy(self, path: Path) -> bool:
+        return self._lock(path).locked() or self._has_runner(path.parent.name)
 
     def _write(self, path: Path, record: Record) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)

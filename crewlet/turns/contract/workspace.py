@@ -15,7 +15,8 @@ class Workspace(Struct, frozen=True, kw_only=True):
     which it started. `notes` says in sentences what a turn must know, such as a force-push.
     Its first `own_notes` lines quote nothing from the repository.
     `cache` is the folder for the downloads of package managers. `stand_ins` has, for paths that
-    the sandbox hides, the part of the checkout to show there.
+    the sandbox hides, the part of the checkout to show there. `loss` is the note that a power cut
+    has taken the edits that were not pushed, or empty.
     """
 
     path: Path
@@ -28,6 +29,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     own_notes: int = 0
     cache: Path | None = None
     stand_ins: Mapping[Path, Path] = field(default_factory=dict)
+    loss: str = ""
 
     def __repr__(self) -> str:
         return f"Workspace({str(self.path)!r}, {self.branch!r})"

@@ -1,7 +1,8 @@
 """Moves the branch that a person has checked out, so that their files end all old or all new.
 
 Git runs apart from the node, and finishes if the node dies. If git itself fails or is killed, a
-journal in the git folder lets the node put back the files that git wrote, and no others.
+journal in the git folder lets the node put back the files that git wrote, and no others. The
+journal is on the disk before git starts, and stays until git's files are.
 """
 
 from __future__ import annotations
@@ -19,21 +20,25 @@ from typing import Final
 
 import structlog
 
+from actors import syscalls
+from crewlet import disk
 from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.durable import flush_repository, flush_settings, git_dir_of
 from crewlet.agents.workspaces.git import (
     TIMEOUT_S,
     GitFailed,
     failure,
+    folder_of,
     git,
     git_command,
     git_variables,
     run_git,
 )
-from crewlet.agents.workspaces.repository import folder_of, is_checkout
+from crewlet.agents.workspaces.repository import is_checkout
 from crewlet.agents.workspaces.tree import remove_tree
 
 JOURNAL: Final = "crewlet-landing"
-"""It has the `plan`, a hard link to each old file under its number, and the new `index`."""
+"""It has the `plan`, its `boot`, a hard link to each old file by number, and the new `index`."""
 
 POLL_S: Final = 0.2
 
@@ -73,10 +78,7 @@ class OwnCheckout:
     def __init__(self, folder: Path, branch: str) -> None:
         self.branch = branch
         self._folder = folder
-        self._git_dir = folder / ".git"
-        if self._git_dir.is_file():  # as in a linked work tree
-            link = os.fsdecode(self._git_dir.read_bytes())
-            self._git_dir = folder / link.removeprefix("gitdir: ").rstrip("\r\n")
+        self._git_dir = git_dir_of(folder)
         self._journal = self._git_dir / JOURNAL
 
     async def advance(self, source: Path, old: str, new: str) -> None:
@@ -98,7 +100,7 @@ class OwnCheckout:
         try:
             beyond_parents = f"{new}^!\n".encode()
             pack = await run_git(source, "pack-objects", "--revs", "--stdout", stdin=beyond_parents)
-            await git(self._git_dir, "unpack-objects", "-q", stdin=pack.stdout, personal=True)
+            await self._git("unpack-objects", "-q", stdin=pack.stdout)
             await self._git("rev-list", "--objects", "--quiet", new, f"^{old}", "--")
         except GitFailed:  # something is missing, as after the person has deleted the branch
             quietly = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc")
@@ -107,12 +109,14 @@ class OwnCheckout:
     async def _advance(self, old: str, new: str) -> None:
         async with self._alone() as lock:
             await self._recover()
+            paths = await self._paths(old, new)
             try:
-                await asyncio.to_thread(self._write_journal, old, new, await self._paths(old, new))
+                await asyncio.to_thread(self._write_journal, old, new, paths)
                 await asyncio.to_thread(self._merge, old, new, lock)
             except (GitFailed, OSError):
                 await self._recover()
                 raise
+            await self._flush(paths)
             await asyncio.to_thread(self._delete_journal)
 
     @asynccontextmanager
@@ -136,7 +140,14 @@ class OwnCheckout:
         for number, name in enumerate(paths):
             if self._state_of(path := self._folder / name):
                 _link(path, self._journal / str(number))
+        (self._journal / "boot").write_text(syscalls.boot_id())
         (self._journal / "plan").write_bytes(os.fsencode(f"{old} {new} {self.branch}"))
+        disk.flush_named(*sorted(self._journal.iterdir()), below=self._git_dir)
+
+    async def _flush(self, paths: list[str]) -> None:
+        files = [*(self._folder / name for name in paths), self._git_dir / "index", self._git_dir]
+        await asyncio.to_thread(disk.flush_named, *files, below=self._folder)
+        await flush_repository(str(self._folder))
 
     def _delete_journal(self) -> None:
         (self._journal / "plan").unlink(missing_ok=True)
@@ -144,7 +155,8 @@ class OwnCheckout:
 
     def _merge(self, old: str, new: str, lock: int) -> None:
         settings = (f"branch.{self.branch}.mergeOptions=", "maintenance.auto=false")
-        words = (str(self._journal), old, HEADS + self.branch, *git_command(settings), *_MERGE, new)
+        command = git_command((*settings, *flush_settings()))
+        words = (str(self._journal), old, HEADS + self.branch, *command, *_MERGE, new)
         with subprocess.Popen(
             ["/bin/sh", "-c", _ADVANCE, "sh", *words],
             cwd=self._folder,
@@ -171,11 +183,15 @@ class OwnCheckout:
                 await self._put_back(old, new)
             elif index.exists() and _is_newer(index, self._git_dir / "index"):
                 index.replace(self._git_dir / "index")
-            await self._unlock(old, new, branch)
+            was_cut = _content_of(self._journal / "boot").decode() not in ("", syscalls.boot_id())
+            await self._unlock(old, new, branch, was_cut=was_cut)
+            if was_cut:
+                await self._write_again(old, new)
+            await self._flush(await self._paths(old, new))
         await asyncio.to_thread(self._delete_journal)
 
-    async def _unlock(self, old: str, new: str, branch: str) -> None:
-        """Remove the locks whose content shows that they are this merge's."""
+    async def _unlock(self, old: str, new: str, branch: str, *, was_cut: bool) -> None:
+        """Remove the locks whose content shows that they are this merge's. A cut empties them."""
         ref = self._folder / await self._git("rev-parse", "--git-path", f"{HEADS}{branch}.lock")
         if _content_of(ref).strip() == new.encode():
             (self._git_dir / "HEAD.lock").unlink(missing_ok=True)
@@ -183,11 +199,25 @@ class OwnCheckout:
         for name, ours in (("ORIG_HEAD.lock", f"{old}\n".encode()), ("index.lock", _SIGNATURE)):
             if _content_of(self._git_dir / name) == ours:
                 (self._git_dir / name).unlink()
+        others = (self._git_dir / f"{name}.lock" for name in ("HEAD", "ORIG_HEAD", "index"))
+        for lock in (ref, *others):
+            if was_cut and not _content_of(lock):
+                lock.unlink(missing_ok=True)
+
+    async def _write_again(self, old: str, new: str) -> None:
+        """Complete the files that git had written only to memory. A person's edits stay."""
+        differing = await self._names("diff-files")
+        staged = await self._names("diff-index", "--cached", new)
+        for name in set(await self._paths(old, new)).intersection(differing).difference(staged):
+            path = self._folder / name
+            if self._state_of(path) and await self._is_start_of(new, name):
+                path.unlink()
+            if _is_free(path, self._folder):
+                await self._git("checkout-index", "--index", "--", name)
 
     async def _put_back(self, old: str, new: str) -> None:
         """A file that the person has edited, staged or committed since stays as it is."""
-        listing = await self._git("diff-index", "--cached", "-z", "--name-status", old)
-        staged = set(listing.split("\0")[1::2])
+        staged = set(await self._names("diff-index", "--cached", old))
         restored = {}
         for number, name in enumerate(await self._paths(old, new)):
             path = self._folder / name
@@ -229,12 +259,17 @@ class OwnCheckout:
         return found.st_mode, found.st_size, found.st_mtime_ns
 
     async def _paths(self, old: str, new: str) -> list[str]:
-        listing = await self._git("diff-tree", "-r", "-z", "--name-status", old, new)
+        return await self._names("diff-tree", "-r", old, new)
+
+    async def _names(self, diff: str, *args: str) -> list[str]:
+        listing = await self._git(diff, "-z", "--name-status", *args)
         return listing.split("\0")[1::2]
 
-    async def _git(self, *args: str) -> str:
-        settings = ["protocol.version=2"]
-        return await git(self._git_dir, *args, tree=self._folder, settings=settings, personal=True)
+    async def _git(self, *args: str, stdin: bytes = b"") -> str:
+        settings = ["protocol.version=2", *flush_settings()]
+        return await git(
+            self._git_dir, *args, tree=self._folder, stdin=stdin, settings=settings, personal=True
+        )
 
 
 async def checkouts_of(url: str) -> list[OwnCheckout]:
@@ -258,6 +293,13 @@ def _take(lock: int) -> bool:
     except OSError as error:  # NFS cannot lock a folder, and must do with the index's lock
         return not isinstance(error, BlockingIOError)
     return True
+
+
+def _is_free(path: Path, top: Path) -> bool:
+    """Whether a file can be written there without replacing anything."""
+    folders = (top / name for name in path.relative_to(top).parents[:-1])
+    is_blocked = any(one.is_symlink() or one.is_file() for one in folders)
+    return not is_blocked and not os.path.lexists(path)
 
 
 def _restore(kept: Path, path: Path) -> None:

@@ -1,0 +1,136 @@
+"""Knows which checkouts a power cut may have damaged, so that edits themselves need no flush.
+
+`workspaces/unflushed/BOOT/` exists from a node's start to its clean end, with an empty file for
+each checkout whose edits may be only in memory. The folder of another boot so shows a power cut.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote, unquote
+
+import structlog
+
+from actors import syscalls
+from actors.ports import Clock
+from crewlet import disk
+from crewlet.agents.workspaces.caches import Caches
+from crewlet.agents.workspaces.checkout import LOST, SAVED
+from crewlet.agents.workspaces.clone import DISTRUSTED
+from crewlet.agents.workspaces.tree import remove_tree
+
+FLUSH_S: Final = 60.0
+
+_LOSS: Final = (
+    "The machine went down, and came back at {now:%F %T} UTC. Your checkout was made anew from "
+    "what you had pushed. All edits and commits that you had not pushed are gone, whatever earlier "
+    "results say. Look at the files, and do the missing work again before you call it finished."
+)
+
+log = structlog.get_logger(__name__)
+
+
+class Unflushed:
+    """`is_busy` says whether a process may write to a checkout now. Methods raise OSError."""
+
+    def __init__(
+        self, root: Path, clock: Clock, caches: Caches, is_busy: Callable[[Path], bool]
+    ) -> None:
+        self._root = root
+        self._clock = clock
+        self._caches = caches
+        self._is_busy = is_busy
+        self._has_begun = False
+        self._marked: set[Path] = set()
+        self._idle: set[Path] = set()
+
+    def begin(self) -> None:
+        """Put away what an earlier boot has left unflushed. Call it before any use of `root`."""
+        if self._has_begun:
+            return
+        for marks in set(self._marks.parent.glob("*/")) - {self._marks}:
+            self._recover(marks)
+        self._marks.mkdir(parents=True, exist_ok=True)
+        disk.flush_named(self._marks, below=self._root.parent)
+        self._marked = self._checkouts_in(self._marks)  # of a node that was killed
+        self._has_begun = True
+
+    async def mark(self, checkout: Path) -> None:
+        """Call it before a write, when the checkout is already busy."""
+        self.begin()
+        self._idle.discard(checkout)
+        self._marks.mkdir(parents=True, exist_ok=True)  # a person may delete `workspaces/`
+        self._mark_of(checkout).touch()
+        self._marked.add(checkout)
+        await asyncio.to_thread(disk.flush, [self._marks])
+
+    async def flush_periodically(self) -> None:
+        while True:
+            await asyncio.sleep(FLUSH_S)
+            try:
+                if not all(map(self._is_busy, self._marked)):
+                    await self.flush()
+            except OSError as error:
+                log.warning("workspaces_not_flushed", error=str(error))
+
+    async def flush(self) -> None:
+        """Put the idle checkouts on the disk, so that they keep their edits through a cut."""
+        self._idle = {path for path in self._marked if not self._is_busy(path)}
+        await asyncio.to_thread(disk.flush_everything, self._root)
+        for path in self._idle:  # without those that were marked again meanwhile
+            self._mark_of(path).unlink(missing_ok=True)
+        self._marked -= self._idle
+
+    async def end(self) -> None:
+        """The checkout of a program that outlives the node stays marked."""
+        if not self._has_begun:
+            return
+        await self.flush()
+        self._has_begun = False
+        if not self._marked:
+            remove_tree(self._marks)
+        disk.flush([self._marks, self._marks.parent])
+
+    def _recover(self, marks: Path) -> None:
+        """The marks go last, so a cut in between only repeats this."""
+        changed = self._caches.drop_all()
+        for clone in self._root.glob("clones/*.git"):
+            (clone / DISTRUSTED).touch()
+            changed.append(clone)
+        for path in self._checkouts_in(marks):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            record = path.with_suffix(".json")
+            if record.exists() and not record.stat().st_size:
+                record.unlink()
+            path.with_suffix(LOST).write_text(_LOSS.format(now=self._clock.now()))
+            if path.exists() or path.with_suffix(SAVED).exists():
+                set_aside(path, self._clock, "it was in use when the machine went down")
+            changed += [path.with_suffix(LOST), path.parent]
+        disk.flush(changed)
+        remove_tree(marks)
+
+    @cached_property
+    def _marks(self) -> Path:
+        return self._root / "unflushed" / (syscalls.boot_id() or "unknown")
+
+    def _mark_of(self, checkout: Path) -> Path:
+        return self._marks / quote(f"{checkout.parent.name}/{checkout.name}", safe="")
+
+    def _checkouts_in(self, marks: Path) -> set[Path]:
+        return {self._root / "seats" / unquote(mark.name) for mark in marks.glob("*%2F*")}
+
+
+def loss_of(checkout: Path) -> str:
+    """Return what the checkout's next turn must be told about a power cut, or ''."""
+    note = checkout.with_suffix(LOST)
+    return note.read_text() if note.exists() else ""
+
+
+def set_aside(checkout: Path, clock: Clock, reason: str) -> None:
+    aside = checkout.with_suffix(f".damaged-{clock.now():%Y%m%dT%H%M%S%f}")
+    (checkout if checkout.exists() else checkout.with_suffix(SAVED)).rename(aside)
+    log.warning("workspace_damaged", error=reason, moved_to=str(aside))

@@ -1,0 +1,185 @@
+"""The power fails at each step from an edit to the recorded merge, on a real node."""
+
+import contextlib
+import shutil
+
+import psutil
+import pytest
+
+from tests.checks.shop import PUSH, Shop, claim, make_repository, run, work
+from tests.doubles import Vendor
+from tests.power.machine import kill_with_children
+from tests.workspaces.conftest import sh
+
+pytestmark = [pytest.mark.real, pytest.mark.long]
+
+AUTO = {"repo": "app", "check": "sh check.sh", "merge": "auto", "sandbox": "off"}
+EDIT = "mkdir -p new; echo 80 > new/price.txt; echo bye > hello.txt"
+TOLD = "The machine went down"
+
+# Stops the node and itself after the first git command whose arguments match.
+GIT = """#!/bin/sh
+case "$*" in {pattern}) ;; *) exec {git} "$@";; esac
+[ -e {pid} ] || exec {git} "$@"
+{git} "$@"
+node=$(cat {pid}); rm {pid}; kill -STOP $node $$
+"""
+FAILPOINTS = {
+    "edited": "after_write_recorded:1",
+    "push-recorded": "after_write_recorded:2",
+    "claimed": "after_write_recorded:3",
+    "checked": "before_merge_pushed:1",
+    "merged": "after_merge_pushed:1",
+}
+COMMANDS = {
+    "pushed": "*push*HEAD:refs/heads/crewlet/*",
+    "in-the-trial": "*merge*--no-ff*",
+    "objects-copied": "*unpack-objects*",
+    "base-moved": "*--no-overwrite-ignore*|*push*:refs/heads/main",
+}
+
+
+@contextlib.contextmanager
+def shop_on(machine, branch="main"):
+    """The repository has a disk of its own, and its owner is on `branch`."""
+    machine.add_disk(machine.folder / "app")
+    make_repository(machine.folder / "seed", "echo all is well")
+    sh(machine.folder, f"cp -a seed/. app; git -C app checkout -qB {branch}")
+    vendor = Vendor(thoughts=0)
+    with vendor.serving():
+        shop = Shop(machine.folder, vendor, {"dev": AUTO | {"base": "main"}}, "lease: {ttl_s: 6}")
+        machine.flush()
+        try:
+            yield shop
+        finally:
+            shop.stop()
+            print(shop.log.read_text()[-6000:])
+
+
+def agent(key):
+    """It starts over when it is told of the cut, and only then."""
+    plans = {False: work(EDIT), True: work(EDIT)}
+
+    def answer(asked):
+        plan = plans[any(TOLD in one["text"] for one in asked.messages)]
+        step = plan.pop(0) if plan else "Nothing is left."
+        return step(key) if callable(step) else step
+
+    return answer
+
+
+def start_until(shop, step, tools):
+    env = shop._environment
+    if step in FAILPOINTS:
+        env |= {"CREWLET_FAILPOINT": f"{FAILPOINTS[step]}=stop", "CREWLET_TEST_BUILD": "1"}
+    if step in COMMANDS:
+        script = GIT.format(pattern=COMMANDS[step], git=shutil.which("git"), pid=tools / "pid")
+        (tools / "git").write_text(script)
+        (tools / "git").chmod(0o755)
+        env["PATH"] = f"{tools}:{env['PATH']}"
+    shop.start()
+    (tools / "pid").write_text(str(shop.process.pid))
+    env.pop("CREWLET_FAILPOINT", None)
+
+
+def wait_until_stopped(shop):
+    shop.wait(lambda: psutil.Process(shop.process.pid).status() == psutil.STATUS_STOPPED)
+
+
+def assert_merged_once(shop):
+    shop.git("app", "git fsck --strict")
+    assert shop.git("app", "git show main:new/price.txt main:hello.txt") == "80\nbye"
+    assert shop.git("app", "git rev-list --count --first-parent main") == "2"
+    assert shop.git("app", "git status --porcelain; find .git -name '*.lock'") == ""
+
+
+@pytest.mark.certifies(1360, 1361, 1362)
+@pytest.mark.parametrize(
+    ("step", "branch", "kept"),
+    [
+        *((step, "main", "names") for step in (*FAILPOINTS, *COMMANDS, "done")),
+        *((step, "main", "nothing") for step in ("pushed", "claimed", "base-moved", "done")),
+        ("base-moved", "other", "nothing"),
+        ("done", "other", "nothing"),
+        ("done", "other", "names"),
+    ],
+)
+def test_an_item_is_merged_whole_and_once(machine, tmp_path, step, branch, kept):
+    with shop_on(machine, branch) as shop:
+        start_until(shop, step, tmp_path)
+        shop.plans["ENG-1"] = agent("ENG-1")
+        shop.write("work.new", title="Set the price", assignee="dev")
+        if step == "done":
+            shop.reaches("ENG-1", "done")
+        else:
+            wait_until_stopped(shop)
+        kill_with_children(shop.process)
+        machine.cut(names=kept == "names")
+
+        shop.git("app", "git fsck --strict")
+        if step in ("push-recorded", "claimed"):
+            assert shop.git("app", "git show crewlet/dev/eng-1:new/price.txt") == "80"
+        if step in ("merged", "done"):
+            assert_merged_once(shop)
+
+        shop.start()
+        shop.reaches("ENG-1", "done")
+        shop.after("ENG-1")
+        shop.wait(lambda: not (shop.folder / "app/.git/crewlet-landing").exists())
+        assert_merged_once(shop)
+        report = shop.text("report")
+        print(report)
+        assert "Needs you  nothing" in report
+        assert f"merged {shop.git('app', 'git rev-parse --short=7 main')}" in report
+
+
+@pytest.mark.certifies(1362)
+@pytest.mark.parametrize("end", ["kill", "stop-and-cut"])
+def test_edits_outlast_a_kill_and_a_cut_after_a_clean_end(machine, end):
+    with shop_on(machine) as shop:
+        shop.start()
+        key = shop.file("dev", run(EDIT), claim("blocked"), "Is 80 right?")
+        shop.after(key)
+        if end == "kill":
+            kill_with_children(shop.process)
+        else:
+            shop.stop()
+            machine.cut(names=True)
+        shop.start()
+        shop.plans[key] = [PUSH, claim(), "Done."]
+        shop.write("work.comment", key=key, text="80 is right")
+        shop.landing(key, "merged")
+        assert_merged_once(shop)
+        assert TOLD not in shop.requests[key][-1]
+
+
+@pytest.mark.certifies(1361)
+def test_a_cut_while_git_writes_the_persons_files_keeps_their_edit(machine, tmp_path):
+    with shop_on(machine) as shop:
+        smudge = f"if mkdir {tmp_path}/halfway; then kill -STOP $$; fi; cat"
+        shop.git("app", f"git config filter.slow.smudge '{smudge}'; echo mine >> .gitignore")
+        shop.git("app", "echo 'price.txt filter=slow' > .git/info/attributes")
+        machine.flush()
+        shop.start()
+        key = shop.file("dev", *work(EDIT))
+        shop.wait((tmp_path / "halfway").exists)
+        kill_with_children(shop.process)
+        machine.cut(names=True)
+        shop.start()
+        shop.reaches(key, "done")
+        assert shop.git("app", "tail -1 .gitignore; git checkout -q .gitignore") == "mine"
+        assert_merged_once(shop)
+
+
+@pytest.mark.certifies(1364)
+def test_the_report_asks_for_the_repair_of_a_damaged_repository(machine):
+    with shop_on(machine) as shop:
+        shop.start()
+        shop.reaches(shop.file("dev", *work(EDIT)), "done")
+        shop.git("app", ": > .git/objects/$(git rev-parse main | sed 's,..,&/,')")
+        shop.file("dev", *work("echo 90 > new/price.txt"))
+        shop.wait(lambda: "git fsck" in str(shop.why("dev")), 30)
+        report = shop.text("report")
+        print(report)
+        assert "is damaged" in report
+        assert "Needs you  nothing" not in report
