@@ -76,11 +76,12 @@ _DAMAGED: Final = re.compile(
 class GitFailed(Exception):
     """A git command failed. The text is the start of its error, on one line and without secrets.
 
-    `said` has the error's lines."""
+    `said` has the error's lines, and `code` is git's exit code if that is known."""
 
-    def __init__(self, message: str = "", said: str = "") -> None:
+    def __init__(self, message: str = "", said: str = "", code: int | None = None) -> None:
         super().__init__(message)
         self.said = said or message
+        self.code = code
 
 
 async def git(
@@ -132,7 +133,7 @@ async def run_git(
     if ended.code is None:
         raise GitFailed(f"git {args[0]} did not end within {TIMEOUT_S:.0f} s")
     if ended.code != 0 or _UNREAD_FILE in ended.stderr:
-        raise failure(args[0], ended.messages or [f"exit {ended.code}"])
+        raise failure(args[0], ended.messages or [f"exit {ended.code}"], ended.code)
     if ended.dropped:
         raise GitFailed(f"git {args[0]} printed more than {MAX_OUTPUT_BYTES} bytes")
     return ended
@@ -151,9 +152,9 @@ def git_variables(git_dir: Path | None, tree: Path | None, *, personal: bool) ->
     return {**inherited, **_VARIABLES, **located, "PATH": absolute_path()}
 
 
-def failure(command: str, lines: Sequence[str]) -> GitFailed:
+def failure(command: str, lines: Sequence[str], code: int | None = None) -> GitFailed:
     start = " ".join(redacted("\n".join(lines)).split())[:300]
-    return GitFailed(f"git {command}: {start}", message_of(lines))
+    return GitFailed(f"git {command}: {start}", message_of(lines), code)
 
 
 def message_of(lines: Iterable[str]) -> str:

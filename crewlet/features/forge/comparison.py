@@ -30,11 +30,11 @@ async def compare(
 
 
 async def _conflicts(repository: Repository, tips: Tips) -> bool:
-    """A git before 2.38 always fails here, and the check then finds out."""
+    """A git before 2.38 cannot tell, and the check before the merge then finds out."""
     try:
         await repository.git("merge-tree", "--write-tree", tips.base, tips.head)
-    except GitFailed:
-        return True
+    except GitFailed as error:
+        return error.code == 1
     return False
 
 
