@@ -148,6 +148,8 @@ def _answer(id: str, text: str, data: Path, out: Output) -> None:
     row = _row_of(id, data)
     if row["kind"] == "stalled" and _decide_work(id, text, data, out):
         return
+    if text != "yes" and row["kind"] in ("asked", "question") and _stop_merge(id, data):
+        note(f"the work on {id.upper()} is now merged only after a new yes")
     if row["kind"] not in _DECIDED:
         way = f"use `crewlet answer {argument(id)} TEXT`"
         raise Failed(f"no request {id[:64]!r} waits for a yes or no; {way}", REFUSED)
@@ -246,23 +248,41 @@ def _done(out: Output, target: str, said: str) -> None:
 
 
 def _unasked_work(id: str, data: Path) -> list[Row]:
-    """Return the passed work of an item, or of an earlier request, for which no request waits."""
+    """Return the open work of an item, or of an earlier request, for which no request waits."""
     if not ITEM_KEY.fullmatch(id) and not id.startswith("approval-"):
         return []
     with suppress(Failed):  # the caller's next step says why
         found = (one for one in branches_of(data, id) if "mergeable" in one and not one["request"])
-        return [one for one in found if one["mergeable"] or one["approved"]]
+        return [one for one in found if one["mergeable"] or one["approved"] or _may_land(one)]
     return []
 
 
+def _may_land(work: Row) -> bool:
+    is_open = work["state"] not in ("", "merged", "withdrawn")
+    return bool(is_open and work["merges"] and work["files"])
+
+
 def _decide_work(id: str, text: str, data: Path, out: Output, state: str = "") -> bool:
-    """False if `id` names no such work in this state."""
+    """False if `id` names no such work in this state. Only a yes needs work that has passed."""
     for work in _unasked_work(id, data):
-        if state in ("", work["state"]):
-            said = {"handle": work["seat"], "of": id, "commit": work["head"], "text": text}
-            out.rows(ask(data, "workspace.decide", said), _SETTLED)
+        takes_it = text != "yes" or work["mergeable"] or work["approved"]
+        if takes_it and state in ("", work["state"]):
+            out.rows(ask(data, "workspace.decide", _decision(id, work, text)), _SETTLED)
             return True
     return False
+
+
+def _stop_merge(id: str, data: Path) -> bool:
+    """A no to an item's question is also one to work that would land whatever the answer."""
+    states = ("failed", "approved", "submitted")
+    found = [one for one in _unasked_work(id, data) if one["state"] in states]
+    for work in found:
+        list(ask(data, "workspace.decide", _decision(id, work, "no")))
+    return bool(found)
+
+
+def _decision(id: str, work: Row, text: str) -> Row:
+    return {"handle": work["seat"], "of": id, "commit": work["head"], "text": text}
 
 
 def _review(key: str, text: str, data: Path, out: Output) -> None:

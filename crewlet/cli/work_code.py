@@ -64,6 +64,7 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
         yield "pull", [url]
     if work.get("state") == "submitted":
         yield "waits for", [work["waits_for"]]
+    yield "reason", [work.get("reason", "")]
     yield "diff", [f"crewlet work diff {argument(work['request'] or key)}"] if work["files"] else []
     if work["approved"]:
         yield "merge", ["approved" if url else "approved; the node is merging it"]

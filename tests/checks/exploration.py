@@ -59,7 +59,8 @@ def finding(verdict, head, **more):
 
 def answered(claim=None, base="main", **more):
     items = () if claim is None else (replace(ITEM, claim=claim),)
-    return inputs.Answered(source=SOURCE, base=base, items=items, **more)
+    claiming = "new" if claim else "kept"
+    return inputs.Answered(source=SOURCE, base=base, items=items, claim=claiming, **more)
 
 
 def decided(row, answer, text="", **other):
@@ -76,7 +77,7 @@ def inputs_for(row):
     yield "another's commit", inputs.Pushed(work("new"), in_turn=False)
     yield "a replay", inputs.Replayed(row.head, work("new"), ())
     yield "words are read", inputs.Read(ITEM.key, 0, had_words=True)
-    yield "an answer", answered(must_claim=row.must_claim)
+    yield "an answer", answered()
     for claim in ("done", "review", ""):
         yield "an answer", answered(claim)
     yield "another base", answered("done", base="other")
@@ -161,6 +162,10 @@ def _plain(row):
     return replace(
         row,
         work=Work(seat="dev", branch=row.branch, head="head", files=row.work.files, check=check),
+        claim="head" if row.is_claimed else "",
+        yes=row.yes and replace(row.yes, commit="head", despite=""),
+        refused_at=None,
+        reason="",
         base="main",
         starts=(),
         hold=row.hold and HOLD,

@@ -45,6 +45,7 @@ def run(command):
 
 
 PUSH = call("workspace_push", message="Do the work")
+FINISH = call("workspace_finish")
 
 
 def claim(state="done", **more):
@@ -55,8 +56,22 @@ def work(command, state="done"):
     return [run(command), PUSH, claim(state), "All tests pass."]
 
 
-def mend(command):
-    return [run(command), PUSH, "Mended."]
+def mend(command, key=""):
+    """The push and the new claim are one step."""
+
+    def push_and_claim(own):
+        return Answer(calls=[*PUSH.calls, *claim()(key or own).calls])
+
+    return [run(command), push_and_claim, "Mended."]
+
+
+def finished(command):
+    """For a task without an item."""
+    return [run(command), Answer(calls=[*PUSH.calls, *FINISH.calls]), "Finished."]
+
+
+def unclaimed(command):
+    return [run(command), PUSH, "Pushed."]
 
 
 def make_repository(path, check):

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.checks.shop import PUSH, claim, mend, run, running, work
+from tests.checks.shop import PUSH, claim, finished, mend, run, running, work
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
@@ -57,7 +57,7 @@ def test_closing_an_item_warns_that_nothing_was_merged_and_names_a_way_back(shop
 
 
 def test_the_report_lists_a_merge_without_an_item(shop):
-    shop.command("send", "dev", shop.task(*mend("echo d > d.txt")), "--wait")
+    shop.command("send", "dev", shop.task(*finished("echo d > d.txt")), "--wait")
     commit = shop.git("dev", "git rev-parse main")
     assert shop.call("report")[0]["merges"][-1]["items"] == []
     assert f"merged {commit[:7]}" in shop.command("report").stdout.decode()

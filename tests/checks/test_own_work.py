@@ -7,7 +7,7 @@ from itertools import chain, cycle
 import pytest
 
 from tests.checks.embedded import in_a_process, start  # noqa: F401 - a fixture
-from tests.checks.shop import PUSH, call, claim, mend, run, running, work
+from tests.checks.shop import PUSH, call, claim, mend, run, running, unclaimed, work
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.real, pytest.mark.long, needs_bwrap]
@@ -31,7 +31,7 @@ def shop(start):  # noqa: F811
 
 def begun(shop, command=A, seat="dev"):
     """Return an item whose work is pushed, but not claimed."""
-    key = shop.file(seat, *mend(command))
+    key = shop.file(seat, *unclaimed(command))
     shop.after(key)
     return key
 
@@ -246,7 +246,7 @@ def test_a_branch_that_the_item_did_not_make_stays_as_it_is(shop):
 @pytest.mark.certifies(988)
 def test_an_item_keeps_its_work_from_assignee_to_assignee(shop):
     key = begun(shop)
-    go_on(shop, key, *mend("cp a.txt b.txt"), assignee="second")
+    go_on(shop, key, *unclaimed("cp a.txt b.txt"), assignee="second")
     go_on(shop, key, *work("cp b.txt c.txt"), assignee="dev")
     assert merged(shop, key) == ["a.txt", "b.txt", "c.txt"]
     assert shop.git("dev", "git branch --list 'crewlet/*'") == "crewlet/dev/eng-1"
@@ -296,7 +296,7 @@ def test_the_new_assignee_may_push_the_branch(shop):
 def test_the_former_assignee_may_not_push_the_branch(shop):
     shop.commit("dev", "echo crewlet/own/eng-1 > to")
     key = begun(shop, seat="own")
-    go_on(shop, key, *mend(A), assignee="dev")
+    go_on(shop, key, *unclaimed(A), assignee="dev")
     shop.wait(lambda: history_of(shop, "a.txt", "--branches"), 40)  # `own` has a turn too
     shop.after(shop.file("own"))
     assert history_of(shop, "a.txt", "crewlet/own/eng-1")

@@ -10,6 +10,8 @@ from tests.workspaces.conftest import origin, sh
 
 pytestmark = pytest.mark.real
 
+FINISH = [["workspace_finish", {}]]
+
 
 def pushes(script, **more):
     return {"shell": f"{script}; git add .; git commit -qm Work; git push -q", **more}
@@ -44,4 +46,8 @@ def test_all_tries_of_a_program_share_its_max_cost_usd(company, origin):
     ids=["notes", "agents"],
 )
 def test_auto_leaves_only_instructions_to_a_person(company, origin, name, result):
-    assert play(company, origin, pushes(f"echo Hello > {name}.md")) == result
+    assert play(company, origin, pushes(f"echo Hello > {name}.md", calls=FINISH)) == result
+
+
+def test_a_programs_push_is_no_claim(company, origin):
+    assert play(company, origin, pushes("echo Hello > NOTES.md")) == ("passed", 0, 1)

@@ -78,7 +78,7 @@ def count(row, effect):
         ("pass yes push pass", "reviewing", 2, 0),
         ("pass no", "pushed", 1, 1),
         ("pass no claim pass", "waiting", 1, 1),
-        ("pass no push pass yes pass-later", "approved", 2, 1),
+        ("pass no push claim pass yes pass-later", "approved", 2, 1),
         ("pass no push pass no pass-later", "waiting", 2, 1),
         ("pass silence pass-later", "waiting", 1, 0),
         ("pass person pass-later", "approved", 1, 0),

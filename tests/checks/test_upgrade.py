@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from crewlet.agents.workspaces.service import branch_of
-from tests.checks.shop import PUSH, mend, run, running, work
+from tests.checks.shop import PUSH, mend, run, running, unclaimed, work
 from tests.dashboard import site
 from tests.end_to_end.commands import nats_server
 from tests.released.checkout import RELEASE_WITH_PEOPLE, checkout
@@ -124,7 +124,7 @@ def test_auto_lands_nothing_that_a_person_refused_on_the_other_version(old, firs
 def test_a_conversation_of_an_earlier_version_keeps_its_branch(tmp_path):
     earlier = checkout(tmp_path / "code", RELEASE_WITH_PEOPLE)
     with running({"dev": {"sandbox": "off"}}, code=earlier) as shop:
-        key = shop.file("dev", *mend("echo old > old.txt"), *mend("cp old.txt new.txt"))
+        key = shop.file("dev", *unclaimed("echo old > old.txt"), *unclaimed("cp old.txt new.txt"))
         shop.after(key)
         shop.use(None)
         shop.restart()

@@ -52,6 +52,7 @@ class Story:
 
     def push(self, head):
         self.give(inputs.Pushed(Work(seat="dev", branch="b", head=head)))
+        self.give(inputs.Answered(source=self.row.source, base="main", claim="new"))
         self.passes(in_turn=True)
         self.fetch(head)
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 import httpx
 import pytest
 
-from tests.checks.shop import PUSH, call, claim, mend, run, work
+from tests.checks.shop import PUSH, call, claim, finished, mend, run, work
 from tests.forge.team import working
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
 
@@ -254,7 +254,10 @@ def test_a_closed_pull_request_drops_its_item_until_either_is_reopened(forge, re
 def test_work_without_an_item_gets_one(forge):
     with working(forge) as team:
         team.text(
-            "send", "dev", team.task(*mend("echo 1 > a.txt"), *mend("echo 2 >> a.txt")), "--wait"
+            "send",
+            "dev",
+            team.task(*finished("echo 1 > a.txt"), *mend("echo 2 >> a.txt", key="ENG-1")),
+            "--wait",
         )
         team.pull("ENG-1")
         team.ci("ENG-1", "failure")

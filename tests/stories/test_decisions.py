@@ -64,7 +64,10 @@ def test_a_person_can_stop_a_merge_during_its_last_check(shop, words):
     with shop.holding():
         shop.say(key, "yes")
         shop.wait(shop.trials)
-        assert shop.why("dev")["landing"] == f"the merge of {key} runs the check `sh check.sh`"
+        assert shop.why("dev")["landing"].startswith(
+            f"the merge of {key} runs the check `sh check.sh`"
+        )
+        assert shop.why("dev")["landing"].endswith("said yes)")
         shop.text(*words)
         shop.wait(lambda: not shop.trials())
     assert not shop.branch(key)["approved"]

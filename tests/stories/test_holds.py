@@ -3,7 +3,7 @@
 import pytest
 
 from tests.checks.embedded import embedded
-from tests.checks.shop import call, claim, mend, run, work
+from tests.checks.shop import call, claim, run, unclaimed, work
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 
@@ -143,7 +143,7 @@ def test_a_correction_takes_a_request_back_until_it_is_read(shop):
     [
         (work("echo 90 > price.txt"), "done", ["80", "90"]),
         (work("echo 90 > price.txt", "review"), "review", ["80"]),
-        (mend("echo 90 > price.txt"), "doing", ["80"]),
+        (unclaimed("echo 90 > price.txt"), "doing", ["80"]),
         ([claim(), "It is right."], "done", ["80"]),
     ],
     ids=["done", "review", "unclaimed", "no change"],

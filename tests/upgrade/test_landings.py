@@ -18,7 +18,7 @@ from crewlet.broker import JetStreamBroker
 from crewlet.broker.jetstream.dial import Address
 from tests.broker.real import started
 from tests.checks.reviewing import Pair, approves
-from tests.checks.shop import call, claim, mend, running, work
+from tests.checks.shop import call, claim, running, unclaimed, work
 from tests.checks.test_own_checkout import WAIT, halfway
 from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.end_to_end.commands import nats_server
@@ -160,7 +160,7 @@ def test_the_reason_of_a_refused_push_is_kept(old):
         hook = shop.folder / "dev/.git/hooks/pre-receive"
         hook.write_text("#!/bin/sh\necho Sign your commits; exit 1\n")
         hook.chmod(0o755)
-        key = shop.file("dev", *mend("echo a > a.txt"))
+        key = shop.file("dev", *unclaimed("echo a > a.txt"))
         shop.after(key)
 
         upgrade(shop)

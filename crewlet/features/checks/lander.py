@@ -1,7 +1,7 @@
 """The lander: moves a seat's landings on outside its turns. It runs while the node has the seat.
 
-The rows are its queue, so a restart needs no recovery. It calls no model, so neither a pause nor a
-budget stops it.
+The rows are its queue, so a restart needs no recovery. It calls no model, so it runs also while
+its seat is paused or has no budget.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from crewlet.features.checks import upgrade
 from crewlet.features.checks.git.trial import Tips
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs, pull_inputs, retries
-from crewlet.features.checks.machine.row import ENDED, Landing, Mender
+from crewlet.features.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
 from crewlet.features.checks.people import answers
@@ -111,6 +111,8 @@ class Lander:
             await keeper.apply(row, inputs.Withdrawn())
         elif lost := await self._lost(row):
             await keeper.apply(row, inputs.Withdrawn(lost))
+        elif remarks := await Holds(self._host, self._seat, exact=False).since_yes(row):
+            await keeper.apply(row, inputs.Remarked(remarks))
         elif row.state == "waiting":
             await self._hold(row)
         elif (asked := row.open_review) and asked.reviewer == spec.reviewer:
@@ -157,6 +159,11 @@ class Lander:
             if hold != row.hold:
                 await self._hold(row)
             return False
+        if row.hold is not None and row.hold.code == PAUSED:
+            if await self._host.is_paused(self._seat):
+                return False
+            if row.claims:  # words on an item would be a hold; those of a chat are only mail
+                return True
         if self._now() - since < QUIET_S:
             return False
         del self._free_since[row.id]

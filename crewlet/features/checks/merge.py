@@ -75,6 +75,11 @@ class Merger:
             self._trials = Trials(self._job, spec)
         return self._trials
 
+    @property
+    def _is_decided(self) -> bool:
+        """Whether `auto` needs no findings any more. It does once a review is dismissed."""
+        return self.row.yes is not None and self.row.yes.review is None
+
     async def apply(self, given: inputs.Input) -> None:
         self.row = await self._keeper.apply(self.row, given)
 
@@ -127,7 +132,7 @@ class Merger:
         if own.verdict is not None:
             return replace(own.verdict.adding(own.note), base=tips.base, at=now)
         found = (await self._run_check(own.tips, earlier)).adding(own.note)
-        if found.verdict != "passed" or self.row.approved_by:
+        if found.verdict != "passed" or self._is_decided:
             return found
         return replace(found.adding(own.doubt), doubt=found.doubt or own.doubt)
 
@@ -137,7 +142,7 @@ class Merger:
         now = self._host.clock.now()
         self._report(f"runs the check {named(trials.spec.check)}")
         base = self._keeper.bases[self.row.repo, tips.base_name]
-        is_approved = bool(self.row.approved_by)
+        is_approved = self._is_decided
         judge = Judge(trials, trials.spec, base, self._on_ran, is_approved=is_approved)
         found = await judge.check(tips, await self._message())
         self._tested = found.tested
@@ -171,9 +176,18 @@ class Merger:
             return found
         if lost := await holds.lost(self.row):
             self.row = await apply(inputs.Withdrawn(lost))
+        is_paused = spec.merge == "auto" and await self._host.is_paused(self.row.seat)
         hold = await holds.first(self.row) if spec.merges else None
+        if remarks := await holds.since_yes(self._keeper.rows.get(self.row.id, self.row)):
+            self.row = await apply(inputs.Remarked(remarks))
         passed = inputs.Passed(
-            found, spec.merge, self._in_turn, hold, submits=bool(spec.forge), reviewer=spec.reviewer
+            found,
+            spec.merge,
+            self._in_turn,
+            hold,
+            submits=bool(spec.forge),
+            reviewer=spec.reviewer,
+            is_paused=is_paused,
         )
         self.row = await apply(passed)
         return self.row.check or found
@@ -213,7 +227,6 @@ class Merger:
             reached("before_merge_pushed")
             notice = await land(await self.trials.repository(), tips, commit)
             reached("after_merge_pushed")
-        base.green = (commit, self.trials.spec)
         said = notice and f"The repository said: {one_line(notice, SAID_CHARS)}"
         return passed.merged(tips.base_name, commit).adding(said)
 

@@ -23,6 +23,7 @@ from crewlet.agents.log_store import digest_of
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import LANDINGS, MERGES, Entry, Store
 from crewlet.errors import StoreUnavailable
+from crewlet.features.checks.machine import stored
 from crewlet.features.checks.machine.row import ENDED, Landing
 
 KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
@@ -77,7 +78,7 @@ class LandingStore:
             await self._store.put(LANDINGS, f"open.{new.seat}.{new.id}", b"{}")
         await self._copy_for_items(old, new)
         key = f"branch.{new.id}"
-        value = msgspec.json.encode(new)
+        value = stored.encode(new)
         may_expire = _may_expire(new)
         bucket = _WITHOUT_ITEM if may_expire else LANDINGS
         if old is None:
@@ -95,7 +96,7 @@ class LandingStore:
             if old is not None and item_id in before:
                 copy = old if old.state in ENDED else replace(old, state="withdrawn")
             key = _item_prefix(item_id) + new.id
-            await self._store.put(LANDINGS, key, msgspec.json.encode(copy))
+            await self._store.put(LANDINGS, key, stored.encode(copy))
 
     async def unlist(self, seat: str, id: str) -> None:
         if entry := await self._store.get(LANDINGS, f"open.{seat}.{id}"):
@@ -122,7 +123,7 @@ class LandingStore:
     async def add_merge(self, row: Landing) -> None:
         check = row.check and replace(row.check, output="")
         work = replace(row.work, commits=(), files=(), check=check)
-        value = msgspec.json.encode(replace(row, work=work, answer="", effects=()))
+        value = stored.encode(replace(row, work=work, answer="", effects=()))
         await self._store.put(MERGES, f"{_day_prefix(row.changed_at)}{row.id}.{row.head}", value)
 
 
@@ -144,7 +145,7 @@ def _day_prefix(moment: datetime) -> str:
 
 def _decoded(entry: Entry) -> Landing:
     try:
-        return msgspec.json.decode(entry.value, type=Landing)
+        return stored.decode(entry.value)
     except msgspec.MsgspecError as error:
         why = f"cannot read the landing {entry.key} ({error}); a later version may have written it"
         raise StoreUnavailable(why) from None

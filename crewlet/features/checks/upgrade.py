@@ -75,6 +75,7 @@ async def row_of_request(keeper: Keeper, run: Run, asked: Publication) -> Landin
             blank,
             work=await _work_of(keeper, asked),
             state="waiting",
+            claim=asked.commit,
             base=asked.base,
             made_for=row.made_for,
             is_aside=row.is_aside,

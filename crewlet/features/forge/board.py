@@ -10,7 +10,7 @@ from crewlet.features.feature import Host
 from crewlet.features.tracker.commands import CREATE, CreateItem
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.features.tracker.lookup import read_item
-from crewlet.features.tracker.queries import Filter
+from crewlet.features.tracker.queries import Filter, start_of
 from crewlet.features.tracker.questions import LIST
 from crewlet.features.tracker.results import Detail
 from crewlet.sources.native import NODE
@@ -36,15 +36,17 @@ class Board:
         is_recent = self._host.clock.now() - at < OLDEST_ID
         return derived_op_id(at, *parts, step="forge") if is_recent else ""
 
-    async def write(self, command: Command[Any], args: Any, by: Author, op_id: str = "") -> None:
+    async def write(self, command: Command[Any], args: Any, by: Author, op_id: str = "") -> int:
+        """Return the packed position of the change, or 0 if that is not known."""
         try:
             written = await self._host.state_logs.write(command, args, by=by, op_id=op_id)
         except LogRefusal as refusal:
             if refusal.code == "op_reused":  # an earlier try has written it, in other words
-                return
+                return 0
             raise
         if written.outcome == "unknown":
             raise StoreUnavailable("the broker did not confirm a change of the tracker")
+        return start_of(str(written.position)) if written.position else 0
 
     async def file(self, new: CreateItem, by: Author, op_id: str) -> Detail | None:
         """File an item that has a reference. Return it, unless it is purged already."""

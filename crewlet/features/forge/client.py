@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
@@ -13,6 +13,7 @@ from crewlet.features.forge.api import ForgeApi
 from crewlet.features.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.thread import marked, marker_in
+from crewlet.features.polling.deliveries import seconds
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
@@ -151,6 +152,8 @@ class Forge(ABC):
                 commit=fields.text(one, "commit_id"),
                 approves=one["state"] == "APPROVED",
                 text=fields.text(one, "body"),
+                id=fields.number(one, "id") or 0,
+                at=datetime.fromtimestamp(seconds(one, "submitted_at"), UTC),
             )
             for by, one in latest.items()
             if by and one["state"] != "DISMISSED" and not one.get("dismissed")

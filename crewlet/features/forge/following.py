@@ -12,7 +12,7 @@ from crewlet.features.checks.machine import pull_inputs
 from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import Due, PullRequest
 from crewlet.features.checks.machine.pull_rules import JUDGED
-from crewlet.features.checks.machine.snapshot import approver, head_of, pull_of
+from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.checks.merge import Merger
 from crewlet.features.forge import description, reading
@@ -173,7 +173,7 @@ class Following:
         row = visit.row
         title = f"{description.title_of(subjects)} (#{found.number})"
         message = f"Branch: {row.branch}"
-        if by := approver(row, seen):
+        if by := row.approved_by:
             message += f"\nApproved-by: {by}"
         async with self._keeper.alone(row) as apply:
             self._expect_unchanged()

@@ -12,12 +12,16 @@ from typing import Any, Final
 import structlog
 from msgspec.structs import replace
 
+from crewlet.agents.log_store import digest_of
+from crewlet.features.approvals.wording import read_answer
+from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.forge import issues
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.forges import Forges, seats_by_place
-from crewlet.features.forge.links import Link, place_of
+from crewlet.features.forge.links import Copy, Link, place_of
 from crewlet.features.forge.people import People
+from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery
 from crewlet.features.polling.poller import RepositoryPoller
 from crewlet.features.tracker.commands import (
@@ -37,6 +41,10 @@ FIRST_LOOK_BACK: Final = timedelta(days=1)
 """An issue that was labelled this long before the node's first start still counts."""
 
 MAX_COUNTED: Final = 100
+ONLY_A_REVIEW: Final = (
+    "A `yes` in a comment of `{login}` merges nothing. To say yes, approve the pull request in a "
+    "review."
+)
 ENDINGS: Final = ("unlabeled", "unassigned", "closed")
 
 log = structlog.get_logger(__name__)
@@ -190,6 +198,8 @@ class Intake:
         if not await self._is_writers(one):
             await self._links.change(item.id, lambda link: _counting(link, one.id))
             return
+        if post.get("state") == "approved" and not can_mend(self._company, item.assignee or ""):
+            post = {**post, "body": ""}  # code cannot read it, so a person is asked
         if not (text := issues.words_of(post, *await self._forge.comments_in(number, post))):
             return
         by = self._people.author(_sender(one))
@@ -197,7 +207,24 @@ class Intake:
             by = replace(by, guest=True)
         await self._links.change(item.id, lambda link: _hearing(link, number, by.guest))
         comment = AddComment(key=item.key, text=text, replies=not by.guest)
-        await self._board.write(ADD_COMMENT, comment, by, self._op_id(one))
+        if position := await self._board.write(ADD_COMMENT, comment, by, self._op_id(one)):
+            copy = Copy(position, datetime.fromtimestamp(one.at, UTC), _review(one))
+            await self._links.change(item.id, lambda link: _with_copy(link, copy))
+        is_approver = by.name in self._company.approvers_of(item.assignee or "")
+        if read_answer(text).answer == "yes" and not is_approver and not item.questions:
+            await self._explain_yes(one, item)
+
+    async def _explain_yes(self, one: Delivery, item: Detail) -> None:
+        if not (await self._links.of_item(item.id)).pull:
+            return
+        text = ONLY_A_REVIEW.format(login=_sender(one))
+        marker = f"{item.id}-{digest_of(_sender(one).encode())[:8]}"
+        try:
+            await self._forge.comment_once(_number(one), text, marker)
+        except PostFailed as failure:  # as in a locked thread; it must not hold up later events
+            if failure.kind == "outage":
+                raise
+            log.warning("reply_not_posted", item=item.key, reason=str(failure))
 
     async def _is_writers(self, one: Delivery) -> bool:
         login = _sender(one)
@@ -233,6 +260,19 @@ def _hearing(link: Link, number: int, is_guest: bool) -> Link:
         has_guest=link.has_guest or is_guest,
         is_discussed=link.is_discussed or number == link.pull,
     )
+
+
+def _with_copy(link: Link, copy: Copy) -> Link:
+    if any(one.position == copy.position for one in link.copies):
+        return link
+    return replace(link, copies=(*link.copies, copy)[-MAX_COUNTED:])
+
+
+def _review(one: Delivery) -> int | None:
+    """Return the id of the review to which a post belongs. Gitea's timeline has its own ids."""
+    if review := fields.obj(one.payload, "review"):
+        return fields.number(review, "review_id") or fields.number(review, "id")
+    return fields.number(one.payload, "comment", "pull_request_review_id")
 
 
 def _number(one: Delivery) -> int:

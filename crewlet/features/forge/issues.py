@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Sequence
 from typing import Final
 
@@ -17,6 +18,13 @@ from crewlet.sources.fields import Payload
 BODY_BYTES: Final = 24_000
 COMMENTS_BYTES: Final = 20_000
 COMMENT_BYTES: Final = 16_000
+
+_PRAISE: Final = re.compile(
+    r"\b(?:lgtm|sgtm|looks? (?:good|great|fine)(?: to me)?|approved?|yes|ok(?:ay)?|ship ?it|"
+    r"(?:all )?good(?: to go)?|fine|great|nice|perfect|thanks|thank you|thumbsup|rocket|tada)"
+    r"(?: work| job| now)?\b|\+1|[\s.,!:\u2705\U0001f44d\U0001f680\U0001f389\U0001f3fb-\U0001f3ff]",
+    re.IGNORECASE,
+)
 
 
 def seat_for(change: Payload, vendor: str, company: Company, seats: Collection[str]) -> str:
@@ -76,10 +84,15 @@ def words_of(*posts: Payload) -> str:
     return within(redacted_for_storage(text), COMMENT_BYTES).strip()
 
 
+def is_bare(approval: str) -> bool:
+    """Whether the text of an approving review asks nothing of the agent."""
+    return not _PRAISE.sub("", approval)
+
+
 def _with_place(post: Payload) -> str:
     text = fields.text(post, "body")
     if post.get("state") == "approved":
-        return ""  # an approval wakes no agent
+        return "" if is_bare(text) else f"Approved, with these words:\n\n{text}"
     if post.get("state") == "changes_requested":
         return f"Changes requested.\n\n{text}".strip()
     if not (path := fields.short(post, "path")):

@@ -6,6 +6,7 @@ An item's `references` show the same to people. They do not count, because an ag
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import datetime
 from typing import Final
 
 import msgspec
@@ -17,6 +18,14 @@ from crewlet.company.sections.forge import Address
 
 LINKS: Final = Bucket("forge", age_s=365 * 86_400.0, log=OWNERSHIP)
 TRIES: Final = 5
+
+
+class Copy(Struct, frozen=True, array_like=True):
+    """The comment at this position of the tracker was written `at` that time of the forge."""
+
+    position: int
+    at: datetime
+    review: int | None = None
 
 
 class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -34,6 +43,8 @@ class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A writer has commented on the pull request."""
     omitted: tuple[str, ...] = ()
     """The ids of strangers' comments."""
+    copies: tuple[Copy, ...] = ()
+    """The latest comments of writers."""
 
 
 def place_of(address: Address) -> str:

@@ -16,8 +16,10 @@ from crewlet.features.checks.merge import settings_of
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.feature import Host
+from crewlet.features.forge import ordering
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.description import Subject
+from crewlet.features.forge.links import Links
 from crewlet.features.forge.markup import end_of_log
 from crewlet.features.forge.people import People
 from crewlet.features.tracker.queries import start_of
@@ -49,14 +51,17 @@ async def read(
     holds = Holds(host, row.seat, exact=exact)
     if await holds.lost(row):
         raise Stale("its item was closed or reassigned")
+    is_paused = await host.is_paused(row.seat)
     hold = await holds.on_items(row)
+    may_have_yes = row.yes is not None or any(one.approves for one in reviews)
+    remarks = await holds.remarks(row) if may_have_yes else []
     if (spec := host.company().workspaces.get(row.seat)) is None:
         raise Stale("the seat's `workspace` was changed")
     now = host.clock.now()
     is_checked = row.check and retries.still_holds(
         row.check, row.head, base, settings_of(spec), now
     )
-    return Seen(
+    seen = Seen(
         at=now,
         found=found,
         base=base,
@@ -66,10 +71,14 @@ async def read(
         reviews=reviews,
         is_checked=bool(is_checked),
         hold=hold,
+        remarks=tuple(remarks),
+        is_paused=is_paused,
         spoken=_spoken(subjects, row.seat),
         doubt=_doubt(subjects),
         retries=spec.check_retries if can_mend(host.company(), row.seat) else 0,
     )
+    seen = await ordering.dated(seen, row, Links(host.store), forge.api.skew)
+    return ordering.without_uncopied(seen) if exact else seen
 
 
 async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, ...]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from msgspec.structs import replace
+
 from crewlet.features.checks.machine import snapshot
 from crewlet.features.forge import api, client, feature, intake, opening, people
 from tests.mutants.mutant import Patches, Tier
@@ -95,7 +97,13 @@ def red_ci_wakes_no_agent(patch: Patches) -> None:
 )
 def any_approval_is_a_yes(patch: Patches) -> None:
     """The approval of an agent, or of an earlier commit, merges the work."""
-    patch.set(snapshot, "approver", lambda row, seen: "".join(one.by for one in seen.reviews))
+    with_reviews = snapshot.with_reviews
+
+    def of_any_kind(row, seen, commits):
+        reviews = tuple(replace(one, commit=row.head, is_agents=False) for one in seen.reviews)
+        return with_reviews(row, replace(seen, reviews=reviews), commits)
+
+    patch.set(snapshot, "with_reviews", of_any_kind)
 
 
 @TIER.fault(f"{FOLLOWING}twenty_quiet_pull_requests_cost_few_requests", lines=(1049,))

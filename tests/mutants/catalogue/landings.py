@@ -52,18 +52,27 @@ def a_failure_drops_the_claim(patch: Patches) -> None:
 def unclaimed_work_is_merged(patch: Patches) -> None:
     """Half-done work lands because it passes."""
     patch.set(row.Landing, "is_offered", property(lambda self: True))
+    patch.set(row.Landing, "is_claimed", property(lambda self: True))
 
 
 @TIER.fault(f"{STEP}only_the_head_that_passed_is_pushed", lines=(843,))
 def the_pass_of_an_earlier_commit_counts(patch: Patches) -> None:
     """A check that ends after a new push approves the new commit."""
-    patch.set(rules, "_expect_head", lambda old, head: None)
+
+    def for_the_new_head(old, given):
+        return old, replace(given, found=replace(given.found, head=old.head))
+
+    before(patch, inputs.Passed, for_the_new_head)
 
 
 @TIER.fault(YES, lines=(844,))
 def a_yes_outlasts_a_new_commit(patch: Patches) -> None:
     """The agent adds to approved work, and it lands unseen."""
-    after(patch, inputs.Pushed, lambda old, new: replace(new, approved_by=old.approved_by))
+    after(
+        patch,
+        inputs.Pushed,
+        lambda old, new: replace(transitions.carried_over(old, new), claim=new.claim),
+    )
 
 
 @TIER.fault(YES, lines=(844,))

@@ -24,7 +24,8 @@ class Work(Struct, frozen=True, kw_only=True):
 
     Only a reader gets the rest. `merges`: the seat's `workspace.merge` is on. `approved`: a
     yes waits for its merge. `mergeable`: a yes would merge it. `state`, `base`, `waits_for` and the
-    agent's `answer` are those of its landing, and `pull_request` is a URL.
+    agent's `answer` are those of its landing, and `pull_request` is a URL. `reason` says why
+    the node merges it, or has done so.
     """
 
     seat: str
@@ -46,6 +47,7 @@ class Work(Struct, frozen=True, kw_only=True):
     waits_for: str = ""
     pull_request: str = ""
     answer: str = ""
+    reason: str = ""
 
     def is_newer_than(self, known: Work | None) -> bool:
         """Whether a node of 078e6b54, which writes no `state`, has recorded something else."""

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from typing import Literal, TypeAlias
+
 from msgspec import Struct
 
 from crewlet.errors import CrewletError
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Hold, Item, Landing, Mender, Opinion, Source
 from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.machine.yes import Remark
 from crewlet.turns.runs.request import Verdict
+
+Claiming: TypeAlias = Literal["new", "kept", "lapsed"]
 
 
 class Stale(CrewletError):
@@ -60,13 +65,13 @@ class Read(Input, frozen=True):
 class Answered(Input, frozen=True, kw_only=True):
     """A turn has answered. `items` are those whose claim it has made or taken back.
 
-    `must_claim`: it has not claimed the work after all that it has read."""
+    `claim` is new if it has called the work finished since its last answer and its last news."""
 
     source: Source
     base: str
     answer: str = ""
     items: tuple[Item, ...] = ()
-    must_claim: bool = False
+    claim: Claiming = "kept"
     needs_person: str = ""
 
 
@@ -79,6 +84,13 @@ class Passed(Input, frozen=True):
     hold: Hold | None = None
     submits: bool = False
     reviewer: str = ""
+    is_paused: bool = False
+
+
+class Remarked(Input, frozen=True):
+    """What people have written on the items."""
+
+    remarks: tuple[Remark, ...]
 
 
 class Reviewed(Input, frozen=True):
@@ -113,6 +125,8 @@ class Decided(Input, frozen=True):
     base: str
     verdict: Verdict
     run_id: str = ""
+    heard: int = 0
+    """As in `Yes`."""
 
 
 class Refused(Input, frozen=True):

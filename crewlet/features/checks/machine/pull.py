@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Literal, TypeAlias
 
 from msgspec import Struct
@@ -43,6 +43,8 @@ class Review(Struct, frozen=True, kw_only=True):
     approves: bool
     text: str = ""
     is_agents: bool = False
+    id: int = 0
+    at: datetime = datetime.fromtimestamp(0, UTC)
 
 
 class MergeResult(Struct, frozen=True):
@@ -74,7 +76,6 @@ class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_foreign: bool = False
     """No turn has pushed it."""
     was_returned: bool = False
-    is_declined: bool = False
     waiver: str = ""
     """The trouble with CI about which a person was asked, and which their yes waives."""
     earlier: tuple[str, ...] = ()
@@ -106,8 +107,8 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     conflicts: int = 0
     spoken: int = 0
     """Grows with each comment of a person on its items."""
-    outranked: str = ""
-    """The code of the hold over which a person has said yes."""
+    used_reviews: tuple[int, ...] = ()
+    """The approvals that have been its yes."""
 
     @property
     def is_followed(self) -> bool:

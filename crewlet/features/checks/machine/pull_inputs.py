@@ -8,6 +8,7 @@ from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.inputs import Input
 from crewlet.features.checks.machine.pull import Comparison, Job, MergeResult, PullRequest, Review
 from crewlet.features.checks.machine.row import Hold, Item
+from crewlet.features.checks.machine.yes import Remark
 
 
 class Filed(Input, frozen=True):
@@ -61,6 +62,8 @@ class Seen(Input, frozen=True, kw_only=True):
     reviews: tuple[Review, ...] = ()
     is_checked: bool = False
     hold: Hold | None = None
+    remarks: tuple[Remark, ...] = ()
+    is_paused: bool = False
     spoken: int = 0
     doubt: str = ""
     retries: int = 0

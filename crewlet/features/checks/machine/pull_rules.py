@@ -14,20 +14,21 @@ from crewlet.events.bodies import WorkItem
 from crewlet.features.checks.machine import pull_inputs, sentences
 from crewlet.features.checks.machine.inputs import Failed, Input, Passed, Stale
 from crewlet.features.checks.machine.pull import Head, Pull
+from crewlet.features.checks.machine.reason import Facts, Offer, outranks, ruling
 from crewlet.features.checks.machine.retries import MAX_CONFLICTS
 from crewlet.features.checks.machine.row import ENDED, Hold, Landing, State
 from crewlet.features.checks.machine.snapshot import (
     after_reading,
-    approver,
     for_forge,
     for_person,
     head_of,
-    is_outranked,
     pull_of,
     with_head,
     with_pull,
 )
 from crewlet.features.checks.machine.transitions import (
+    asking,
+    carried_over,
     entered,
     held,
     judged,
@@ -53,11 +54,13 @@ def passed(row: Landing, given: Passed) -> Landing:
     found = given.found
     if not row.is_offered:
         return judged(entered(row, "passed"), found.held_by(sentences.UNCLAIMED))
-    if row.state == "approved" and given.hold is not None:
-        row = with_pull(_wanting_pull(row), outranked=given.hold.code)
-    if given.hold is not None and not is_outranked(row, given.hold):
+    if given.hold is not None and not outranks(row, given.hold, on_forge=True):
         row = held(with_check(row, found), given.hold)
         return judged(row, row.check or found)
+    if given.merge == "auto" and not (row.claims or row.is_claimed or row.has_pull):
+        ruled = ruling(row, Facts(merge=given.merge, found=found))
+        if isinstance(ruled, Offer):  # it may be an experiment, which colleagues need not see
+            return asking(row, found, ruled)
     if row.state == "waiting" and row.check is not None and pull_of(row).state == "open":
         return judged(row, found.held_by(row.check.obstacle))
     row = submitted(with_pull(_wanting_pull(row), merge=given.merge))
@@ -70,7 +73,13 @@ def _wanting_pull(row: Landing) -> Landing:
     pull = pull_of(row)
     if pull.is_followed:
         return row
-    return replace(row, pull=Pull(number=pull.number) if pull.state == "closed" else Pull())
+    reopened = Pull(number=pull.number, used_reviews=pull.used_reviews)
+    return replace(row, pull=reopened if pull.state == "closed" else Pull())
+
+
+def without_pull(row: Landing) -> Landing:
+    """A yes to a pull request is none to a push, which would wait for neither CI nor reviews."""
+    return replace(row, pull=None, yes=None if row.has_pull else row.yes)
 
 
 def counted_failure(row: Landing, given: Failed) -> tuple[Landing, Failed]:
@@ -81,18 +90,6 @@ def counted_failure(row: Landing, given: Failed) -> tuple[Landing, Failed]:
     if conflicts >= MAX_CONFLICTS or (head_of(row).is_foreign and given.found.reason != "conflict"):
         return row, replace(given, mender="person")
     return with_pull(row, conflicts=conflicts + 1), given
-
-
-def after_yes(row: Landing) -> Landing:
-    if row.state == "held" and row.hold is not None:
-        row = with_pull(row, outranked=row.hold.code)
-    if row.check is not None:
-        row = with_check(row, row.check.held_by(""))
-    return submitted(with_head(row, is_declined=False))
-
-
-def after_no(row: Landing) -> Landing:
-    return with_head(row, is_declined=True)
 
 
 # -- opening ---------------------------------------------------------------------------
@@ -109,7 +106,7 @@ def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
         work_item=WorkItem(backend=TRACKER, id=given.item.key),
     )
     source = replace(row.source, origin=origin, conversation=conversation)
-    return replace(row, items=(given.item,), source=source)
+    return replace(row, items=(given.item,), source=source, claim=row.head)
 
 
 def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
@@ -124,7 +121,7 @@ def _opened(row: Landing, given: pull_inputs.Opened) -> Landing:
 
 
 def _left(row: Landing, given: pull_inputs.Left) -> Landing:
-    row = replace(row, pull=None)
+    row = without_pull(row)
     if row.state not in ("submitted", "waiting"):
         return row
     return held(row, Hold("check", "a check with the new `workspace`"))
@@ -156,7 +153,7 @@ def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
     if commit == old.update:
         head = Head(commit=commit, earlier=(*old.earlier, row.head), is_foreign=old.is_foreign)
         opinion = None if row.open_review else row.opinion
-        return with_pull(replace(new, approved_by=row.approved_by, opinion=opinion), head=head)
+        return with_pull(replace(carried_over(row, new), opinion=opinion), head=head)
     return with_head(replace(new, needs_person=FOREIGN), is_foreign=True)
 
 
@@ -193,7 +190,7 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
         check = check.adding("A person has waived CI.")
     row = replace(
         row,
-        approved_by=approver(row, given.by_node) if given.by_node else row.approved_by,
+        reason=row.reason if given.by_node or head_of(row).queued_since else "",
         work=replace(row.work, head=found.head),
         items=tuple(replace(item, claim="done") for item in row.items),
     )

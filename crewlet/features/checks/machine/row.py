@@ -12,6 +12,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.pull import Pull
 from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.machine.yes import Yes
 from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
@@ -43,6 +44,9 @@ MERGEABLE: Final[tuple[State, ...]] = (
 
 Mender: TypeAlias = Literal["agent", "node", "person"]
 """Who acts next after a failure."""
+
+PAUSED: Final = "held"
+"""The code of the hold for a paused seat, which the report has for such a seat's items too."""
 
 NEVER: Final = datetime.fromtimestamp(0, UTC)
 
@@ -187,9 +191,15 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     answer: str = ""
     """The start of the agent's last answer."""
 
+    claim: str = ""
+    """The commit that the agent has called finished. News for the agent clears it."""
+    yes: Yes | None = None
+    refused_at: datetime | None = None
+    """When a person last said no. No review from before that is a yes."""
+    reason: str = ""
+    """Why the work is being merged, or was."""
+
     hold: Hold | None = None
-    must_claim: bool = False
-    """The agent has had news since its claim, so that claim lands nothing by itself."""
     needs_person: str = ""
     """Why `auto` asks. It stays until the branch is merged."""
 
@@ -198,7 +208,6 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     requests: int = 0
     answered: str = ""
     """The last run whose verdict the row has."""
-    approved_by: str = ""
     send_backs: int = 0
     in_turn: bool = False
     """The turn that checked the work lands it too, and not the lander."""
@@ -245,8 +254,20 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return {item.key: item.claim for item in self.items if item.claim}
 
     @property
+    def is_claimed(self) -> bool:
+        return bool(self.claim) and self.claim == self.head
+
+    @property
+    def approved_by(self) -> str:
+        """The person whose yes stands for this change, or ''."""
+        yes = self.yes
+        if yes is None or yes.commit != self.head or (yes.has_words and not self.is_claimed):
+            return ""
+        return yes.by
+
+    @property
     def needs_claim(self) -> bool:
-        """Outside the tracker, each answer offers its work."""
+        """Outside the tracker, each answer offers its work to a person."""
         item = self.source.origin.work_item
         return item is not None and item.backend == TRACKER
 
@@ -267,7 +288,8 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def is_mergeable(self) -> bool:
         if self.pull is not None and self.pull.merge == "off":
             return False
-        return self.state in MERGEABLE and self.work.verdict == "passed"
+        is_left_to_turn = self.state == "approved" and self.in_turn  # which may have been stopped
+        return (self.state in MERGEABLE or is_left_to_turn) and self.work.verdict == "passed"
 
     @property
     def is_open(self) -> bool:
@@ -287,13 +309,13 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def is_under_way(self) -> bool:
         """Whether it goes on towards its merge without a person."""
         if self.state == "submitted":
-            return self.hold is None or self.hold.code != "review"
+            return self.hold is None or self.hold.code not in ("review", PAUSED)
         return self.state == "approved"
 
     @property
     def waits_for(self) -> str:
         if self.state == "approved":
-            return "its merge"
+            return f"its merge ({self.reason})" if self.reason else "its merge"
         return "" if self.hold is None else self.hold.text
 
 

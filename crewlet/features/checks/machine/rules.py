@@ -7,13 +7,19 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, pull_rules, reviewer_rules, sentences
+from crewlet.features.checks.machine import (
+    inputs,
+    person_rules,
+    pull_rules,
+    reviewer_rules,
+    sentences,
+)
 from crewlet.features.checks.machine.inputs import Input, Stale
+from crewlet.features.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
 from crewlet.features.checks.machine.row import (
     ENDED,
     AskForHelp,
     CloseQuestion,
-    Comment,
     Hold,
     Item,
     Landing,
@@ -24,6 +30,8 @@ from crewlet.features.checks.machine.row import (
 )
 from crewlet.features.checks.machine.transitions import (
     approved,
+    asking,
+    carried_over,
     entered,
     held,
     judged,
@@ -33,7 +41,6 @@ from crewlet.features.checks.machine.transitions import (
     posted,
     settled,
     unclaimed,
-    why_auto_asks,
     with_check,
     with_new_work,
     withdrawn,
@@ -87,9 +94,9 @@ def _with_items(row: Landing, items: Iterable[Item]) -> Landing:
 
 
 def _replayed(row: Landing, given: inputs.Replayed) -> Landing:
-    """It is the same change, so a yes stays. The new head has yet to pass."""
+    """It is the same change, so a claim and a yes stay. The new head has yet to pass."""
     _expect_head(row, given.old)
-    row = replace(row, work=replace(given.work, check=None), starts=given.starts)
+    row = carried_over(row, replace(row, work=replace(given.work, check=None), starts=given.starts))
     return entered(row, "pushed") if row.state in ("passed", "waiting", "declined") else row
 
 
@@ -98,11 +105,11 @@ def _read(row: Landing, given: inputs.Read) -> Landing:
         replace(item, read=max(item.read, given.position)) if item.key == given.key else item
         for item in row.items
     )
-    return replace(row, items=items, must_claim=row.must_claim or given.had_words)
+    return replace(row, items=items, claim="" if given.had_words else row.claim)
 
 
 def _answered(row: Landing, given: inputs.Answered) -> Landing:
-    is_decided = row.state == "approved" and row.approved_by
+    is_decided = row.state not in ENDED and row.yes is not None and not row.yes.has_words
     claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
     items = _with_items(row, given.items).items
     new = replace(
@@ -111,7 +118,7 @@ def _answered(row: Landing, given: inputs.Answered) -> Landing:
         base=given.base,
         answer=given.answer,
         items=tuple(replace(one, claim=claims.get(one.id, one.claim)) for one in items),
-        must_claim=given.must_claim,
+        claim={"new": row.head, "kept": row.claim, "lapsed": ""}[given.claim],
         needs_person=row.needs_person or given.needs_person,
         work=replace(row.work, sent_back=max(row.work.sent_back, given.source.sent_back)),
     )
@@ -140,35 +147,30 @@ def _passed(row: Landing, given: inputs.Passed) -> Landing:
         return unreviewed
     if given.submits:
         return pull_rules.passed(row, given)
-    row = replace(row, pull=None)
-    if given.merge == "off":
-        return settled(judged(entered(row, "passed"), found))
-    if row.state == "approved" and row.approved_by:  # a person's yes outranks each hold
-        return with_check(row, found)
-    if not row.is_offered:
-        return judged(entered(row, "passed"), found.held_by(sentences.UNCLAIMED))
-    if given.hold is not None:
-        row = held(with_check(row, found), given.hold)
-        return judged(row, row.check or found)
-    return _cleared(row, given)
+    return _as_ruled(pull_rules.without_pull(row), given)
 
 
-def _cleared(row: Landing, given: inputs.Passed) -> Landing:
-    """Nothing holds the claimed work, so it is merged or a person is asked."""
+def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
+    """The node pushes only right after this has left the row approved."""
     found = given.found
-    if row.state == "waiting" and row.check is not None:
-        return judged(row, found.held_by(row.check.obstacle))
-    if row.approved_by and not row.must_claim:
-        return approved(with_check(row, found), in_turn=given.in_turn)
-    if given.merge == "ask":
-        return offered(row, found)
-    if (why := why_auto_asks(row)) or found.doubt:
-        return offered(row, found.held_by(why))
-    return approved(with_check(row, found), in_turn=given.in_turn)
+    facts = Facts(merge=given.merge, found=found, hold=given.hold, is_paused=given.is_paused)
+    match ruling(row, facts):
+        case Merge(reason=reason):
+            is_landers = row.state == "approved" and row.approved_by and not row.in_turn
+            in_turn = given.in_turn and not is_landers
+            return approved(with_check(row, found), reason, in_turn=in_turn)
+        case Offer() as offer:
+            return asking(row, found, offer)
+        case Hold() as hold:
+            row = held(with_check(row, found), hold)
+            return judged(row, row.check or found)
+        case Keep(why=why):
+            state = "" if row.is_claimed else "review"
+            return settled(judged(entered(row, "passed"), found.held_by(why)), state)
 
 
 def _failed(row: Landing, given: inputs.Failed) -> Landing:
-    """The claims stay. So does a yes, in case the same commit passes later."""
+    """The claim and a yes stay, in case the same commit passes later."""
     found = given.found
     _expect_check(row, found, in_turn=given.in_turn)
     if row.state in ENDED:
@@ -211,42 +213,7 @@ def _held(row: Landing, given: inputs.Held) -> Landing:
     return held(row, given.hold)
 
 
-# -- a person decides ------------------------------------------------------------------
-
-
-def _decided(row: Landing, given: inputs.Decided) -> Landing:
-    if given.run_id and given.run_id == row.answered:
-        return row
-    verdict = given.verdict
-    needs_person = row.needs_person or sentences.ASKED_BEFORE
-    row = replace(row, answered=given.run_id or row.answered, needs_person=needs_person)
-    if verdict.answer != "yes" and verdict.text:
-        return _sent_back(row, given)
-    _expect_head(row, given.head)
-    if given.base != row.base:
-        raise Stale(f"the work is for {row.base} now")
-    if not row.is_mergeable and row.state != "approved":
-        raise Stale(f"the work is {row.state}")
-    if verdict.answer == "yes":
-        items = row.items if row.claims else tuple(replace(one, claim="done") for one in row.items)
-        row = replace(row, items=items, approved_by=verdict.by, must_claim=False)
-        return pull_rules.after_yes(row) if row.has_pull else approved(row, in_turn=False)
-    if row.has_pull and verdict.answer == "no":
-        row = pull_rules.after_no(row)
-    if row.state == "declined":
-        return row
-    row = replace(entered(row, "declined"), approved_by="")
-    return posted(row, sentences.declined(row, verdict))
-
-
-def _sent_back(row: Landing, given: inputs.Decided) -> Landing:
-    """A reason counts also if the agent has just pushed another commit."""
-    if row.state in ENDED:
-        raise Stale(f"the work is {row.state}")
-    row = replace(entered(row, "pushed"), approved_by="", send_backs=row.send_backs + 1)
-    for key in row.claims or row.keys:
-        row = owing(row, Comment(key, sentences.sent_back(given.verdict)), SetState(key, "doing"))
-    return owing(row, Wake(given.verdict))
+# -- the item changes ------------------------------------------------------------------
 
 
 def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
@@ -267,9 +234,7 @@ def _moved(row: Landing, given: inputs.Moved) -> Landing:
     work = replace(row.work, seat=given.seat, unpushed="")
     if row.state == "merged":
         return replace(row, work=work)
-    return replace(
-        unclaimed(entered(replace(row, request=""), "pushed")), work=work, approved_by=""
-    )
+    return replace(unclaimed(entered(replace(row, request=""), "pushed")), work=work, yes=None)
 
 
 # -- the node merges -------------------------------------------------------------------
@@ -279,7 +244,7 @@ def _refused(row: Landing, given: inputs.Refused) -> Landing:
     _expect(row, "approved", "reviewing")
     _expect_head(row, given.head)
     if row.check is None:
-        return held(row, Hold("check", "a check of its new commit"))
+        return held(replace(row, yes=None), Hold("check", "a check of its new commit"))
     return offered(row, row.check.held_by(given.reason))
 
 
@@ -324,7 +289,8 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Failed: _failed,
     inputs.Unchanged: _unchanged,
     inputs.Held: _held,
-    inputs.Decided: _decided,
+    inputs.Decided: person_rules.decided,
+    inputs.Remarked: person_rules.remarked,
     inputs.Withdrawn: _withdrawn,
     inputs.Moved: _moved,
     inputs.Refused: _refused,

@@ -21,8 +21,9 @@ CLOSED: Final = "Not merged: its item was closed or reassigned."
 ASKED_BEFORE: Final = "A person was asked about this branch before, and decides again."
 OUTSIDER: Final = "An outsider woke the agent, so a person decides."
 WANTS_REVIEW: Final = "The agent set the item to review, so a person decides."
+NOT_CLAIMED: Final = "The agent has not called it finished, so a person decides."
 NOT_CLAIMED_AGAIN: Final = (
-    "The agent has had news since it finished, and has not confirmed the work, so a person decides."
+    "The agent has not called it finished since its last commit or news, so a person decides."
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
 
@@ -30,6 +31,12 @@ STATES: Final = {
     "auto": "The state done then merges it, and review makes it wait for a person.",
     "ask": "The state done then asks a person to merge it, who reads your answer.",
 }
+
+FINISH: Final = "workspace_finish"
+WITHOUT_ITEM: Final = (
+    f"A push merges nothing. Call `{FINISH}` if the task asks for this change and it is finished: "
+    "that merges your whole branch, without a person. Do not call it for an experiment or a draft."
+)
 
 NOT_POSTED: Final = "Your answer was not posted."
 BACK: Final = (
@@ -39,11 +46,48 @@ BACK: Final = (
 )
 
 
+def said_yes(row: Landing) -> str:
+    return f"{row.approved_by} said yes"
+
+
+def called_finished(row: Landing) -> str:
+    return f"{row.seat} called it finished"
+
+
+def yes_ended(approver: str, writer: str) -> str:
+    return f"{writer} wrote after the yes of {approver}, so a person decides again."
+
+
 def claim_again(row: Landing) -> str:
+    if not row.claims:
+        return (
+            f"Your branch is not merged yet. If it is finished as it is now, call `{FINISH}` "
+            "again, which merges it. If it must not be merged, say so."
+        )
     return (
-        f"Your work on {', '.join(row.claims)} is not merged yet. If it is finished after all that "
-        "you have now read, set the state to done again. If it must not be merged, set it to doing."
+        f"Your work on {', '.join(row.claims)} is not merged yet. If it is finished as it is now, "
+        f"after all that you have read, set the state to {_claimed_state(row)} again. "
+        "If it is not, or must not be merged, set it to doing."
     )
+
+
+def with_claim_rule(text: str, row: Landing, merge: str) -> str:
+    """End a message that sends work back."""
+    if row.claims or row.needs_claim:
+        how = f"set {', '.join(row.claims or row.keys)} to {_claimed_state(row)}"
+    elif merge == "auto":
+        how = f"call `{FINISH}`"
+    else:
+        return text
+    result = "; that may merge it" if merge == "auto" and not row.needs_person else ""
+    return (
+        f"{text}\nA new commit counts as finished only if you {how} before your next answer"
+        f"{result}. Do not do so for unfinished work."
+    )
+
+
+def _claimed_state(row: Landing) -> str:
+    return "review" if "review" in row.claims.values() else "done"
 
 
 def for_agent(found: Finding, base: str, *, in_turn: bool) -> str:
@@ -90,7 +134,10 @@ def declined(row: Landing, verdict: Verdict) -> str:
 def progress(row: Landing, doing: str) -> str:
     name = ", ".join(row.keys) or row.branch
     if doing:
-        return f"the merge of {name} {doing}"
+        return f"the merge of {name} {doing}" + (row.reason and f" ({row.reason})")
+    if row.state == "waiting" and row.check is not None:
+        why = (row.check.doubt, row.check.obstacle)
+        return " ".join([f"the work on {name} waits for a yes.", *filter(None, why)])
     return f"the work on {name} waits for {row.waits_for}"
 
 

@@ -1,6 +1,6 @@
 """What one read of an open pull request does to its landing. No I/O.
 
-The first of LINES that applies decides. If none does, the pull request is merged.
+The first of LINES that applies decides. If none does, the forge is ready, and reason.py decides.
 """
 
 from __future__ import annotations
@@ -11,8 +11,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from crewlet.features.checks.machine.approvals import with_reviews
 from crewlet.features.checks.machine.pull import Due, Head, Job, JobState, Pull
 from crewlet.features.checks.machine.pull_inputs import Seen
+from crewlet.features.checks.machine.reason import Facts, Keep, Merge, Offer, outranks, ruling
 from crewlet.features.checks.machine.row import AskForHelp, Hold, Landing, SetState, Wake
 from crewlet.features.checks.machine.transitions import (
     entered,
@@ -22,7 +24,6 @@ from crewlet.features.checks.machine.transitions import (
     owing,
     posted,
     submitted,
-    why_auto_asks,
 )
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.turns.contract.branch import listed
@@ -37,18 +38,36 @@ NAME_CHARS: Final = 80
 
 
 def after_reading(row: Landing, seen: Seen) -> Landing:
-    before = _noted(row, seen)
+    before = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
     row = with_pull(before, due="")
+    if head_of(row).queued_since is None:
+        row = replace(row, reason="")
     for line in LINES:
         if (decided := line(row, seen)) is not None:
             return decided
-    return before if pull_of(before).due == "merge" else _doing(row, "merge", "its merge")
+    return _as_ruled(row, seen, was_due=pull_of(before).due == "merge")
+
+
+def _as_ruled(row: Landing, seen: Seen, *, was_due: bool) -> Landing:
+    """A merge that was due before keeps its hold, which may have the forge's refusal."""
+    assert row.check is not None
+    match ruling(row, facts_of(row, seen)):
+        case Merge(reason=reason) if was_due and row.state == "submitted":
+            return replace(with_pull(row, due="merge"), reason=reason)
+        case Merge(reason=reason):
+            return replace(_doing(row, "merge", f"its merge ({reason})"), reason=reason)
+        case Offer(why=why):
+            return offered(row, row.check.held_by(f"{why} {pull_of(row).url} is ready.".strip()))
+        case Hold() as hold:
+            return _waiting(row, hold)
+        case Keep():
+            return for_person(row, "a person to merge it")
 
 
 def _noted(row: Landing, seen: Seen) -> Landing:
     pull = pull_of(row)
     if seen.spoken > pull.spoken:
-        row = with_pull(row, spoken=seen.spoken, rounds=0, conflicts=0, outranked="")
+        row = with_pull(row, spoken=seen.spoken, rounds=0, conflicts=0)
         row = with_head(row, was_returned=False)
     if seen.found.head != row.head:
         return row
@@ -89,14 +108,14 @@ def _failed(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _held(row: Landing, seen: Seen) -> Landing | None:
-    if seen.hold is None or is_outranked(row, seen.hold):
+    if seen.hold is None or outranks(row, seen.hold, on_forge=True):
         return None
     return row if row.state == "declined" else held(row, seen.hold)
 
 
 def _declined(row: Landing, seen: Seen) -> Landing | None:
     """Work that a person has refused costs nothing more."""
-    return row if row.state == "declined" and head_of(row).is_declined else None
+    return row if row.state == "declined" and row.refused_at and not row.approved_by else None
 
 
 def _unchecked(row: Landing, seen: Seen) -> Landing | None:
@@ -160,7 +179,7 @@ def _changes_requested(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _asked(row: Landing, seen: Seen) -> Landing | None:
-    return row if row.state != "submitted" and not approver(row, seen) else None
+    return row if row.state != "submitted" and not row.approved_by else None
 
 
 def _queued(row: Landing, seen: Seen) -> Landing | None:
@@ -173,19 +192,6 @@ def _queued(row: Landing, seen: Seen) -> Landing | None:
 
 def _moved_base(row: Landing, seen: Seen) -> Landing | None:
     return None if seen.is_checked else _doing(row, "check", f"its check on the new {row.base}")
-
-
-def _without_yes(row: Landing, seen: Seen) -> Landing | None:
-    pull = pull_of(row)
-    assert row.check is not None
-    if pull.merge == "off":
-        return for_person(row, "a person to merge it")
-    if approver(row, seen):
-        return None
-    why = pull.compared.doubt or seen.doubt or (why_auto_asks(row) if pull.merge == "auto" else "")
-    if pull.merge == "auto" and not why and not row.check.doubt:
-        return None
-    return offered(row, row.check.held_by(f"{why} {pull.url} is ready.".strip()))
 
 
 LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
@@ -203,26 +209,23 @@ LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
     _asked,
     _queued,
     _moved_base,
-    _without_yes,
 )
 
 
 # -- what they read --------------------------------------------------------------------
 
 
-def approver(row: Landing, seen: Seen) -> str:
-    """Return who has said yes to this change, to the node or in a review; or ''."""
-    if row.approved_by and not row.must_claim:
-        return row.approved_by
-    head = head_of(row)
-    if head.is_declined:
-        return ""
-    approvals = (one for one in seen.reviews if one.approves and not one.is_agents)
-    return next((one.by for one in approvals if one.commit in (row.head, *head.earlier)), "")
-
-
-def is_outranked(row: Landing, hold: Hold) -> bool:
-    return bool(row.approved_by) and hold.code == pull_of(row).outranked
+def facts_of(row: Landing, seen: Seen) -> Facts:
+    assert row.check is not None
+    pull = pull_of(row)
+    return Facts(
+        merge=pull.merge,
+        found=row.check,
+        hold=seen.hold,
+        is_paused=seen.is_paused,
+        doubt=pull.compared.doubt or seen.doubt,
+        on_forge=True,
+    )
 
 
 def _place(row: Landing) -> str:
@@ -276,16 +279,17 @@ def _doing(row: Landing, due: Due, what: str) -> Landing:
 
 
 def _unless_waived(row: Landing, trouble: str, why: str) -> Landing | None:
-    """Only a yes to this very question waives CI. It leaves `auto` as it was, if CI recovers."""
+    """Only a yes to this very question waives CI. If CI recovers, all is as it was."""
     assert row.check is not None
     if pull_of(row).merge == "off":
         return for_person(row, f"a person: {why}")
     if row.state != "submitted":
         return row
-    if row.approved_by and head_of(row).waiver == trouble:
+    if row.yes is not None and row.yes.waives == head_of(row).waiver == trouble:
         return None
     found = row.check.held_by(f"{why}. A yes merges {pull_of(row).url} without CI.")
-    return replace(offered(with_head(row, waiver=trouble), found), needs_person=row.needs_person)
+    asked = offered(with_head(row, waiver=trouble), found)
+    return replace(asked, needs_person=row.needs_person, yes=row.yes)
 
 
 def _returned(row: Landing, seen: Seen, text: str, output: str) -> Landing:

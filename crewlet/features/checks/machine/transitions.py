@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -10,7 +11,10 @@ from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.pull import Pull
+from crewlet.features.checks.machine.reason import Offer
 from crewlet.features.checks.machine.row import (
+    ENDED,
+    PAUSED,
     Ask,
     Comment,
     Effect,
@@ -24,6 +28,7 @@ from crewlet.features.checks.machine.row import (
     State,
 )
 from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.machine.yes import Remark, objection
 from crewlet.sources.native import TRACKER
 from crewlet.wording import with_work
 
@@ -40,7 +45,7 @@ def entered(row: Landing, state: State) -> Landing:
         row = owing(row, EndRequest(row.request))
     if row.open_review is not None:
         row = owing(replace(row, opinion=None), EndReview(row.open_review))
-    return replace(row, state=state, hold=None, in_turn=False)
+    return replace(row, state=state, hold=None, in_turn=False, reason="")
 
 
 def with_check(row: Landing, found: Finding) -> Landing:
@@ -52,7 +57,23 @@ def judged(row: Landing, found: Finding) -> Landing:
 
 
 def unclaimed(row: Landing) -> Landing:
-    return replace(row, items=tuple(replace(item, claim="") for item in row.items))
+    return replace(row, claim="", items=tuple(replace(item, claim="") for item in row.items))
+
+
+def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:
+    """A person's later words end a yes, and only another yes merges the work then."""
+    if (yes := row.yes) is None or row.state in ENDED:
+        return row
+    if later := objection(yes, remarks):
+        return replace(row, yes=None, needs_person=sentences.yes_ended(yes.by, later.by))
+    has_unseen = any(one.position > yes.heard and not one.is_yes for one in remarks)
+    return replace(row, yes=replace(yes, despite="")) if has_unseen else row
+
+
+def carried_over(old: Landing, new: Landing) -> Landing:
+    """The node has made the new head from the same change, so the claim and the yes stay."""
+    yes = old.yes and replace(old.yes, commit=new.head)
+    return replace(new, yes=yes, claim=new.head if old.is_claimed else old.claim)
 
 
 def settled(row: Landing, state: str = "", *, but: tuple[str, ...] = ()) -> Landing:
@@ -71,9 +92,10 @@ def posted(row: Landing, text: str) -> Landing:
 
 
 def held(row: Landing, hold: Hold) -> Landing:
+    """Each hold but a pause brings news for the agent."""
     if row.check is not None:
         row = with_check(row, row.check.held_by(f"Not merged: it waits for {hold.text}."))
-    return replace(entered(row, "held"), hold=hold, must_claim=True, approved_by="")
+    return replace(entered(row, "held"), hold=hold, claim=row.claim if hold.code == PAUSED else "")
 
 
 def offered(row: Landing, found: Finding) -> Landing:
@@ -83,7 +105,8 @@ def offered(row: Landing, found: Finding) -> Landing:
         entered(row, "waiting"),
         request=request,
         requests=row.requests + 1,
-        approved_by="",
+        yes=None,
+        claim=row.claim if row.is_claimed else "",
         needs_person=row.needs_person or sentences.ASKED_BEFORE,
     )
     if row.opinion is not None:
@@ -92,11 +115,19 @@ def offered(row: Landing, found: Finding) -> Landing:
     return judged(owing(row, *reviews, Ask()), found)
 
 
-def approved(row: Landing, *, in_turn: bool) -> Landing:
+def asking(row: Landing, found: Finding, offer: Offer) -> Landing:
+    """A request that is open stays."""
+    if row.state == "waiting" and row.check is not None:
+        return judged(row, found.held_by(row.check.obstacle))
+    new = offered(row, found.held_by(offer.why))
+    return new if offer.is_lasting else replace(new, needs_person=row.needs_person)
+
+
+def approved(row: Landing, reason: str = "", *, in_turn: bool) -> Landing:
     """A request with a yes stays until the merge, so that an earlier version could make it."""
     if row.request != row.answered or row.open_review:
         row = entered(row, "approved")
-    return replace(row, state="approved", hold=None, in_turn=in_turn)
+    return replace(row, state="approved", hold=None, in_turn=in_turn, reason=reason)
 
 
 def submitted(row: Landing) -> Landing:
@@ -110,17 +141,17 @@ def submitted(row: Landing) -> Landing:
 
 def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
     row = replace(row, pull=row.pull and replace(row.pull, state="merged"))
-    row = judged(entered(row, "merged"), found)
+    row = judged(replace(entered(row, "merged"), reason=row.reason), found)
     if not in_turn:
         by = f"Approved by {row.approved_by}." if row.approved_by else ""
         row = posted(row, with_work(by, found.text))
     starts = (*row.starts, found.head)
-    row = replace(row, needs_person="", must_claim=False, starts=starts)
+    row = replace(row, needs_person="", starts=starts)
     return _shortened(settled(row, "done"))
 
 
 def withdrawn(row: Landing) -> Landing:
-    return _shortened(replace(unclaimed(entered(row, "withdrawn")), approved_by=""))
+    return _shortened(replace(unclaimed(entered(row, "withdrawn")), yes=None))
 
 
 def _shortened(row: Landing) -> Landing:
@@ -135,13 +166,5 @@ def with_new_work(row: Landing, work: Work) -> Landing:
     if row.state == "merged":  # it has kept the count for the report
         row = replace(row, rejections=0)
     return replace(
-        entered(row, "pushed"), work=work, request="", approved_by="", rechecks=0, opinion=None
+        entered(row, "pushed"), work=work, request="", yes=None, rechecks=0, opinion=None
     )
-
-
-def why_auto_asks(row: Landing) -> str:
-    if row.needs_person:
-        return row.needs_person
-    if "review" in row.claims.values():
-        return sentences.WANTS_REVIEW
-    return sentences.NOT_CLAIMED_AGAIN if row.must_claim else ""

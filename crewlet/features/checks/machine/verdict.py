@@ -14,6 +14,9 @@ from crewlet.redaction import redacted_for_storage
 
 NOTE: Final = "check"
 
+NO_ITEM: Final = ""
+"""The key of a claim outside the tracker."""
+
 NOT_CHECKED: Final = "not checked"
 
 Outcome: TypeAlias = Literal["unchanged", "failed", "passed", "merged", "not checked"]
@@ -86,6 +89,8 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
     sent_back: int = 0
     found: Finding | None = None
     conflicts: list[str] = field(default_factory=list)
+    is_answered: bool = False
+    """An answer has followed the last claim, so that claim is for no later commit."""
     reminded: bool = False
     needs_person: str = ""
     has_row: bool = False

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import Final, TypeVar
 
@@ -11,6 +12,7 @@ from msgspec import Struct
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.approvals.wording import read_answer
 from crewlet.features.checks.machine.row import Hold, Item, Landing
+from crewlet.features.checks.machine.yes import Remark
 from crewlet.features.checks.people.items import CLOSED, closer_of, is_work_of
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of, note_id, read_item
@@ -22,8 +24,9 @@ from crewlet.features.tracker.schema import STREAM, token
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE, POSITION, TRACKER
 from crewlet.storage.statelog.answers import Freshness
-from crewlet.storage.statelog.domain import Question
+from crewlet.storage.statelog.domain import Question, Rejected
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Run
 
 A = TypeVar("A", bound=Struct)
@@ -104,6 +107,40 @@ class Holds:
                 return Hold("question", f"an answer from {channel.target}")
         return None
 
+    async def remarks(self, row: Landing, after: int = 0) -> list[Remark]:
+        """Return what people have written on the row's items."""
+        found = []
+        for key in row.keys:
+            changes = [one for one in await self._changes(key, after) if _is_remark(one)]
+            comments = (await self.thread(key)).comments if changes else ()
+            yeses = {str(one.number) for one in comments if read_answer(one.text).answer == "yes"}
+            found += [
+                Remark(
+                    by=one.by,
+                    position=start_of(one.position),
+                    at=_time(one),
+                    is_yes=one.field == "comment" and one.new in yeses,
+                )
+                for one in changes
+            ]
+        return found
+
+    async def since_yes(self, row: Landing) -> tuple[Remark, ...]:
+        """Return the remarks that end the yes. Only its follower can date a pull request's."""
+        if row.yes is None or (row.pull is not None and row.pull.state == "open"):
+            return ()
+        return tuple(one for one in await self.remarks(row, row.yes.heard) if not one.is_yes)
+
+    async def heard_before(self, row: Landing, verdict: Verdict) -> int:
+        """Return `Yes.heard`. A yes in a comment may be taken only after further comments."""
+        earlier = []
+        if verdict.answer == "yes":
+            with suppress(Rejected):  # the item was purged, which withdraws the row
+                earlier = [one for one in await self.remarks(row) if one.at <= verdict.at]
+        if verdict.event_id and row.needs_claim:
+            earlier = [one for one in earlier if one.is_yes and one.by == verdict.by]
+        return max((one.position for one in earlier), default=0)
+
     async def read_by(self, turn: Turn, item: Item, began: datetime) -> int:
         """Return the position up to which the turn has read the item."""
         events = turn.events if item_of(turn) == item.key else ()
@@ -173,6 +210,10 @@ def _open_on(item: Detail, seat: str) -> Iterator[Hold]:
             yield Hold("question", f"an answer from {question.ask} on {item.key}")
     if item.waits_for:
         yield Hold("blocked", ", ".join(item.waits_for))
+
+
+def _is_remark(change: Entry) -> bool:
+    return change.field in (*_TASK, "comment") and not change.turn and change.by != NODE
 
 
 def _is_for_another(comment: CommentView, comments: Sequence[CommentView], seat: str) -> bool:

@@ -15,6 +15,7 @@ from crewlet.events.ids import derived_id, new_id
 from crewlet.features.approvals.wording import canonical, outcome
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.row import Landing
+from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
 from crewlet.turns.runs.active import NoRun
@@ -99,6 +100,9 @@ async def wake(host: Host, row: Landing, verdict: Verdict | None, text: str = ""
     elif not text:
         assert row.check is not None
         text = sentences.for_agent(row.check, row.base, in_turn=False)
+    company = host.company()
+    if is_agent_or_program(company, row.seat) and (spec := company.workspaces.get(row.seat)):
+        text = sentences.with_claim_rule(text, row, spec.merge)
     run = Run(
         handle=row.seat,
         run_id=f"landing-{row.id[:10]}",

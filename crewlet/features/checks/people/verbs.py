@@ -73,13 +73,15 @@ async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
     **SEAT_ACT,
 )
 async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
-    from crewlet.features.checks import upgrade  # it imports the tracker
+    from crewlet.features.checks import upgrade  # these import the tracker
+    from crewlet.features.checks.people.holds import Holds
 
     agent_of(host.company(), args.handle)
     verdict = verdict_of_approver(host, args.handle, args.text, caller)
     found = await _work_on(host, args.of)
     work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
-    if work is None or not (work.mergeable or work.approved):
+    is_stop = verdict.answer != "yes" and work is not None and work.merges and work.is_unmerged
+    if work is None or not (work.mergeable or work.approved or is_stop):
         what = f"{args.commit[:7]!r} of {args.of[:SHOWN]!r}"
         raise Refused("not_so", f"{what} is not ready to be merged; see `crewlet work show`")
     keepers = host.find(Keepers)
@@ -88,7 +90,10 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     repo = host.company().workspaces[args.handle].repo
     try:
         row = await upgrade.row_of_branch(keeper, work.branch, args.of.upper(), repo)
-        await keeper.apply(row, Decided(args.commit, row.base, verdict))
+        heard = await Holds(host, args.handle, exact=True).heard_before(row, verdict)
+        await keeper.apply(row, Decided(args.commit, row.base, verdict, heard=heard))
+    except LogRefusal as error:
+        raise refused(error) from None
     except Stale as error:
         raise Refused("not_so", str(error)) from None
     note = effect(Request(kind="approval", tool=MERGE), verdict)

@@ -34,11 +34,12 @@ def view_of(host: Host, row: Landing) -> Work:
         state=row.state,
         base=row.base,
         answer=row.answer,
+        reason=row.reason,
         waits_for=row.waits_for,
         pull_request=row.pull.url if row.pull else "",
         approved=row.state in ("approved", "submitted") and bool(row.approved_by),
     )
-    needs_forge = row.state == "submitted" and not row.is_under_way  # a yes here would not help
+    needs_forge = row.hold is not None and row.hold.code == "review"  # a yes here would not help
     return _with_choices(host, work, is_mergeable=row.is_mergeable and not needs_forge)
 
 

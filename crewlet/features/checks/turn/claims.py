@@ -83,24 +83,31 @@ class Claims(StateGate):
     async def claim(self, turn: Turn, key: str, state: str | None) -> str:
         if (spec := _checked(self._host.company()).get(turn.seat.handle)) is None:
             return ""
-        from crewlet.features.checks.turn.reading import heard_by  # it imports the tracker
-
-        log = (await agent_session(turn)).log
-        note = CheckNote.of(log)
+        await note_claim(self._host, turn, key, state)
         if state is None:
-            note.claims.pop(key, None)
-            note.heard.pop(key, None)
-            note.taken_back.add(key)
-            await log.write(note.row())
             return ""
-        note.claims[key] = state
-        note.heard[key] = await heard_by(self._host, turn, log, key)
-        await log.write(note.row())
         return (
             f"Noted: {key} moves on once you have answered and your work has passed "
             f"{named(spec.check)}. Push what is not pushed yet. Give the result as your answer, "
             "because this call posts no comment."
         )
+
+
+async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> None:
+    """Keep a claim for the turn's next answer, or with None take it back."""
+    from crewlet.features.checks.turn.reading import heard_by  # it imports the tracker
+
+    log = (await agent_session(turn)).log
+    note = CheckNote.of(log)
+    if state is None:
+        note.claims.pop(key, None)
+        note.heard.pop(key, None)
+        note.taken_back.add(key)
+    else:
+        note.claims[key] = state
+        note.heard[key] = await heard_by(host, turn, log, key)
+        note.is_answered = False
+    await log.write(note.row())
 
 
 def _checked(company: Company) -> Mapping[str, WorkspaceSpec]:

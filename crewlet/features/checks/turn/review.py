@@ -21,7 +21,7 @@ from crewlet.features.checks.judging.judge import unchanged
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs, retries, sentences
 from crewlet.features.checks.machine.row import Landing, Source
-from crewlet.features.checks.machine.verdict import CheckNote, Finding
+from crewlet.features.checks.machine.verdict import NO_ITEM, CheckNote, Finding
 from crewlet.features.checks.merge import Merger
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.store import LandingStore
@@ -79,9 +79,15 @@ class AnswerReview:
             return ""
         told = self._note.found or (None if is_rerun else row.check)
         await self._merger.apply(await self._answered(tips))
-        if await self._must_remind():
-            return await self._remind()
-        found = await self._find(tips, branch.unpushed and branch.unpushed_and_why)
+        self._note.is_answered = True
+        found = await self._without_check(tips, branch.unpushed and branch.unpushed_and_why)
+        earlier = self._earlier_verdict()
+        if found is None and await self._must_remind():
+            earlier = await self._merger.check(tips, earlier)
+            if earlier.verdict == "passed":
+                return await self._remind(earlier)
+            found = earlier if earlier.verdict == "failed" else None
+        found = found or await self._merger.attempt(tips, earlier)
         if found.verdict == "failed":
             return await self._after_failure(found, told)
         return await self._accept(found)
@@ -89,7 +95,7 @@ class AnswerReview:
     def _is_due(self) -> bool:
         """A turn that only talks about judged work needs no verdict."""
         row = self._row
-        if self._note.claims or (row.claims.keys() & self._note.taken_back):
+        if self._note.claims or ({NO_ITEM, *row.claims} & self._note.taken_back):
             return True
         is_unjudged = row.check is None or row.state in ("pushed", "failed", "held") or row.in_turn
         return bool(row.head) and is_unjudged
@@ -120,19 +126,26 @@ class AnswerReview:
             base=tips.base_name,
             answer=cut(redacted_for_storage(log.answer or ""), ANSWER_CHARS),
             items=tuple(items),
-            must_claim=await self._must_claim(),
+            claim=await self._claim(),
             needs_person=await self._needs_person(tips),
         )
 
-    async def _must_claim(self) -> bool:
-        """Work without an item is claimed by a new commit."""
+    async def _claim(self) -> inputs.Claiming:
         row = self._row
-        if not self._note.claims:
-            return row.must_claim and (bool(row.claims) or row.check is not None)
-        for key, heard in self._note.heard.items():
+        note = self._note
+        if not self._can_mend and not self._merger.trials.spec.merges:
+            return "new"
+        for key, heard in note.heard.items():
             if heard != await heard_by(self._host, self._turn, self._log, key):
-                return True
-        return False
+                return "lapsed"
+        if note.claims:
+            return "kept" if note.is_answered else "new"
+        if not self._can_mend:  # code claims an item once, and other work by a new commit
+            is_new_task = not row.claims and row.check is None
+            return "new" if row.claim or is_new_task else "kept"
+        # Outside an item, each further message is news.
+        has_lapsed = not row.claims and (row.is_claimed or NO_ITEM in note.taken_back)
+        return "lapsed" if has_lapsed else "kept"
 
     async def _needs_person(self, tips: Tips) -> str:
         if not self._row.work.files or self._row.state == "merged":
@@ -163,22 +176,30 @@ class AnswerReview:
         return ""
 
     async def _must_remind(self) -> bool:
-        """Whether only news after this turn's claim keeps `auto` from landing the work."""
+        """Whether this turn has outdated a claim. After earlier news, its briefing reminds it."""
         row = self._row
-        if not (row.must_claim and self._note.claims and self._can_mend) or self._note.reminded:
+        if row.is_claimed or row.approved_by or self._note.reminded or not self._can_mend:
             return False
-        if self._merger.trials.spec.merge != "auto" or row.needs_person:
+        was_claimed = row.claims or (row.claim and not row.needs_claim)
+        if not (self._note.claims or (was_claimed and row.check is None)):
             return False
         return await Holds(self._host, row.seat, exact=False).first(row) is None
 
-    async def _remind(self) -> str:
+    async def _remind(self, passed: Finding) -> str:
         self._note.reminded = True
+        self._note.found = passed
         await self._stage_note()
         return f"{sentences.NOT_POSTED} {sentences.claim_again(self._row)} Then answer again."
 
     # -- the verdict --------------------------------------------------------------------
 
-    async def _find(self, tips: Tips, unpushed: str) -> Finding:
+    def _earlier_verdict(self) -> Finding | None:
+        """Only the note has the pass that came before a reminder."""
+        noted = self._note.found
+        return noted if noted is not None and noted.verdict == "passed" else self._row.check
+
+    async def _without_check(self, tips: Tips, unpushed: str) -> Finding | None:
+        """Return the verdict if it needs no run of the check."""
         row = self._row
         spec = self._merger.trials.spec
         is_meant = bool(row.claims) or (spec.merges and row.is_offered)
@@ -193,7 +214,7 @@ class AnswerReview:
         earlier = self._note.found
         if earlier is not None and earlier.timed_out and earlier.head == tips.head:
             return earlier
-        return await self._merger.attempt(tips, row.check)
+        return None
 
     async def _after_failure(self, found: Finding, told: Finding | None) -> str:
         """`told` is the verdict that the agent has had last."""
@@ -206,7 +227,8 @@ class AnswerReview:
             note.sent_back += 1
             note.found = found
             await self._stage_note()
-            return sentences.for_agent(found, self._row.base, in_turn=True)
+            text = sentences.for_agent(found, self._row.base, in_turn=True)
+            return sentences.with_claim_rule(text, self._row, self._merger.trials.spec.merge)
         if retries.needs_second_try(found, told):
             found = await self._merger.attempt(await self._merger.on_current_base(), found)
         if found.verdict == "failed":

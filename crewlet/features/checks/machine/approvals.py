@@ -1,0 +1,44 @@
+"""Makes an approving review the yes of its landing, once, and ends that yes. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine.pull import Review
+from crewlet.features.checks.machine.pull_inputs import Seen
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.transitions import after_remarks
+from crewlet.features.checks.machine.yes import Yes
+
+MAX_USED: Final = 100
+
+
+def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
+    """Return the row with the yes that stands now. `commits` are the heads with its change."""
+    pull = row.pull
+    assert pull is not None
+    approvals = {one.id: one for one in seen.reviews if one.approves and not one.is_agents}
+    used = pull.used_reviews
+    unused = [one for one in approvals.values() if one.id not in used and one.commit in commits]
+    if row.yes is not None and row.yes.review is not None:
+        if (review := approvals.get(row.yes.review)) is None:
+            row = replace(after_remarks(row, seen.remarks), yes=None)
+        else:
+            row = replace(row, yes=_yes_of(review, row, seen))
+    row = after_remarks(row, seen.remarks)
+    if row.approved_by or not unused:
+        return row
+    latest = max(unused, key=lambda one: (one.at, one.id))
+    outdated_at = row.yes.at if row.yes else row.refused_at
+    if outdated_at is not None and latest.at <= outdated_at:
+        return row
+    pull = replace(pull, used_reviews=(*used, latest.id)[-MAX_USED:])
+    return after_remarks(replace(row, pull=pull, yes=_yes_of(latest, row, seen)), seen.remarks)
+
+
+def _yes_of(review: Review, row: Landing, seen: Seen) -> Yes:
+    """Its words count once they are on the item, where they hold the work until they are read."""
+    has_words = any(one.review == review.id for one in seen.remarks)
+    return Yes(by=review.by, commit=row.head, at=review.at, review=review.id, has_words=has_words)

@@ -1,0 +1,96 @@
+"""What a person's yes, no or comment does to a landing. Their latest word decides. No I/O."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.inputs import Decided, Remarked, Stale
+from crewlet.features.checks.machine.row import ENDED, Comment, Hold, Landing, SetState, Wake
+from crewlet.features.checks.machine.snapshot import head_of
+from crewlet.features.checks.machine.transitions import (
+    after_remarks,
+    approved,
+    entered,
+    held,
+    owing,
+    posted,
+    submitted,
+    with_check,
+)
+from crewlet.features.checks.machine.yes import Yes
+from crewlet.turns.runs.request import Verdict
+
+
+def decided(row: Landing, given: Decided) -> Landing:
+    if given.run_id and given.run_id == row.answered:
+        return row
+    verdict = given.verdict
+    row = replace(row, answered=given.run_id or row.answered)
+    if verdict.answer == "expired":
+        _expect_offer(row, given)
+        return _declined(row, verdict)
+    row = replace(row, needs_person=row.needs_person or sentences.ASKED_BEFORE)
+    return _accepted(row, given) if verdict.answer == "yes" else _refused(row, verdict)
+
+
+def remarked(row: Landing, given: Remarked) -> Landing:
+    new = after_remarks(row, given.remarks)
+    if new.yes == row.yes or new.state not in ("approved", "submitted"):
+        return new
+    return held(new, Hold("check", "a new yes, because a person wrote after the last"))
+
+
+def _accepted(row: Landing, given: Decided) -> Landing:
+    _expect_offer(row, given)
+    yes = Yes(
+        by=given.verdict.by,
+        commit=row.head,
+        at=given.verdict.at,
+        heard=given.heard,
+        despite=row.hold.code if row.state == "held" and row.hold else "",
+        waives=head_of(row).waiver,
+    )
+    if row.yes is not None:
+        yes = replace(yes, despite=yes.despite or row.yes.despite)
+    items = row.items if row.claims else tuple(replace(one, claim="done") for one in row.items)
+    row = replace(row, items=items, yes=yes)
+    if not row.has_pull:
+        return approved(row, sentences.said_yes(row), in_turn=False)
+    return submitted(with_check(row, row.check.held_by("")) if row.check else row)
+
+
+def _refused(row: Landing, verdict: Verdict) -> Landing:
+    """A no counts in every open state, also if the agent has just pushed another commit."""
+    if row.state in ENDED:
+        raise Stale(f"the work is {row.state}")
+    row = replace(row, yes=None, refused_at=verdict.at)
+    if verdict.text:
+        return _sent_back(row, verdict)
+    if row.work.verdict == "passed" and row.state != "pushed":
+        return _declined(row, verdict)
+    if row.state == "approved":  # and replayed
+        row = held(row, Hold("check", "a check of its new commit"))
+    return posted(row, sentences.declined(row, verdict))
+
+
+def _declined(row: Landing, verdict: Verdict) -> Landing:
+    if row.state == "declined":
+        return row
+    return posted(entered(row, "declined"), sentences.declined(row, verdict))
+
+
+def _sent_back(row: Landing, verdict: Verdict) -> Landing:
+    row = replace(entered(row, "pushed"), send_backs=row.send_backs + 1)
+    for key in row.claims or row.keys:
+        row = owing(row, Comment(key, sentences.sent_back(verdict)), SetState(key, "doing"))
+    return owing(row, Wake(verdict))
+
+
+def _expect_offer(row: Landing, given: Decided) -> None:
+    if given.head != row.head:
+        raise Stale(f"the branch is at {row.head[:7]} now")
+    if given.base != row.base:
+        raise Stale(f"the work is for {row.base} now")
+    if not row.is_mergeable and row.state != "approved":
+        raise Stale(f"the work is {row.state}")

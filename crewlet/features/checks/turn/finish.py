@@ -1,0 +1,52 @@
+"""The tool with which an agent or a program claims work that has no item."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from crewlet.agents.turn_workspace import spec_of
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.verdict import NO_ITEM
+from crewlet.features.checks.turn.claims import can_mend, has_checkout, note_claim
+from crewlet.features.feature import Host
+from crewlet.features.tracker.lookup import item_of
+from crewlet.turns.contract.tool import Tool, ToolResult
+from crewlet.turns.contract.turn import Turn
+
+FINISH: Final = Tool(
+    name=sentences.FINISH,
+    description="Call your branch finished. After your answer it is checked and merged.",
+    parameters={
+        "type": "object",
+        "properties": {"undo": {"type": "boolean", "description": "Take that back"}},
+    },
+    writes=True,
+    private=True,
+    idempotent=True,
+)
+
+
+class Finishing:
+    """A tool source for the seats with `merge: auto`."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    async def tools(self, turn: Turn) -> Sequence[Tool]:
+        spec = spec_of(turn)
+        if spec is None or spec.merge != "auto" or item_of(turn):
+            return ()
+        company = self._host.company()
+        handle = turn.seat.handle
+        return (FINISH,) if has_checkout(company, handle) and can_mend(company, handle) else ()
+
+    async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        if arguments.get("undo") not in (None, "", False, "false"):
+            await note_claim(self._host, turn, NO_ITEM, None)
+            return ToolResult("Noted: your branch is merged only if a person says yes.")
+        await note_claim(self._host, turn, NO_ITEM, "done")
+        return ToolResult(
+            "Noted: all that your branch has at your answer is merged if it passes the check. "
+            "Push what is not pushed yet, and then answer."
+        )

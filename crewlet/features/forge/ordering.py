@@ -1,0 +1,45 @@
+"""Puts reviews and comments in the order in which people wrote them, whenever they were read."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine.pull_inputs import Seen
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.forge.issues import is_bare
+from crewlet.features.forge.links import Copy, Links
+
+SAME_CLOCK_S: Final = 2.0
+"""A forge tells its time in whole seconds, so a smaller difference may be none."""
+
+
+async def dated(seen: Seen, row: Landing, links: Links, skew: timedelta) -> Seen:
+    """Give each copied comment the time of its original. All times are then by the node's clock."""
+    seconds = skew.total_seconds()
+    ahead = timedelta(seconds=0 if abs(seconds) < SAME_CLOCK_S else seconds // 1 + 2)  # at most
+    copies: dict[int, Copy] = {}
+    for item in row.items if seen.remarks else ():
+        copies |= {one.position: one for one in (await links.of_item(item.id)).copies}
+    remarks = (
+        replace(one, at=copy.at - ahead, review=copy.review, is_copied=True)
+        if (copy := copies.get(one.position))
+        else one
+        for one in seen.remarks
+    )
+    reviews = (replace(one, at=one.at - ahead) for one in seen.reviews)
+    return replace(seen, remarks=tuple(remarks), reviews=tuple(reviews))
+
+
+def without_uncopied(seen: Seen) -> Seen:
+    """At a merge, an approval whose words never reached the agent is no yes, as after an edit."""
+    copied = {one.review for one in seen.remarks}
+    approvals = (one for one in seen.reviews if one.approves and not one.is_agents)
+    unread = [one for one in approvals if not is_bare(one.text) and one.id not in copied]
+    if not unread:
+        return seen
+    doubt = f"The agent has not read what {unread[0].by} wrote in a review, so a person decides."
+    others = tuple(one for one in seen.reviews if one not in unread)
+    return replace(seen, reviews=others, doubt=seen.doubt or doubt)
