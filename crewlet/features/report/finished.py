@@ -38,6 +38,7 @@ class Checked(Struct, frozen=True):
     skipped: bool = False
     pull_request: str = ""
     rejections: int = 0
+    reason: str = ""
 
 
 def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
@@ -56,7 +57,14 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
             commit = found.merge or found.head
             url = row.pull.url if row.pull else ""
             last[key] = Checked(
-                found.reported, commit, failures, row.send_backs, found.skipped, url, row.rejections
+                found.reported,
+                commit,
+                failures,
+                row.send_backs,
+                found.skipped,
+                url,
+                row.rejections,
+                row.reason,
             )
     return last
 
@@ -76,7 +84,13 @@ def finished(item: Closed, checks: Mapping[str, Checked], *, is_known: bool) -> 
     )
     if (check := checks.get(item.key)) is None:
         return row
-    return replace(row, verdict=check.verdict, commit=check.commit, sent_back=check.failures)
+    return replace(
+        row,
+        verdict=check.verdict,
+        commit=check.commit,
+        sent_back=check.failures,
+        reason=check.reason,
+    )
 
 
 def merge_of(row: Landing) -> Merge:
@@ -88,6 +102,7 @@ def merge_of(row: Landing) -> Merge:
         base=row.base,
         items=row.keys,
         at=row.changed_at,
+        reason=row.reason,
     )
 
 

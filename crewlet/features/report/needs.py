@@ -92,7 +92,7 @@ def of_item(
 def _in_review(row: Need, facts: rules.Facts) -> Need | None:
     """A pull request says what it needs of a person."""
     wait = facts.pending.get(row.conversation)
-    if row.id in facts.merging or (wait and wait.code in ("unread", "check")):
+    if row.id in facts.merging or (wait and wait.code in ("unread", "check", "held")):
         return None
     return replace(row, fix=wait.text) if wait and wait.code == "review" else row
 

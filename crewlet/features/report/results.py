@@ -55,7 +55,7 @@ class Finished(Struct, frozen=True, kw_only=True):
     """A closed item. `verdict` and `commit` are from its last check.
 
     `verdict` is None without one. `sent_back` counts its failed checks, and `cost_usd` covers
-    its own turns."""
+    its own turns. `reason` says why the node merged it."""
 
     key: str
     title: str
@@ -69,6 +69,7 @@ class Finished(Struct, frozen=True, kw_only=True):
     sent_back: int = 0
     parts_cost_usd: float = 0.0
     parts: int = 0
+    reason: str = ""
 
 
 class Merge(Struct, frozen=True, kw_only=True):
@@ -80,6 +81,7 @@ class Merge(Struct, frozen=True, kw_only=True):
     base: str
     items: tuple[str, ...]
     at: datetime
+    reason: str = ""
 
 
 class ReportCoverage(Struct, kw_only=True):
