@@ -1,0 +1,117 @@
+"""Decides from two patches of one file whether work takes back a change of the base. No I/O.
+
+Both patches start at the base's text, so their line numbers agree. One leads to the merged work,
+and the other back to an earlier text of the base.
+"""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Sequence, Set
+from typing import Final
+
+from msgspec import Struct
+
+PATCH_OPTIONS: Final = ("--patch", "--unified=0", "--full-index")
+
+SLIDE_LINES: Final = 3
+"""Git may place the same block a few lines apart, if its first and last lines repeat."""
+
+_OBJECTS: Final = re.compile(r"index (\w+)\.\.(\w+)")
+_RANGE: Final = re.compile(r"@@ -(\d+)(,0)?")
+_WORD: Final = re.compile(r"[^\W\d]\w*")
+
+
+class Hunk(Struct, frozen=True):
+    """It replaces the lines `old`, which follow the first `start` lines, with `new`."""
+
+    start: int
+    old: list[str]
+    new: list[str]
+
+    @property
+    def end(self) -> int:
+        return self.start + len(self.old)
+
+
+class Written(Struct, frozen=True):
+    """Stripped lines: all that the work has `added`, and those with which it `resolved` a merge."""
+
+    added: Set[str]
+    resolved: Set[str]
+
+
+def read_hunks(patch: str) -> dict[tuple[str, str], list[Hunk]]:
+    """Read a patch made with PATCH_OPTIONS. A file's key is its old and its new object."""
+    files: dict[tuple[str, str], list[Hunk]] = {}
+    hunks: list[Hunk] = []
+    for line in patch.split("\n"):
+        if objects := _OBJECTS.match(line):
+            hunks = files[objects[1], objects[2]] = []
+        elif place := _RANGE.match(line):
+            hunks.append(Hunk(int(place[1]) - (0 if place[2] else 1), [], []))
+        elif hunks and line.startswith("-"):
+            hunks[-1].old.append(line[1:])
+        elif hunks and line.startswith("+"):
+            hunks[-1].new.append(line[1:])
+    return files
+
+
+def takes_back(
+    work: Sequence[Hunk], backwards: Sequence[Hunk], earlier_text: str, written: Written
+) -> bool:
+    """Whether the work restores lines that the base has replaced, or drops lines that it added."""
+    usual = _words([earlier_text])
+    for back in backwards:
+        slide = min(len(back.new[1:]), SLIDE_LINES)
+        first = bisect_left(work, back.start - slide, key=lambda one: one.end)
+        last = bisect_right(work, back.end + slide, key=lambda one: one.start)
+        near = work[first:last]
+        if _restores(near, back) or _drops(near, back, usual, written):
+            return True
+    return False
+
+
+def _restores(near: Sequence[Hunk], back: Hunk) -> bool:
+    if back in near and any(map(str.strip, back.new)):
+        return True
+    earlier = set(_telling(back.new)) - set(back.old)
+    restored = earlier & {line for one in near for line in one.new}
+    if _removed(near, back):
+        return bool(restored)
+    return _is_most(restored, earlier)  # new code may share a line with deleted code
+
+
+def _drops(near: Sequence[Hunk], back: Hunk, usual: Set[str], written: Written) -> bool:
+    """Lines that were moved or rewritten are not dropped. `usual` words show no likeness."""
+    gone = [line for line in _removed(near, back) if line.strip() not in written.added]
+    replaced = set(_telling(back.new)) - set(back.old)
+    if len(gone) <= len(replaced):
+        return False
+    instead = _telling(line for one in near for line in one.new)
+    if not instead:
+        return True
+    if any(line.strip() in written.resolved for line in instead):
+        return False
+    own_words = _words(gone) - usual
+    return _is_most(own_words - _words(instead), own_words)
+
+
+def _removed(near: Sequence[Hunk], back: Hunk) -> list[str]:
+    """Return the lines that the base has gained here, and that the work removes."""
+    parts = (one.old[max(back.start - one.start, 0) : max(back.end - one.start, 0)] for one in near)
+    return _telling(line for part in parts for line in part)
+
+
+def _telling(lines: Iterable[str]) -> list[str]:
+    """Blank lines and brackets are equal by chance."""
+    return [line for line in lines if any(map(str.isalnum, line))]
+
+
+def _words(lines: Iterable[str]) -> set[str]:
+    return {word for line in lines for word in _WORD.findall(line)}
+
+
+def _is_most(part: Set[str], whole: Set[str]) -> bool:
+    return 2 * len(part) > len(whole)
