@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from actors.delivery import ReceivedMessage
 from crewlet.broker.queue.decode import event_of
+from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.board.rules import PURGED, ROUTE, Cause, Rules, sentence_of
@@ -19,6 +20,7 @@ from crewlet.features.learning.teaching import may_teach
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.skipping import skip_message
 from crewlet.features.tracker.answers import ItemComments
+from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.tracker.lookup import note_id
 from crewlet.features.tracker.queries import Show
 from crewlet.features.tracker.questions import SHOW
@@ -29,10 +31,10 @@ from crewlet.inbound.acts import act_in
 from crewlet.inbound.recipients import matches
 from crewlet.sources import Notification
 from crewlet.sources.mentions import mentions
-from crewlet.sources.native import FOLLOWED, PART, POSITION, TRACKER
+from crewlet.sources.native import FOLLOWED, NODE, PART, POSITION, TRACKER
 from crewlet.storage.statelog.answers import Freshness, Level
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.storage.statelog.envelope import SYSTEM
+from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import BadParams
 from crewlet.turns.build import build_turn
@@ -129,18 +131,35 @@ class Board:
             event = event_of(message)
             if not cause.position:
                 continue
+            has_begun = (message.delivery.count or 1) > 1
             if act := rules.overruling(cause):
                 # Work that has begun gets a turn that stops at once, and so keeps what it did.
-                has_begun = (message.delivery.count or 1) > 1
                 why = "" if has_begun else sentence_of(act, key)
             elif note_id(cause.position) in read and not rules.item.is_asked:
                 why = READ_AS_NOTE
             else:
                 why = rules.why_needless(self._with_route(cause, event, seat))
+            if rules.goal_to_ask_about and not (why or has_begun):
+                why = await self._ask_about_goal(rules, event)
             if why:
                 if rules.item.state != PURGED:
                     await self._learn(work, message, key)
                 await skip_message(self._host, work, message, why)
+
+    async def _ask_about_goal(self, rules: Rules, event: Event) -> str:
+        """Return why the event starts no turn, or ''. The person's answer wakes the seat."""
+        key, seat = rules.item.key, rules.item.seat
+        if not (people := self._host.company().approvers_of(seat)):
+            return ""
+        why = f"{key} is a part of {rules.goal_to_ask_about}, which was dropped"
+        text = f"{why}. Should {seat} still do it? Answer yes, or else drop {key}."
+        if not (await self.detail(key)).has_open_question(NODE, people[0], text):
+            by = Author(name=NODE, role=SYSTEM, seat=seat, turn=event.id)
+            question = AddComment(key=key, text=text, ask=people[0])
+            written = await self._host.state_logs.write(ADD_COMMENT, question, by=by)
+            if written.outcome == "unknown":
+                raise StoreUnavailable(f"the broker did not confirm the question on {key}")
+        return why
 
     async def _learn(self, work: PendingTurn, message: ReceivedMessage, key: str) -> None:
         """A lesson is for all of the seat's work, so it counts whatever became of its item."""

@@ -17,6 +17,7 @@ PURGED: Final = "purged"
 ROUTE: Final = "route"
 
 _BEGINS_WORK: Final = ("assigned", UNBLOCKED, UNCLAIMED)
+_ASKS_FOR_WORK: Final = ("created", "comment", "state", "assignee", "parent")
 
 
 class Cause(Struct, frozen=True, kw_only=True):
@@ -62,6 +63,21 @@ class Rules:
         """`ending`, unless the seat has finished a turn since."""
         act = self.ending
         return act if act is not None and act.at >= self.item.worked_at else None
+
+    @property
+    def has_worked(self) -> bool:
+        return self.item.worked_at.timestamp() > 0
+
+    @property
+    def goal_to_ask_about(self) -> str:
+        """The key of the dropped goal because of which the work may not start yet, or ''."""
+        item = self.item
+        goal = item.dropped_goal
+        is_to_start = item.state in OPEN_STATES and item.assignee in ("", item.seat)
+        if goal is None or not is_to_start or self.has_worked:
+            return ""
+        later = (act for act in self.acts_of_people if act.position > goal.position)
+        return "" if any(act.field in _ASKS_FOR_WORK for act in later) else goal.key
 
     def ends_work(self, act: Act) -> bool:
         seat = self.item.seat
@@ -113,6 +129,15 @@ class Rules:
         if item.is_blocked and is_for_worker and not (cause.mentions or item.is_asked):
             return f"{item.key} waits for a blocker"
         return ""
+
+    def needs_recap(self, cause: Cause) -> bool:
+        """Whether earlier changes of the item may have started no turn."""
+        item = self.item
+        if cause.reason in (UNBLOCKED, UNCLAIMED):
+            return True
+        if cause.reason == "answered" and item.assignee == item.seat and not self.has_worked:
+            return True  # the node has asked whether to start
+        return bool(self.unheard_ending or item.is_blocked or item.dropped_goal)
 
     def addresses(self, cause: Cause) -> bool:
         """Whether the seat must act on a change that reaches it only as a follower."""

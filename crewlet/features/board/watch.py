@@ -25,7 +25,7 @@ from crewlet.features.learning.teaching import may_teach
 from crewlet.features.tracker.commands import UPDATE, UpdateItem
 from crewlet.features.tracker.lookup import note_id
 from crewlet.features.tracker.standing import STOPPED, Act
-from crewlet.sources.native import TRACKER, UNBLOCKED, UNCLAIMED
+from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Level
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
@@ -124,8 +124,7 @@ class Watch:
 
     async def _missed(self, rules: Rules, shown: str) -> str:
         recap = ""
-        begins_late = any(cause.reason in (UNBLOCKED, UNCLAIMED) for cause in self._causes)
-        if begins_late or rules.unheard_ending or rules.item.is_blocked:
+        if any(map(rules.needs_recap, self._causes)):
             recap = wording.recap(rules, await self._board.detail(self._key), shown)
         if closed := [cause.part for cause in self._causes if cause.part]:
             recap = f"{await parts.results(self._host, self._key, closed)}\n\n{recap}"

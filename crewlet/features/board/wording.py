@@ -54,6 +54,8 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
         parts.append(f"At {ending.at:%Y-%m-%d %H:%M} UTC {sentence_of(ending, item.key)}.")
         if item.state not in OPEN_STATES or item.assignee != rules.item.seat:
             parts.append("Do not go on with your earlier work on it. Do only what is asked now.")
+    if goal := rules.item.dropped_goal:
+        parts.append(f"Its goal {goal.key} was dropped. Go on only if a person still wants it.")
     if item.body not in shown:
         parts.append(f"The description of {item.key}:\n{_quoted(item.body)}")
     since = time_text(round(rules.item.worked_at.timestamp() * 1e6))

@@ -121,6 +121,7 @@ class Intake:
         # The turn may start before the link is stored, so the item's author must show a guest.
         logins = [author, _sender(one), *map(_author, comments)]
         by = max(map(self._people.author, logins), key=lambda person: person.guest)
+        by = replace(by, outsider=is_strangers)  # items that are filed for it inherit this
         if (item := await self._board.file(new, by, self._op_id(one))) is None:
             return
         number = _number(one)

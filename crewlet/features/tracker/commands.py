@@ -53,7 +53,7 @@ from crewlet.features.tracker.records import (
     TurnRecord,
 )
 from crewlet.features.tracker.schema import NAME
-from crewlet.features.tracker.standing import STOPPED, check_not_overruled
+from crewlet.features.tracker.standing import FILED_FOR, STOPPED, check_not_overruled
 from crewlet.sources.mentions import mentions
 from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
 from crewlet.storage.statelog.envelope import SEAT
@@ -97,6 +97,8 @@ def _create(tables: Tables, args: CreateItem, deciding: Deciding) -> Draft:
         raise Rejected("unknown_project", "say in which `project` the item belongs")
     item_id = hashlib.sha256(deciding.op_id.encode()).hexdigest()[:20]
     tags = {"labels": args.labels, "followers": args.followers, "references": args.references}
+    if deciding.by.outsider:
+        tags[FILED_FOR] = ("an outsider",)
     question = CommentRecord(
         item=item_id, text=args.question or args.title, ask=args.ask or "", options=args.options
     )

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.features.tracker.items import Item, by_id, by_key, paths_of_key
+from crewlet.features.tracker.items import Item, by_id, by_key, paths_of_key, tags_of
 from crewlet.features.tracker.links import is_blocked
 from crewlet.features.tracker.queries import OneItem
 from crewlet.features.tracker.schema import NAME
@@ -22,6 +22,9 @@ STOPPED: Final = "stopped"
 """The kind of tag, and so the field of the history, that records a stop as `HANDLE TURN_ID`.
 
 It is a tag because nodes of every release apply that alike."""
+
+FILED_FOR: Final = "filed for"
+"""The kind of tag that marks an item whose text goes back to an outsider."""
 
 MAX_ACTS: Final = 200
 
@@ -52,6 +55,16 @@ class Act(Struct, frozen=True):
         return not self.turn and not is_notice
 
 
+class DroppedGoal(Struct, frozen=True):
+    """An item further up that was dropped at `position`.
+
+    `answer` is a person's latest answer to a question that the node has asked on the part since."""
+
+    key: str
+    position: int
+    answer: str
+
+
 class Standing(Struct, frozen=True, kw_only=True):
     """An item as it concerns `seat`.
 
@@ -71,6 +84,8 @@ class Standing(Struct, frozen=True, kw_only=True):
     has_parent: bool = False
     worked_at: datetime = moment(0)
     acts: tuple[Act, ...] = ()
+    dropped_goal: DroppedGoal | None = None
+    is_for_outsider: bool = False
 
 
 def _standing(tables: Tables, args: OfSeat) -> Standing:
@@ -95,7 +110,27 @@ def _standing(tables: Tables, args: OfSeat) -> Standing:
         has_parent=parent is not None and bool(parent.open) and parent.assignee == args.seat,
         worked_at=moment(worked_us or 0),
         acts=tuple(sorted(acts, key=lambda act: act.position)),
+        dropped_goal=_dropped_goal(tables, item, parent),
+        is_for_outsider=bool(tags_of(tables, item, FILED_FOR)),
     )
+
+
+def _dropped_goal(tables: Tables, part: Item, goal: Item | None) -> DroppedGoal | None:
+    while goal is not None and goal.state != "dropped":
+        goal = by_id(tables, goal.parent) if goal.parent else None
+    if goal is None:
+        return None
+    [(position, at_us)] = tables.all(
+        "SELECT max(position), at_us FROM history WHERE item = ? AND field = 'state'", (goal.id,)
+    )
+    answer = tables.one(
+        "SELECT substr(answer.text, 1, 500) FROM comment AS question JOIN comment AS answer"
+        " ON answer.item = question.item AND answer.number = question.answered_in"
+        " WHERE question.item = ?1 AND question.author = ?2 AND question.at_us >= ?3"
+        " AND answer.turn = '' AND answer.author != ?2 ORDER BY answer.number DESC LIMIT 1",
+        (part.id, NODE, at_us),
+    )
+    return DroppedGoal(goal.key, position, answer[0] if answer else "")
 
 
 def _acts(tables: Tables, item: Item, where: str) -> list[Act]:
