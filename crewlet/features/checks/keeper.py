@@ -20,9 +20,11 @@ from crewlet.features.checks.effects import carry_out
 from crewlet.features.checks.machine import rules
 from crewlet.features.checks.machine.evidence import save_work
 from crewlet.features.checks.machine.inputs import Input, Moved, Stale
-from crewlet.features.checks.machine.row import NEVER, Landing
+from crewlet.features.checks.machine.row import NEVER, Landing, new_landing
+from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
+from crewlet.features.tracker.lookup import read_item
 
 Apply: TypeAlias = Callable[[Input | None], Awaitable[Landing]]
 
@@ -54,6 +56,18 @@ class Keeper:
         """No other input reaches the row during the block."""
         async with self._lock(row.id):
             yield partial(self._apply, row)
+
+    async def blank_row(self, repo: str, branch: str, key: str) -> Landing:
+        """Return an empty row with the id of the branch's row. `key` names its item, or is ''."""
+        blank = new_landing(repo, self.seat, branch)
+        if blank.id in self.rows or await self.store.get(blank.id):
+            return blank
+        item = await read_item(self.host.state_logs, key, stale=True) if key else None
+        of_item = await self.store.of_item(item.id) if item else []
+        for row in (*self.rows.values(), *of_item):
+            if row.branch == branch and is_same_repo(self.host, row.repo, repo):
+                return new_landing(row.repo, self.seat, branch)
+        return blank
 
     async def load(self) -> None:
         for id in await self.store.listed(self.seat):

@@ -16,7 +16,7 @@ from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.evidence import Work, read_work
 from crewlet.features.checks.machine.inputs import Adopted, Stale
-from crewlet.features.checks.machine.row import Item, Landing, Source, State, new_landing
+from crewlet.features.checks.machine.row import Item, Landing, Source, State
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.tracker.lookup import read_item
@@ -35,7 +35,7 @@ async def catch_up(keeper: Keeper) -> None:
 
 async def row_of_branch(keeper: Keeper, branch: str, key: str, repo: str) -> Landing:
     """Return the branch's row, with what an earlier version has recorded on the item `key`."""
-    blank = new_landing(repo, keeper.seat, branch)
+    blank = await keeper.blank_row(repo, branch, key)
     async with keeper.alone(blank) as apply:
         row = await apply(None)
         work = await _recorded(keeper, branch, key)
@@ -62,7 +62,9 @@ async def row_of_branch(keeper: Keeper, branch: str, key: str, repo: str) -> Lan
 async def row_of_request(keeper: Keeper, run: Run, asked: Publication) -> Landing:
     """Return the row that a request is about. Raises Stale if the seat has no such row."""
     spec = keeper.host.company().workspaces.get(keeper.seat)
-    blank = new_landing(spec.repo if spec else "", keeper.seat, asked.branch)
+    item = run.origin.work_item
+    key = item.id if item is not None and item.backend == TRACKER else ""
+    blank = await keeper.blank_row(spec.repo if spec else "", asked.branch, key)
     if not blank.repo or asked.landing not in ("", blank.id):
         raise Stale("the seat has another repository now")
     async with keeper.alone(blank) as apply:

@@ -26,6 +26,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError
 from crewlet.features.checks.git.own_checkout import checkouts_of
 from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.store import KEPT, LandingStore
 from crewlet.features.feature import Host
 
@@ -87,7 +88,8 @@ async def delete_merged_branches(host: Host, workspaces: Workspaces, now: dateti
     until = now - MERGED_STAYS
     merges = await store.merged_since(until - KEPT, until) if specs else []
     for seat, spec in specs.items():
-        ids = {one.branch: one.id for one in merges if (one.seat, one.repo) == (seat, spec.repo)}
+        own = (one for one in merges if one.seat == seat)
+        ids = {one.branch: one.id for one in own if is_same_repo(host, one.repo, spec.repo)}
         if not ids or host.fleet.owner_of(seat) != host.node_id:
             continue
         with _logging(spec.repo):

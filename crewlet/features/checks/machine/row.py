@@ -181,7 +181,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     state: State = "pushed"
     base: str = ""
     starts: tuple[str, ...] = ()
-    """The commits of the base that the work was given."""
+    """The commits of the base that the work was given. The unmerged work began at the first."""
     made_for: str = ""
     """The id of the item whose conversation has made the branch."""
     is_aside: bool = False
@@ -303,7 +303,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.pull is not None and self.pull.is_followed
 
     def is_for_forge(self, spec: WorkspaceSpec | None) -> bool:
-        return spec is not None and spec.repo == self.repo and bool(spec.forge)
+        return bool(spec and spec.forge and plain_url(spec.repo) == plain_url(self.repo))
 
     @property
     def is_under_way(self) -> bool:
@@ -317,6 +317,11 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if self.state == "approved":
             return f"its merge ({self.reason})" if self.reason else "its merge"
         return "" if self.hold is None else self.hold.text
+
+
+def plain_url(url: str) -> str:
+    """A server takes a repository's URL with or without these endings."""
+    return url.rstrip("/").removesuffix(".git")
 
 
 def new_landing(repo: str, seat: str, branch: str) -> Landing:

@@ -9,8 +9,6 @@ import asyncio
 from datetime import datetime
 from typing import Final
 
-from msgspec.structs import replace
-
 from crewlet.agents.log_store import digest_of
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company.sections.workspace import WorkspaceSpec
@@ -19,6 +17,7 @@ from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs
 from crewlet.features.checks.machine.evidence import read_work
 from crewlet.features.checks.machine.row import Landing, new_landing
+from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.tracker.results import Detail
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Turn
@@ -53,7 +52,7 @@ class Ownership:
             return await self._new_name()
         row = max([*own, *former], key=lambda row: (row.has_work, not row.is_aside))
         if row.seat != self._seat:
-            await self._keeper.apply(replace(row, repo=self._spec.repo), inputs.Moved(self._seat))
+            await self._keeper.apply(row, inputs.Moved(self._seat))
         return row.branch
 
     async def _rows(self) -> list[Landing]:
@@ -82,9 +81,8 @@ class Ownership:
     def _handed_over(self, rows: list[Landing]) -> list[Landing]:
         if self._item.assignee != self._seat:
             return []
-        url_of = self._workspaces.url_of
         others = (row for row in rows if row.seat != self._seat and not row.is_aside)
-        return [row for row in others if url_of(row.repo) == url_of(self._spec.repo)]
+        return [row for row in others if is_same_repo(self._keeper.host, row.repo, self._spec.repo)]
 
     async def _wait_for(self, seats: set[str]) -> None:
         turns = self._keeper.host.turns

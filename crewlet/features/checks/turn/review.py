@@ -24,6 +24,7 @@ from crewlet.features.checks.machine.row import Landing, Source
 from crewlet.features.checks.machine.verdict import NO_ITEM, CheckNote, Finding
 from crewlet.features.checks.merge import Merger
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.checks.turn.reading import began, heard_by, item_for
@@ -168,7 +169,8 @@ class AnswerReview:
         repository = await self._merger.trials.repository()
         for other in await LandingStore(self._host.store).of_item(row.made_for):
             is_former = other.made_for == row.made_for and other.id != row.id and not other.is_aside
-            if not (is_former and other.has_work and other.repo == row.repo):
+            is_here = is_same_repo(self._host, other.repo, row.repo)
+            if not (is_former and other.has_work and is_here):
                 continue
             head = (await repository.fetch(other.branch)).get(HEADS + other.branch)
             if head and not await repository.contains(tips.head, head):
