@@ -233,11 +233,11 @@ def test_a_claim_without_a_change_goes_to_review(shop):
 
 
 @pytest.mark.certifies(841)
-def test_a_red_base_costs_no_retry_and_work_that_mends_it_is_merged(shop):
+def test_a_red_base_goes_back_once_and_work_that_mends_it_is_merged(shop):
     shop.commit("red", "echo BUG > hello.txt")
-    key = shop.file("red", *work("echo k > k.txt"))
+    key = shop.file("red", *work("echo k > k.txt"), *work("echo l > k.txt"))
     shop.after(key)
     assert "The base is red already" in shop.comments(key)[0]
-    assert len(shop.requests[key]) == 4
+    assert len(shop.requests[key]) == 8
     item = shop.after(shop.file("red", *work("echo hi > hello.txt")))
     assert item["state"] == "done"

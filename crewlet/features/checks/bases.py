@@ -1,4 +1,4 @@
-"""What a node keeps of each base branch: the queue of its merges, and its last green commit."""
+"""What a node keeps of each base branch: the queue of its merges."""
 
 from __future__ import annotations
 
@@ -10,19 +10,14 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct, field
 
-from crewlet.company.sections.workspace import WorkspaceSpec
-
 SLOWER: Final = 3
 GRACE_S: Final = 30.0
 
 
 class Base(Struct):
-    """`green` is the last commit that passed, and where. `lands` is the branch whose turn it is.
-
-    A failure is not kept, because its cause may be a passing one, such as a registry's outage."""
+    """`lands` is the branch whose turn it is."""
 
     landing: asyncio.Lock = field(default_factory=asyncio.Lock)
-    green: tuple[str, WorkspaceSpec] | None = None
     pushing: asyncio.Lock = field(default_factory=asyncio.Lock)
     lands: str = ""
 

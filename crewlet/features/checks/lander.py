@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-from actors.fleet.lease import SeatLease
+from actors.fleet.lease import Fenced, SeatLease
 from actors.ports import BrokerError
 from actors.tasks import cancel_and_wait
 from crewlet import topics
@@ -23,6 +23,7 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.errors import CrewletError
 from crewlet.features.checks import upgrade
+from crewlet.features.checks.by_hand import MergesByHand
 from crewlet.features.checks.git.trial import Tips
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs, pull_inputs, retries
@@ -31,6 +32,7 @@ from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
 from crewlet.features.checks.people import answers
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.turn import reviewer
 from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.feature import Host
@@ -38,8 +40,8 @@ from crewlet.turns.contract.turn import SeatView
 
 LOOK_S: Final = 2.0
 LOAD_S: Final = 30.0
-"""How often the rows are read anew, those that wait for no merge are looked at, and a red base is
-fetched."""
+"""How often the rows are read anew, those that wait for no merge are looked at, and the base of
+waiting work is fetched."""
 
 QUIET_S: Final = 10.0
 """What ends a hold usually wakes the agent, whose turn comes first."""
@@ -70,6 +72,7 @@ class Lander:
         await upgrade.catch_up(self._keeper)
         await answers.take_published(self._keeper)
         loaded = self._now()
+        watching = asyncio.create_task(self._watch_bases(), name=f"bases of {self._seat}")
         try:
             while True:
                 self._keeper.changed.clear()
@@ -80,7 +83,15 @@ class Lander:
                     async with asyncio.timeout(LOOK_S):
                         await self._keeper.changed.wait()
         finally:
-            await cancel_and_wait(*self._tasks.values())
+            await cancel_and_wait(watching, *self._tasks.values())
+
+    async def _watch_bases(self) -> None:
+        """Apart from `_look`, so that a slow fetch holds up no answer of a person."""
+        merges = MergesByHand(self._keeper)
+        while True:
+            await asyncio.sleep(LOAD_S)
+            with self._logging(), suppress(Fenced):  # the lander is about to be stopped
+                await merges.look()
 
     async def _look(self, *, is_full: bool) -> None:
         rows = self._keeper.rows
@@ -107,7 +118,8 @@ class Lander:
             row = await keeper.apply(row, pull_inputs.Left())
         if row.state in ENDED:
             return
-        if spec is None or spec.repo != row.repo or (row.check and not spec.check):
+        is_moved = spec is not None and not is_same_repo(self._host, spec.repo, row.repo)
+        if spec is None or is_moved or (row.check and not spec.check):
             await keeper.apply(row, inputs.Withdrawn())
         elif lost := await self._lost(row):
             await keeper.apply(row, inputs.Withdrawn(lost))

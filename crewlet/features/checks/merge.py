@@ -21,11 +21,12 @@ from crewlet.features.checks.git.own_work import own_work
 from crewlet.features.checks.git.trial import Ran, Tips, Trials, named
 from crewlet.features.checks.judging.judge import Judge
 from crewlet.features.checks.keeper import Apply, Keeper
-from crewlet.features.checks.machine import inputs, retries
+from crewlet.features.checks.machine import inputs, retries, sentences
 from crewlet.features.checks.machine.evidence import Work, work_on
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.repositories import is_same_repo, place_of
 from crewlet.features.tracker.lookup import read_item
 from crewlet.turns.contract.branch import Branch
 
@@ -64,12 +65,13 @@ class Merger:
         self._confirm = confirm
         self._trials = Trials(job, job.spec)
         self._tested = ""
+        self._is_deleted = False
 
     @property
     def trials(self) -> Trials:
         """A revision of the company may change the `workspace` between two checks."""
         spec = self._job.spec
-        if spec.repo != self.row.repo or not spec.check:
+        if not is_same_repo(self._host, spec.repo, self.row.repo) or not spec.check:
             raise inputs.Stale("the seat's `workspace` was changed")
         if spec != self._trials.spec:
             self._trials = Trials(self._job, spec)
@@ -87,8 +89,8 @@ class Merger:
         """Without a `base`, that of the `workspace` counts."""
         tips = await self.trials.fetch(self.row.branch, base)
         # A forge may delete a branch once it is merged, by the node or by a person.
-        is_deleted = self.row.head and not tips.head
-        if is_deleted and await (await self.trials.repository()).has(self.row.head):
+        self._is_deleted = bool(self.row.head) and not tips.head
+        if self._is_deleted and await (await self.trials.repository()).has(self.row.head):
             return self._at_head(tips)
         return tips
 
@@ -109,7 +111,7 @@ class Merger:
                 found = await self._conclude(found, apply)
             if not self._may_land(found):
                 return found
-        base = self._keeper.bases[self.row.repo, tips.base_name]
+        base = self._keeper.bases[place_of(self._host, self.row.repo), tips.base_name]
         if base.lands:
             self._report(f"waits for the merge of {base.lands} into {tips.base_name}")
         async with base.turn(self.row.branch, self.row.check.seconds if self.row.check else 0.0):
@@ -141,17 +143,16 @@ class Merger:
         settings = settings_of(trials.spec)
         now = self._host.clock.now()
         self._report(f"runs the check {named(trials.spec.check)}")
-        base = self._keeper.bases[self.row.repo, tips.base_name]
+        start = next(filter(None, self.row.starts), "")
         is_approved = self._is_decided
-        judge = Judge(trials, trials.spec, base, self._on_ran, is_approved=is_approved)
+        judge = Judge(trials, trials.spec, start, self._on_ran, is_approved=is_approved)
         found = await judge.check(tips, await self._message())
         self._tested = found.tested
         end = self._host.clock.now()
         seconds = (end - now).total_seconds()
         found = replace(found, base=tips.base, settings=settings, at=end, seconds=seconds)
         if found.verdict == "unchanged" and is_approved:  # as after a squash by hand
-            text = f"Merged elsewhere: {tips.base_name} has all changes of {tips.head[:7]}."
-            return replace(found, verdict="merged", text=text)
+            return replace(found, verdict="merged", text=sentences.merged_elsewhere(self.row))
         return found.adding("It needed two tries.") if _is_flaky(found, earlier) else found
 
     async def _has(self, passed: Finding) -> bool:
@@ -177,6 +178,7 @@ class Merger:
         if lost := await holds.lost(self.row):
             self.row = await apply(inputs.Withdrawn(lost))
         is_paused = spec.merge == "auto" and await self._host.is_paused(self.row.seat)
+        doubt = await self._doubt(holds) if spec.merges else ""
         hold = await holds.first(self.row) if spec.merges else None
         if remarks := await holds.since_yes(self._keeper.rows.get(self.row.id, self.row)):
             self.row = await apply(inputs.Remarked(remarks))
@@ -188,9 +190,13 @@ class Merger:
             submits=bool(spec.forge),
             reviewer=spec.reviewer,
             is_paused=is_paused,
+            doubt=doubt,
         )
         self.row = await apply(passed)
         return self.row.check or found
+
+    async def _doubt(self, holds: Holds) -> str:
+        return sentences.BRANCH_DELETED if self._is_deleted else await holds.doubt(self.row)
 
     def _may_land(self, found: Finding) -> bool:
         is_mine = self.row.in_turn == self._in_turn
@@ -200,7 +206,10 @@ class Merger:
         refusal = f"Not merged: {self.row.base} moved during each of {LANDINGS} checks."
         tips = await self.on_current_base()
         for _ in range(LANDINGS):
-            found = await self.check(tips, self.row.check)
+            earlier = self.row.check
+            found = await self.check(tips, earlier)
+            if earlier is None or found.at != earlier.at:
+                await self.fetch(self.row.base)  # a person may have deleted the branch meanwhile
             try:
                 async with self._keeper.alone(self.row) as apply:
                     found = await self._conclude(found, apply)
@@ -221,7 +230,7 @@ class Merger:
 
     async def _push(self, passed: Finding, tips: Tips) -> Finding:
         commit = await self._with_approval(passed) if self.row.approved_by else passed.tested
-        base = self._keeper.bases[self.row.repo, tips.base_name]
+        base = self._keeper.bases[place_of(self._host, self.row.repo), tips.base_name]
         async with base.pushing:
             await self._keeper.check_fence()
             reached("before_merge_pushed")

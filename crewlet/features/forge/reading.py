@@ -52,6 +52,7 @@ async def read(
     if await holds.lost(row):
         raise Stale("its item was closed or reassigned")
     is_paused = await host.is_paused(row.seat)
+    doubt = _doubt(subjects) or await holds.doubt(row)
     hold = await holds.on_items(row)
     may_have_yes = row.yes is not None or any(one.approves for one in reviews)
     remarks = await holds.remarks(row) if may_have_yes else []
@@ -74,7 +75,7 @@ async def read(
         remarks=tuple(remarks),
         is_paused=is_paused,
         spoken=_spoken(subjects, row.seat),
-        doubt=_doubt(subjects),
+        doubt=doubt,
         retries=spec.check_retries if can_mend(host.company(), row.seat) else 0,
     )
     seen = await ordering.dated(seen, row, Links(host.store), forge.api.skew)

@@ -1,7 +1,7 @@
 """Finds out why a person should look at work that has passed its check.
 
-Work lands by itself if it passes the tests as they were and its own, and does not change how they
-are run.
+Work lands by itself if it passes the tests as they were and its own, does not change how they
+are run, and keeps what the base has gained.
 """
 
 from __future__ import annotations
@@ -20,21 +20,26 @@ from crewlet.features.checks.git.trial import Ran, Tips, Trials
 from crewlet.features.checks.judging.node_files import changed_node_files
 from crewlet.features.checks.judging.protect import protected
 from crewlet.features.checks.judging.scripts import has_commands
+from crewlet.features.checks.judging.undoing import Undone, undone_by
 from crewlet.features.checks.judging.weakening import CONTEXT_LINES, weakening_of
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.turns.contract.branch import listed, shown
 from crewlet.wording import counted
 
+NAMED_COMMITS: Final = 3
 MAX_TEST_FILES: Final = 1000
 """Their names must fit on one command line."""
 
 
 class Candidate(Struct, frozen=True):
-    """The merge `commit` of the `tips`. `changes` has git's status letter for each path."""
+    """The merge `commit` of the `tips`. `changes` has git's status letter for each path.
+
+    The work began at the base's commit `start`."""
 
     tips: Tips
     commit: str
     changes: Mapping[str, str]
+    start: str = ""
 
 
 async def with_doubt(passed: Finding, trials: Trials, work: Candidate) -> Finding:
@@ -46,6 +51,7 @@ async def with_doubt(passed: Finding, trials: Trials, work: Candidate) -> Findin
     patterns = trials.spec.tests or ()
     tests = [path for path in work.changes if is_test(path, patterns)]
     reasons = ["was not tested"] if passed.skipped else []
+    reasons += await _undoings(trials, work)
     if guarded:
         reasons.append(f"changes {listed([shown(path) for path in guarded])}")
     if tests and work.tips.base:
@@ -59,6 +65,16 @@ async def with_doubt(passed: Finding, trials: Trials, work: Candidate) -> Findin
         return passed
     doubt = f"It {' and '.join(reasons)}, so a person decides.{_advice(trials.spec, guarded, base)}"
     return structs.replace(passed.adding(doubt), doubt=doubt)
+
+
+async def _undoings(trials: Trials, work: Candidate) -> list[str]:
+    undone = await undone_by(await trials.repository(), work.start, work.tips.base, work.commit)
+    return [f"undoes {listed([*map(_named, undone)], NAMED_COMMITS)}"] if undone else []
+
+
+def _named(undone: Undone) -> str:
+    files = listed([shown(path) for path in undone.paths])
+    return f'{undone.commit.id[:7]} "{one_line(undone.commit.subject, 72)}" in {files}'
 
 
 async def _guarded(trials: Trials, work: Candidate, base: Listing) -> list[str]:

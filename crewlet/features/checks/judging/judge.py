@@ -8,7 +8,6 @@ from msgspec import structs
 
 from crewlet.agents.workspaces.checkout import Conflicts
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.checks.bases import Base
 from crewlet.features.checks.git.trial import Ran, Tips, Trials, named
 from crewlet.features.checks.judging.doubts import Candidate, with_doubt
 from crewlet.features.checks.machine.verdict import Finding, one_line
@@ -17,20 +16,22 @@ from crewlet.wording import CHECK_FAILED
 
 
 class Judge:
-    """Methods raise as those of `Trials`. `on_ran` gets each run of the check on the branch."""
+    """Methods raise as those of `Trials`. `on_ran` gets each run of the check on the branch.
+
+    `start` is the commit of the base at which the work began."""
 
     def __init__(
         self,
         trials: Trials,
         spec: WorkspaceSpec,
-        base: Base,
+        start: str,
         on_ran: Callable[[Ran], Awaitable[None]],
         *,
         is_approved: bool = False,
     ) -> None:
         self._trials = trials
         self._spec = spec
-        self._base = base
+        self._start = start
         self._on_ran = on_ran
         self._is_approved = is_approved
 
@@ -58,19 +59,18 @@ class Judge:
             return (await self._failed(tips, ran, place)).adding(lacking)
         found = passed_by(ran, head, f"{named(self._spec.check)} {place}").adding(lacking)
         if self._spec.merges and not self._is_approved:
-            found = await with_doubt(found, self._trials, Candidate(tips, commit, changes))
+            work = Candidate(tips, commit, changes, self._start)
+            found = await with_doubt(found, self._trials, work)
         return structs.replace(found, tested=commit)
 
     async def _failed(self, tips: Tips, ran: Ran, place: str) -> Finding:
         text = f"{CHECK_FAILED}: {ran.failure} {place}."
         found = Finding(verdict="failed", head=tips.head, text=text, output=ran.output)
         found = structs.replace(found, timed_out=ran.timed_out, in_setup=ran.in_setup)
-        # `setup` needs a registry, so it may fail on a base that has passed before.
-        if tips.base and (ran.in_setup or self._base.green != (tips.base, self._spec)):
-            if (await self._trials.run_on_base(tips)).failure:
-                red = f"The base is red already: {tips.base_name} fails without this work."
-                return structs.replace(found.adding(red), reason="base")
-            self._base.green = (tips.base, self._spec)
+        # A base that has passed before may fail now, as when a service or a registry is down.
+        if tips.base and (await self._trials.run_on_base(tips)).failure:
+            red = f"The base is red already: {tips.base_name} fails without this work."
+            return structs.replace(found.adding(red), reason="base")
         return structs.replace(found, reason="check")
 
     async def _changes(self, base: str, commit: str) -> dict[str, str]:

@@ -28,12 +28,15 @@ class Input(Struct, frozen=True):
 
 
 class Started(Input, frozen=True):
-    """A turn for `items` gets a checkout with the commits `starts` of the branch `base`."""
+    """A turn for `items` gets a checkout with the commits `starts` of the branch `base`.
+
+    At the start of the turn, the base is at `tip`."""
 
     base: str
     starts: tuple[str, ...]
     items: tuple[Item, ...] = ()
     is_aside: bool = False
+    tip: str = ""
 
 
 class Pushed(Input, frozen=True):
@@ -85,6 +88,7 @@ class Passed(Input, frozen=True):
     submits: bool = False
     reviewer: str = ""
     is_paused: bool = False
+    doubt: str = ""
 
 
 class Remarked(Input, frozen=True):

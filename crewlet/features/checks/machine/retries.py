@@ -34,8 +34,13 @@ def is_new_conflict(found: Finding, note: CheckNote) -> bool:
 
 
 def goes_back(found: Finding, earlier: Finding | None, note: CheckNote, retries: int) -> bool:
-    """Whether a failure goes back to the agent in its turn. A new conflict uses no retry."""
-    if found.reason not in ("check", "conflict") or is_repeated(found, earlier):
+    """Whether a failure goes back to the agent in its turn. A new conflict uses no retry.
+
+    A red base goes back once, because mending it may be the agent's task."""
+    if found.reason not in ("check", "conflict", "base") or is_repeated(found, earlier):
+        return False
+    knows_red_base = note.found is not None and note.found.reason == "base"
+    if found.reason == "base" and (found.in_setup or knows_red_base):
         return False
     return is_new_conflict(found, note) or note.sent_back - len(note.conflicts) < retries
 

@@ -60,7 +60,9 @@ def step(row: Landing, given: Input) -> Landing:
 
 
 def _started(row: Landing, given: inputs.Started) -> Landing:
-    starts = tuple(dict.fromkeys([*row.starts, *given.starts]))
+    begins_anew = not row.starts or (row.state == "merged" and not row.work.unpushed)
+    first = [given.tip] if given.tip and begins_anew else []
+    starts = tuple(dict.fromkeys([*first, *row.starts, *given.starts]))
     if len(starts) > MAX_STARTS:  # the later ones contain those between, unless they were lost
         starts = (*starts[: MAX_STARTS // 2], *starts[-MAX_STARTS // 2 :])
     for item in given.items[:1]:
@@ -153,7 +155,13 @@ def _passed(row: Landing, given: inputs.Passed) -> Landing:
 def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
     """The node pushes only right after this has left the row approved."""
     found = given.found
-    facts = Facts(merge=given.merge, found=found, hold=given.hold, is_paused=given.is_paused)
+    facts = Facts(
+        merge=given.merge,
+        found=found,
+        hold=given.hold,
+        is_paused=given.is_paused,
+        doubt=given.doubt,
+    )
     match ruling(row, facts):
         case Merge(reason=reason):
             is_landers = row.state == "approved" and row.approved_by and not row.in_turn

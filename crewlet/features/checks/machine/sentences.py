@@ -26,6 +26,7 @@ NOT_CLAIMED_AGAIN: Final = (
     "The agent has not called it finished since its last commit or news, so a person decides."
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
+BRANCH_DELETED: Final = "Its branch was deleted, so a person decides."
 
 STATES: Final = {
     "auto": "The state done then merges it, and review makes it wait for a person.",
@@ -56,6 +57,26 @@ def called_finished(row: Landing) -> str:
 
 def yes_ended(approver: str, writer: str) -> str:
     return f"{writer} wrote after the yes of {approver}, so a person decides again."
+
+
+def goal_dropped(key: str, goal: str) -> str:
+    return f"{key} is a part of {goal}, which was dropped, so a person decides."
+
+
+def filed_for_outsider(key: str) -> str:
+    return f"{key} goes back to a stranger's text, so a person decides."
+
+
+def merged_elsewhere(row: Landing) -> str:
+    return f"Merged elsewhere: {row.base} has all changes of {row.head[:7]}."
+
+
+def work_taken_out(row: Landing, files: str) -> str:
+    return (
+        f"{row.base} no longer has your work in {files}, or only a part: it was taken out after "
+        f"its merge. `git diff {row.work.start[:12]} {row.head[:12]}` shows that work. It comes "
+        "back only if a new commit makes those changes again."
+    )
 
 
 def claim_again(row: Landing) -> str:
@@ -96,6 +117,8 @@ def for_agent(found: Finding, base: str, *, in_turn: bool) -> str:
     how = "Mend it"
     if found.reason == "conflict":
         how = f"Run `git merge origin/{base}`, resolve the conflict"
+    elif found.reason == "base":
+        how = f"Leave the failure of {base} alone unless it is your task. If it is, mend it"
     if in_turn:
         return f"{NOT_POSTED}\n{BACK.format(found=fenced(facts), how=how)}"
     return f"Your work was not merged.\n{BACK.format(found=facts, how=how)}"

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.approvals.wording import read_answer
+from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.row import Hold, Item, Landing
 from crewlet.features.checks.machine.yes import Remark
 from crewlet.features.checks.people.items import CLOSED, closer_of, is_work_of
@@ -21,6 +22,7 @@ from crewlet.features.tracker.questions import HISTORY, SHOW
 from crewlet.features.tracker.results import CommentView, Detail, Entry
 from crewlet.features.tracker.reviews import for_the_node
 from crewlet.features.tracker.schema import STREAM, token
+from crewlet.features.tracker.standing import STANDING, OfSeat
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE, POSITION, TRACKER
 from crewlet.storage.statelog.answers import Freshness
@@ -53,6 +55,16 @@ class Holds:
             if item is None or item.id != known.id or not is_work_of(item, self._seat):
                 lost.append(known.key)
         return tuple(lost)
+
+    async def doubt(self, row: Landing) -> str:
+        """Say why the company may not want the row's items, or return ''."""
+        for key in row.claims:
+            item = await self._read(STANDING, OfSeat(key=key, seat=self._seat))
+            if (goal := item.dropped_goal) and read_answer(goal.answer).answer != "yes":
+                return sentences.goal_dropped(key, goal.key)
+            if item.is_for_outsider:
+                return sentences.filed_for_outsider(key)
+        return ""
 
     async def finished_goals(self, row: Landing) -> tuple[str, ...]:
         """Return the keys of the claimed items whose parts have done their work."""

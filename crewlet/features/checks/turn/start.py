@@ -6,18 +6,21 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 from crewlet.agents.turn_workspace import workspace_for
+from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks import upgrade
 from crewlet.features.checks.git.trial import workspaces_of
+from crewlet.features.checks.judging.undoing import undone_by
 from crewlet.features.checks.keeper import Keeper
-from crewlet.features.checks.machine import inputs
-from crewlet.features.checks.machine.row import Item
+from crewlet.features.checks.machine import inputs, sentences
+from crewlet.features.checks.machine.row import Item, Landing
 from crewlet.features.checks.people.views import work_of
 from crewlet.features.checks.turn.ownership import Ownership
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.features.tracker.results import Detail
 from crewlet.sources.native import TRACKER
+from crewlet.turns.contract.branch import listed, shown
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Blocker, Workspace
 
@@ -58,17 +61,31 @@ async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIter
             with suppress(inputs.Stale):  # another seat has the branch, so this one cannot push it
                 key = item_of(turn)
                 row = await upgrade.row_of_branch(keeper, workspace.branch, key, spec.repo)
-                await keeper.apply(row, _started(turn, workspace, item))
+                started = _started(turn, workspace, item)
+                await keeper.apply(row, started)
+                if row.state == "merged" and started.tip:
+                    await _tell_if_taken_out(turn, spec, row, started.tip)
         yield
+
+
+async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, row: Landing, base: str) -> None:
+    """Here the base is what may undo the branch, as after `git revert`."""
+    repository = await workspaces_of(turn).repository(spec)
+    with suppress(GitFailed):  # a new clone lacks a branch that was squashed and deleted
+        undone = await undone_by(repository, row.work.start, row.head, base)
+        if paths := sorted(shown(path) for one in undone for path in one.paths):
+            state_of(turn).taken_out = sentences.work_taken_out(row, listed(paths))
 
 
 def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.Started:
     inherited = (start for one in state_of(turn).blockers for start in one.starts)
-    starts = (*inherited, *workspaces_of(turn).checkout_of(workspace).starts)
+    own = workspaces_of(turn).checkout_of(workspace).starts
+    starts = (*inherited, *own)
+    tip = own[-1] if own else ""
     if item is None:
-        return inputs.Started(workspace.base, starts)
+        return inputs.Started(workspace.base, starts, tip=tip)
     is_aside = item.assignee not in (turn.seat.handle, None)
-    return inputs.Started(workspace.base, starts, (Item(item_of(turn), item.id),), is_aside)
+    return inputs.Started(workspace.base, starts, (Item(item_of(turn), item.id),), is_aside, tip)
 
 
 async def _item(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> Detail | None:

@@ -1,0 +1,68 @@
+"""Notices that a person has merged waiting work with git. A forge reports that by itself."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.machine import inputs, sentences
+from crewlet.features.checks.machine.row import PAUSED, Landing
+from crewlet.features.checks.machine.verdict import Finding
+
+_WAITING: Final = ("waiting", "declined", "reviewing")
+
+
+class MergesByHand:
+    def __init__(self, keeper: Keeper) -> None:
+        self._keeper = keeper
+        self._compared: set[tuple[str, str]] = set()
+
+    async def look(self) -> None:
+        """One fetch serves all rows of the seat. Raises as `Keeper` and `Repository`."""
+        keeper = self._keeper
+        rows = list(filter(self._waits, keeper.rows.values()))
+        spec = keeper.host.company().workspaces.get(keeper.seat)
+        workspaces = keeper.host.workspaces()
+        if not rows or spec is None or workspaces is None:
+            return
+        repository = await workspaces.repository(spec)
+        refs = await repository.fetch(*{name for row in rows for name in (row.base, row.branch)})
+        compared = set()
+        for row in rows:
+            base = refs.get(HEADS + row.base, "")
+            is_new = (row.head, base) not in self._compared
+            if is_new and (merged := await _merged(repository, row, base)):
+                await self._record(row, merged)
+            else:
+                compared.add((row.head, base))
+        self._compared = compared
+
+    def _waits(self, row: Landing) -> bool:
+        """Other holds are news that the agent has yet to read, so the item must stay open."""
+        turns = self._keeper.host.turns.all_of(row.seat)
+        if row.has_pull or any(turn.conversation == row.source.conversation for turn in turns):
+            return False
+        return row.state in _WAITING or (row.hold is not None and row.hold.code == PAUSED)
+
+    async def _record(self, row: Landing, merged: Finding) -> None:
+        async with self._keeper.alone(row) as apply:
+            if self._keeper.rows.get(row.id) == row:
+                await apply(inputs.Merged(merged, in_turn=False))
+
+
+async def _merged(repository: Repository, row: Landing, base: str) -> Finding | None:
+    if row.check is None or base in ("", row.check.base):
+        return None
+    with suppress(GitFailed):  # they conflict, or git is too old to recognise a squash
+        if await repository.contains(base, row.head):
+            return row.check.merged(row.base, await repository.merge_of(base, row.head))
+        tree = await repository.git("merge-tree", "--write-tree", base, row.head)
+        if tree == await repository.git("rev-parse", f"{base}^{{tree}}"):
+            return replace(row.check.merged(row.base, ""), text=sentences.merged_elsewhere(row))
+    return None
