@@ -20,6 +20,7 @@ from typing import Final
 import click
 
 from actors import syscalls
+from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import POLL_S, NoNode, ask
@@ -47,6 +48,8 @@ TimeoutStopSec={STOP_S}
 Restart=on-failure
 RestartSec=2
 RestartPreventExitStatus=2 3
+# If the kernel kills an agent's command for lack of memory, the node goes on.
+OOMPolicy=continue
 """
 """examples/crewlet.service has the same text, which a test checks."""
 
@@ -144,6 +147,7 @@ class Service:
             self.file.touch(0o600)
             self.file.chmod(0o600)  # a proxy's URL may have a password
             self.file.write_text(text, encoding="utf-8")
+            disk.flush_named(self.file)
         except OSError as error:
             raise Failed(f"{self.file} cannot be written: {error.strerror}") from None
 
@@ -153,6 +157,7 @@ class Service:
         else:
             _run("systemctl", "--user", "daemon-reload")
             _run("systemctl", "--user", "enable", "--now", self.file.name)
+            disk.flush_named(self.file.with_name("default.target.wants"))
 
     def stop(self) -> None:
         """Return when the node has ended. `launchctl bootout` does not wait for that."""
@@ -260,6 +265,7 @@ def uninstall(data: Path, out: Output) -> None:
         raise Failed(f"no service is installed for {service.data}", REFUSED)
     service.stop()
     service.file.unlink()
+    disk.flush([service.file.parent])
     _print(out, {"name": service.name, "file": str(service.file)}, f"removed {service.file}\n")
 
 

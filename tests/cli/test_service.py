@@ -177,6 +177,10 @@ def test_the_machine_stays_awake_until_the_retry_of_a_failed_turn():
     assert not awake.tries_again(None, failed, NOW + timedelta(hours=1))
 
 
+def test_a_command_that_runs_out_of_memory_does_not_stop_the_service(text):
+    assert "\nOOMPolicy=continue\n" in text(macos=False)
+
+
 def test_both_units_let_runs_outlive_the_node(text):
     example = Path(__file__).parents[2] / "examples/crewlet.service"
     assert "\nKillMode=process\n" in text(macos=False)
