@@ -201,6 +201,7 @@ def test_an_item_that_is_dropped_during_its_check_is_not_merged(shop):
 @pytest.mark.certifies(845)
 def test_auto_asks_about_the_work_for_an_outsider(tmp_path, origin):  # noqa: F811
     steps = [("create", {"path": "a.txt", "text": "a"}), ("push", {"message": "Add"})]
+    steps.append(("finish", {}))
     seat = Seat(tmp_path, *steps, check="ls a.txt", merge="auto", tools="all", sandbox="off")
 
     async def main():
