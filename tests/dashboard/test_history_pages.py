@@ -368,7 +368,8 @@ def test_an_operator_approves_the_merge_of_the_demo_by_keyboard(open_tab):
         until(lambda: "merge" in board.read_text(), 60)
         acts = history(running, "details", type="operator_acted")["rows"]
         assert "run.answer" in [act["event"]["verb"] for act in acts]
-        [asked] = history(running, "events", type="sandbox_clarification_requested")["rows"]
+        requests = history(running, "events", type="sandbox_clarification_requested", seat="qa")
+        [asked] = requests["rows"]
         tree = steps(tab.go(f"/turns/{asked['turn_id']}"))
         assert [step[1:] for step in tree].count(("turn", "qa")) == 2
         tab.shot("turn-resumed")
