@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import click
 
+from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
 from crewlet.cli.groups import OrderedGroup
@@ -112,6 +113,7 @@ def get(
             target = to / file["path"]
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_bytes(data)
+        disk.flush_named(*(to / file["path"] for file in chosen))
     except OSError as error:
         raise Failed(f"{error.filename} cannot be written: {error.strerror}", FAILED) from None
     out.rows(map(encode, chosen), FILES)

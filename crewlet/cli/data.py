@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import click
 
+from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.artifact import confirm_deletion
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
@@ -297,6 +298,7 @@ def export(call: StateCall, out: Output, file: Path | None, form: str | None, **
     if file is not None and str(file) != "-":
         try:  # without the mark, Excel reads the file in the system's code page
             file.write_bytes(data if as_lines else codecs.BOM_UTF8 + data)
+            disk.flush_named(file)
         except OSError as error:
             raise Failed(f"{file} cannot be written: {error.strerror}", FAILED) from None
         note(f"wrote {counted(len(rows), 'row')} to {file}")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from crewlet import disk
 from crewlet.cli.exits import FAILED, OK, PARTIAL, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
@@ -142,6 +143,7 @@ def _export(data: Path, folder: Path, skill: Json, force: bool) -> Row:
     for path, text in new.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(text)
+    disk.flush_named(*new)
     return {"action": action, "skill": skill["name"], "files": len(texts), "note": ""}
 
 

@@ -5,6 +5,7 @@ import sys
 import pytest
 
 from crewlet.company import env_file
+from crewlet.features.pages.folder.state import write_file
 from crewlet.features.team.company_file import replace_text
 from tests.dashboard.site import QUIET, ROOT, Site
 from tests.workspaces.conftest import sh
@@ -29,6 +30,11 @@ def assert_survives(machine):
 
 def test_a_secret_and_the_line_that_hides_it_from_git_survive(machine):
     env_file.write(machine.folder, "TOKEN", "example")
+    assert_survives(machine)
+
+
+def test_an_exported_page_survives(machine):
+    write_file(machine.folder / "docs/start.md", b"# Start\n")
     assert_survives(machine)
 
 

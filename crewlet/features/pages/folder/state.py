@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct, field
 
+from crewlet import disk
 from crewlet.features.pages.folder.file_names import is_inside
 
 NAME: Final = ".crewlet-pages.json"
@@ -103,6 +104,8 @@ def write_file(path: Path, data: bytes) -> None:
     temporary = path.with_name(f".crewlet-{secrets.token_hex(8)}")
     try:
         temporary.write_bytes(data)
+        disk.flush([temporary])  # an import would take an emptied file for an edit
         temporary.replace(path)
+        disk.flush([path.parent])
     finally:
         temporary.unlink(missing_ok=True)
