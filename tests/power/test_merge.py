@@ -7,7 +7,7 @@ import psutil
 import pytest
 
 from tests.checks.shop import PUSH, Shop, claim, make_repository, run, work
-from tests.doubles import Vendor
+from tests.doubles import Answer, Vendor
 from tests.power.machine import kill_with_children
 from tests.workspaces.conftest import sh
 
@@ -56,9 +56,9 @@ def shop_on(machine, branch="main"):
             print(shop.log.read_text()[-6000:])
 
 
-def agent(key):
+def agent(key, *first):
     """It starts over when it is told of the cut, and only then."""
-    plans = {False: work(EDIT), True: work(EDIT)}
+    plans = {False: list(first) or work(EDIT), True: work(EDIT)}
 
     def answer(asked):
         plan = plans[any(TOLD in one["text"] for one in asked.messages)]
@@ -128,7 +128,6 @@ def test_an_item_is_merged_whole_and_once(machine, tmp_path, step, branch, kept)
         shop.wait(lambda: not (shop.folder / "app/.git/crewlet-landing").exists())
         assert_merged_once(shop)
         report = shop.text("report")
-        print(report)
         assert "Needs you  nothing" in report
         assert f"merged {shop.git('app', 'git rev-parse --short=7 main')}" in report
 
@@ -151,6 +150,23 @@ def test_edits_outlast_a_kill_and_a_cut_after_a_clean_end(machine, end):
         shop.landing(key, "merged")
         assert_merged_once(shop)
         assert TOLD not in shop.requests[key][-1]
+
+
+@pytest.mark.certifies(1362)
+def test_an_answer_from_before_the_cut_does_not_merge_the_draft(machine, tmp_path):
+    push = "git add .; git commit -qm Work; git push -q"
+    steps = (run(EDIT), run(push), claim()("ENG-1"))
+    at_once = Answer(calls=[*(step.calls[0] for step in steps), ("reply", {"text": "Done."})])
+    with shop_on(machine) as shop:
+        start_until(shop, "push-recorded", tmp_path)  # after the second write, here the edit
+        shop.plans["ENG-1"] = agent("ENG-1", run(f"echo draft > hello.txt; {push}"), at_once)
+        shop.write("work.new", title="Set the price", assignee="dev")
+        wait_until_stopped(shop)
+        kill_with_children(shop.process)
+        machine.cut(names=True)
+        shop.start()
+        shop.reaches("ENG-1", "done")
+        assert_merged_once(shop)
 
 
 @pytest.mark.certifies(1361)
@@ -180,6 +196,5 @@ def test_the_report_asks_for_the_repair_of_a_damaged_repository(machine):
         shop.file("dev", *work("echo 90 > new/price.txt"))
         shop.wait(lambda: "git fsck" in str(shop.why("dev")), 30)
         report = shop.text("report")
-        print(report)
         assert "is damaged" in report
         assert "Needs you  nothing" not in report
