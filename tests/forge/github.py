@@ -6,6 +6,7 @@ proves their form, and not that GitHub behaves like this.
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import json
 import re
@@ -16,9 +17,14 @@ from itertools import count
 
 import httpx
 
+from tests.forge.actions import Actions
+
 REPO = "acme/app"
 PERMISSIONS = {"ada": "admin", "fixer": "write", "reviewer": "write", "triage": "read"}
-TOKENS = {login: f"ghp_{login:0<36}" for login in PERMISSIONS}
+BOT = "critic[bot]"
+"""An installed app, which is no collaborator."""
+
+TOKENS = {login: f"ghp_{login:0<36}" for login in PERMISSIONS} | {BOT: f"ghs_{0:036}"}
 CLOSES = re.compile(r"(?i)\b(?:close[sd]?|fix(?:e[sd])?|resolve[sd]?):? +#(\d+)")
 VERDICTS = {"APPROVE": "APPROVED", "REQUEST_CHANGES": "CHANGES_REQUESTED", "COMMENT": "COMMENTED"}
 ROUTES = []
@@ -32,7 +38,7 @@ class Refusal(Exception):
 def route(method, path, permission="Metadata"):
     """`path` is the description's, below the repository unless it starts with a slash."""
     whole = path if path.startswith("/") else f"/repos/{{owner}}/{{repo}}/{path}".rstrip("/")
-    pattern = whole.replace("{owner}/{repo}", REPO).replace("{branch}", "(.+)")
+    pattern = re.sub(r"\{(branch|path)\}", "(.+)", whole.replace("{owner}/{repo}", REPO))
     pattern = re.compile(re.sub(r"\{\w+\}", "([^/]+)", pattern))
 
     def register(handler):
@@ -43,7 +49,7 @@ def route(method, path, permission="Metadata"):
 
 
 def user(login):
-    return {"login": login, "type": "User"}
+    return {"login": login, "type": "Bot" if login == BOT else "User"}
 
 
 class Call:
@@ -73,8 +79,11 @@ class GitHub:
         self.counted = defaultdict(int)
         self.exchanges = []
         self._ids = count(1000)
+        self.actions = Actions(self, self._ids)
+        self.method, self.queue_failure, self.open_threads = "squash", "", set()
 
     def answer(self, request):
+        self.actions.finish_due()
         path = request.url.path.removeprefix("/api/v3")
         if path in self.logs:
             is_signed_twice = "authorization" in request.headers
@@ -134,12 +143,13 @@ class GitHub:
 
     @route("GET", "/user")
     def me(self, call):
-        return user(call.by)
+        return user(call.by) | {"id": 7}
 
     @route("GET", "")
     def repository(self, call):
         names = {"full_name": REPO, "html_url": f"{self.url}/{REPO}", "default_branch": "main"}
-        flags = dict.fromkeys(("private", "has_issues", "allow_squash_merge"), True)
+        flags = dict.fromkeys(("private", "has_issues"), True) | {"allow_merge_commit": False}
+        flags |= {f"allow_{one}_merge": one == self.method for one in ("squash", "rebase")}
         return {**names, **flags, "permissions": {"push": PERMISSIONS[call.by] != "read"}}
 
     @route("GET", "branches/{branch}", "Contents")
@@ -148,6 +158,14 @@ class GitHub:
             raise Refusal(404, "Branch not found")
         is_protected = name == "main" and self.protection is not None
         return {"name": name, "commit": {"sha": tip}, "protected": is_protected}
+
+    @route("GET", "contents/{path}", "Contents")
+    def contents(self, call, path):
+        if (text := self.git.show(call.query["ref"], path)) is None:
+            raise Refusal(404, "Not Found")
+        if text.startswith("tree "):
+            return [{"type": "file", "path": f"{path}/{name}"} for name in text.splitlines()[2:]]
+        return {"type": "file", "content": base64.encodebytes(text.encode()).decode()}
 
     @route("GET", "rules/branches/{branch}")
     def rules_of(self, call, name):
@@ -259,6 +277,7 @@ class GitHub:
         issue, pull = self.issues[number], self.pulls[number]
         if issue["state"] == "open":
             pull["sha"] = self.git.tip(pull["head"]) or pull["sha"]
+            self.actions.notice(number, pull["sha"])
         return _without(issue, "pull_request") | {
             "head": {"ref": pull["head"], "sha": pull["sha"], "repo": {"id": 1}},
             "base": {"ref": pull["base"], "repo": {"id": 1}},
@@ -299,12 +318,18 @@ class GitHub:
         self.reviews[number].append(review)
         self.timelines[number].append({**review, "event": "reviewed", "state": state.lower()})
         for one in call.body.get("comments", ()):
-            self.lines[number].append(self._post(call.by, number, "") | one | self._dates())
+            line = self._post(call.by, number, "") | one | self._dates()
+            self.lines[number].append(line | {"pull_request_review_id": review["id"]})
+            self.open_threads.add(number)
         return httpx.Response(200, json=review)
 
     @route("GET", "pulls/{pull_number}/reviews", "Pull requests")
     def list_reviews(self, call, number):
         return call.page(self.reviews[number])
+
+    @route("GET", "pulls/{pull_number}/reviews/{review_id}/comments", "Pull requests")
+    def lines_of_review(self, call, number, id):
+        return call.page(one for one in self.lines[number] if one["pull_request_review_id"] == id)
 
     @route("GET", "pulls/{pull_number}/comments", "Pull requests")
     def line_comments(self, call, number):
@@ -320,17 +345,24 @@ class GitHub:
         if rules.get("strict") and not self.git.contains(pull["sha"], pull["base"]):
             return "behind"
         results = {name: one["state"] for name, one in self.statuses[pull["sha"]].items()}
+        for one in self.checks[pull["sha"]]:
+            has_passed = one["conclusion"] in ("success", "skipped", "neutral")
+            results[one["name"]] = "success" if has_passed else one["conclusion"]
         verdicts = {
             one["user"]["login"]: one["state"]
             for one in self.reviews[number]
-            if one["state"] != "COMMENTED" and PERMISSIONS[one["user"]["login"]] != "read"
+            if one["state"] != "COMMENTED"
+            and PERMISSIONS.get(one["user"]["login"], "read") != "read"
         }
         if list(verdicts.values()).count("APPROVED") < rules.get("approvals", 0):
             return "blocked"
         if any(results.get(name) != "success" for name in rules.get("statuses", ())):
             return "blocked"
-        checks = [one["conclusion"] for one in self.checks[pull["sha"]]]
-        return "clean" if {*results.values(), *checks} <= {"success"} else "unstable"
+        if rules.get("threads") and number in self.open_threads:
+            return "blocked"
+        if {"type": "required_signatures"} in self.rules:
+            return "blocked"
+        return "clean" if set(results.values()) <= {"success"} else "unstable"
 
     @route("PUT", "pulls/{pull_number}/merge", "Contents")
     def merge(self, call, number):
@@ -341,8 +373,10 @@ class GitHub:
             raise Refusal(409, "Head branch was modified. Review and try the merge again.")
         if seen["mergeable_state"] in ("blocked", "behind") and PERMISSIONS[call.by] != "admin":
             raise Refusal(405, "Repository rule violations found")
-        if call.body.get("merge_method") != "squash":
+        if call.body.get("merge_method") != self.method:
             raise Refusal(405, "Merge commits are not allowed on this repository.")
+        if self.method == "rebase" and self.git.has_resolved_conflict(pull["base"], pull["sha"]):
+            raise Refusal(405, "This branch can't be rebased")
         title = call.body.get("commit_title", seen["title"])
         message = f"{title}\n\n{call.body.get('commit_message', seen['body'])}"
         commit = self.git.squash(pull["base"], pull["sha"], message)
@@ -355,7 +389,18 @@ class GitHub:
     @route("PUT", "pulls/{pull_number}/merge-async", "Contents")
     def enqueue(self, call, number):
         self.queue.append((number, call.body["sha"]))
+        if not self.queue_failure:
+            self._event(call.by, number, "added_to_merge_queue")
         return httpx.Response(202, json={"status": "pending", "details": {"uuid": "1"}})
+
+    @route("GET", "pulls/{pull_number}/merge-async/{uuid}", "Contents")
+    def enqueued(self, call, number, uuid):
+        status = "failed" if self.queue_failure else "enqueued"
+        return {"status": status, "details": {"message": self.queue_failure}}
+
+    def dequeue(self, number):
+        self.queue = [one for one in self.queue if one[0] != number]
+        self._event(BOT, number, "removed_from_merge_queue")
 
     # -- CI -----------------------------------------------------------------------------
 

@@ -227,6 +227,14 @@ class BareRepository:
     def conflicts(self, base, head):
         return self._git("merge-tree", "--write-tree", base, head).returncode != 0
 
+    def has_resolved_conflict(self, base, head):
+        merges = self._git("log", "--merges", "--format=%P", f"{base}..{head}").stdout
+        return any(self.conflicts(*line.split()) for line in merges.splitlines())
+
+    def show(self, branch, path):
+        shown = self._git("show", f"{branch}:{path}")
+        return None if shown.returncode else shown.stdout
+
     def squash(self, base, head, message):
         tree = self._git("merge-tree", "--write-tree", base, head).stdout.strip()
         commit = self._git("commit-tree", tree, "-p", base, "-m", message).stdout.strip()
