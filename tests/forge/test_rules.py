@@ -218,18 +218,6 @@ def test_a_persons_commit_is_checked_and_needs_a_new_yes():
     assert story.row.state == "waiting"
 
 
-def test_a_review_carries_over_three_updates():
-    story = Story("ask")
-    dues = []
-    for _ in range(4):
-        assert story.read(reviews=(APPROVAL,)) == "merge"
-        story.give(pull_inputs.Postponed(story.now, MergeResult("behind")))
-        dues.append(story.row.pull.due)
-        story.fetch(f"{story.row.head}+")
-        story.passes()
-    assert dues.count("update") == 3
-
-
 def test_conflicts_use_no_round_and_the_eleventh_asks():
     story = Story()
     for head in "abcdefghijk":

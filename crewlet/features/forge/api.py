@@ -19,11 +19,17 @@ CACHE_BYTES: Final = 16 * 1024 * 1024
 LOG_END_BYTES: Final = 64 * 1024
 MAX_PAUSE_S: Final = 3600.0
 
+MERGE_S: Final = 300.0
+"""If the client hangs up, Gitea may leave a merge half done."""
+
+CONFLICT: Final = "a conflict"
+"""Stands in for the message of a 409, which Gitea lacks if git could not merge."""
+
 GITHUB_VERSION: Final = "2022-11-28"
 """Later versions of the API lack `merge_commit_sha`."""
 
 _RIGHTS: Final = (
-    (r"/merge(-async)?$|/branches/", "Contents", "repository"),
+    (r"/merge(-async)?$|/branches/|/contents/", "Contents", "repository"),
     (r"/pulls", "Pull requests", "repository"),
     (r"/issues|/labels", "Issues", "issue"),
     (r"/status$", "Commit statuses", "repository"),
@@ -113,14 +119,24 @@ class ForgeApi(VendorApi):
             self.memory.keep(url, response.headers["etag"], data)
         return response, data or (b"{}" if writes else b"")  # Gitea answers a merge without a body
 
+    def _limit_s(self, request: httpx.Request) -> float:
+        return MERGE_S if request.url.path.endswith("/merge") else super()._limit_s(request)
+
     def _failure(self, response: httpx.Response, detail: str, writes: bool) -> PostFailed:
+        path = response.request.url.path
+        has_moved = response.headers.get("location", "").startswith(f"{self.url}/repositories/")
+        if has_moved and not re.search(r"/issues/\d", path):  # an issue can move by itself
+            why = f"{self.address.name} was renamed or moved"
+            return PostFailed("setup", why, fix="correct `workspace.repo`")
+        if response.status_code == httpx.codes.CONFLICT and path.endswith("/merge"):
+            detail = detail or CONFLICT
         failure = super()._failure(response, detail, writes)
         if failure.retry_after_s and not failure.unknown:
             pause = timedelta(seconds=min(failure.retry_after_s, MAX_PAUSE_S))
             self.memory.limited_until = self.now() + pause
             return self._limited(self.memory.limited_until)
         if failure.status in (403, 404):  # a 404 also hides what the token may not see
-            right = self._right_for(response.request.url.path, writes)
+            right = self._right_for(path, writes)
             failure.fix = f"give `workspace.token` {right} for {self.address.name}"
         return failure
 

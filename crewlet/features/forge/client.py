@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, TypeVar
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
-from crewlet.features.checks.machine.pull import Job, JobState, MergeResult, PullRequest, Review
+from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest, Review
+from crewlet.features.forge import results
 from crewlet.features.forge.api import ForgeApi
 from crewlet.features.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed
@@ -24,13 +25,6 @@ MAX_ENTRIES: Final = 10_000
 
 PAGE: Final = 100
 
-_STATUSES: Final[Mapping[str, JobState]] = {
-    "success": "green",
-    "skipped": "green",
-    "failure": "red",
-    "error": "red",
-    "warning": "red",
-}
 _VERDICTS: Final = ("APPROVED", "CHANGES_REQUESTED", "REQUEST_CHANGES", "DISMISSED")
 
 
@@ -53,6 +47,17 @@ class Forge(ABC):
     async def _login(self) -> str:
         return fields.name(await self.api.get("/user"), "login")
 
+    async def no_reply_address(self) -> str:
+        """Return an address by which the forge knows the token's account, or '' for an app."""
+        if not await self.me():
+            return ""
+        user = await self.api.get("/user")
+        host = (urlsplit(self.api.url).hostname or "").removeprefix("api.")
+        login = fields.name(user, "login")
+        if self.address.vendor == "gitea":
+            return f"{login.lower()}@noreply.{host}"
+        return f"{fields.number(user, 'id')}+{login}@users.noreply.{host}"
+
     async def repository(self) -> Repository:
         found = await self._get("")
         return Repository(
@@ -67,6 +72,14 @@ class Forge(ABC):
 
     @abstractmethod
     async def protection(self, branch: str) -> Protection: ...
+
+    async def is_rebased(self, base: str) -> bool:
+        """Whether the node's merges into this branch are rebases."""
+        return False
+
+    async def contents(self, path: str, branch: str) -> Any:
+        """Return a file or the entries of a folder, or None."""
+        return await if_allowed(self._get(f"/contents/{quote(path)}", ref=branch))
 
     async def may_push(self, login: str) -> bool | None:
         """None if the forge does not tell this token."""
@@ -141,9 +154,19 @@ class Forge(ABC):
         """Change the `body` or the `state`."""
         await self._write("PATCH", f"/pulls/{number}", changes)
 
+    async def all_reviews(self, number: int) -> list[Payload]:
+        return await self._all(f"/pulls/{number}/reviews")
+
+    async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
+        """Return the comments on lines of one review."""
+        return await if_allowed(self._all(f"/pulls/{number}/reviews/{review}/comments")) or ()
+
     async def reviews(self, number: int) -> list[Review]:
+        return self.verdicts_in(await self.all_reviews(number))
+
+    @staticmethod
+    def verdicts_in(listed: Sequence[Payload]) -> list[Review]:
         """A review that only comments leaves its author's earlier verdict standing."""
-        listed = await self._all(f"/pulls/{number}/reviews")
         verdicts = (one for one in listed if one.get("state") in _VERDICTS)
         latest = {fields.name(one, "user", "login"): one for one in verdicts}
         return [
@@ -165,6 +188,10 @@ class Forge(ABC):
     ) -> MergeResult:
         """Merge `pull.head` and no other commit. It never bypasses the branch's protection."""
 
+    async def left_queue(self, number: int, request: str, since: datetime) -> str:
+        """Say why a pull request is not in the merge queue that it was to enter, or return ''."""
+        return ""
+
     def _pull_of(self, found: Payload) -> PullRequest:
         number = fields.number(found, "number")
         if number is None or found.get("state") not in ("open", "closed"):
@@ -180,21 +207,17 @@ class Forge(ABC):
             body=fields.text(found, "body"),
             merge=fields.name(found, "merge_commit_sha") if is_merged else "",
             merged_by=fields.name(found, "merged_by", "login"),
+            mergeability=fields.name(found, "mergeable_state"),
         )
 
     # -- CI -----------------------------------------------------------------------------
 
     async def jobs(self, commit: str) -> list[Job]:
-        """Return the latest result of each job. An unknown state counts as running."""
-        return [
-            Job(
-                name=fields.short(one, "context"),
-                state=_STATUSES.get(str(one.get("state") or one.get("status")), "running"),
-                description=fields.short(one, "description"),
-                url=fields.short(one, "target_url"),
-            )
-            for one in await self._all(f"/commits/{commit}/status", "statuses")
-        ]
+        """Return the latest result of each job."""
+        return [results.of_status(one) for one in await self._statuses(commit)]
+
+    async def _statuses(self, commit: str) -> list[Payload]:
+        return await self._all(f"/commits/{commit}/status", "statuses")
 
     async def log(self, job: Job, commit: str) -> str:
         """Return the end of the job's log, or '' if the forge has none for this token."""

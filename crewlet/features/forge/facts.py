@@ -10,5 +10,9 @@ class Repository(Struct, frozen=True, kw_only=True):
 
 
 class Protection(Struct, frozen=True, kw_only=True):
+    """`demands` are the other rules that can block a merge. No work meets the `impossible` one."""
+
     closed_to_pushes: bool
     required_approvals: int
+    demands: tuple[str, ...] = ()
+    impossible: str = ""

@@ -15,7 +15,7 @@ from crewlet.features.checks.machine.pull_rules import JUDGED
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.checks.merge import Merger
-from crewlet.features.forge import description, reading
+from crewlet.features.forge import description, queueing, reading
 from crewlet.features.forge.comparison import compare
 from crewlet.features.forge.intake import Intake
 from crewlet.features.forge.opening import close_twins
@@ -38,22 +38,12 @@ class Following:
         self._keeper = visit.keeper
 
     async def run(self) -> None:
-        """Work that has passed waits in the base's queue, because each merge outdates a check."""
-        visit = self._visit
-        await close_twins(visit)
-        if not await self._advance(in_queue=False):
-            row = visit.row
-            base = self._keeper.bases[row.repo, row.base]
-            async with base.turn(row.branch, row.check.seconds if row.check else 0.0):
-                await self._advance(in_queue=True)
-
-    async def _advance(self, *, in_queue: bool) -> bool:
-        """Return False if the next step needs the queue."""
+        await close_twins(self._visit)
         for _ in range(STEPS):
             due = await self._read()
             before = self._visit.row
-            if due in ("check", "merge") and before.work.verdict == "passed" and not in_queue:
-                return False
+            if due in ("check", "merge") and await queueing.is_overtaken(self._visit):
+                continue
             if due == "fetch":
                 await self._fetch()
             elif due == "check":
@@ -62,7 +52,6 @@ class Following:
                 await self._merge()
             if due in ("", "merge") or self._visit.row == before:
                 break
-        return True
 
     # -- reading ------------------------------------------------------------------------
 
@@ -89,6 +78,7 @@ class Following:
         visit = self._visit
         subjects = await visit.subjects()
         seen = await reading.read(visit.host, self._forge, visit.row, found, subjects, exact=exact)
+        seen = await queueing.placed(visit, seen)
         async with self._keeper.alone(visit.row) as apply:
             self._expect_unchanged()
             visit.row = await apply(seen)
@@ -183,9 +173,10 @@ class Following:
             )
             if result.outcome != "merged":
                 result = replace(result, reason=one_line(result.reason, REASON_CHARS))
-                visit.row = await apply(pull_inputs.Postponed(seen.at, result))
+                visit.row = await apply(pull_inputs.Postponed(seen.at, result, seen))
             elif (found := await self._forge.pull(found.number)).state == "merged":
                 visit.row = await apply(pull_inputs.Ended(found, seen))
+                visit.forges.news += 1  # for the next in the queue
         if result.outcome == "refused":
             await self._describe(found)
         if pull_of(visit.row).due == "update":

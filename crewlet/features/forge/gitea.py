@@ -8,6 +8,8 @@ from datetime import datetime
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest
+from crewlet.features.forge import results
+from crewlet.features.forge.api import CONFLICT
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.connection import MAX_SKEW
@@ -46,12 +48,22 @@ class Gitea(Forge):
             and fields.at(one, "head", "repo_id") == fields.at(one, "base", "repo_id")
         ]
 
-    async def jobs(self, commit: str) -> list[Job]:
-        """Gitea reports a cancelled job of its own as a failure."""
+    async def _statuses(self, commit: str) -> list[Payload]:
+        """A skipped job is the latest status too, so the last one that ended counts instead."""
+        latest = await super()._statuses(commit)
+        if not any(map(results.is_skipped, latest)):
+            return latest
+        earlier = results.newest_first(await self._all(f"/commits/{commit}/statuses"))
+        ended = {one.get("context"): one for one in earlier[::-1] if one.get("status") != "pending"}
         return [
-            replace(job, state="cancelled") if job.description == "Has been cancelled" else job
-            for job in await super().jobs(commit)
+            ended.get(one.get("context"), one) if results.is_skipped(one) else one for one in latest
         ]
+
+    async def is_rebased(self, base: str) -> bool:
+        return (await self._method()).startswith("rebase")
+
+    async def _method(self) -> str:
+        return fields.text(await self._get(""), "default_merge_style") or "merge"
 
     async def log(self, job: Job, commit: str) -> str:
         """A status of Gitea's own CI links to its job. Only owners may list those."""
@@ -67,7 +79,7 @@ class Gitea(Forge):
     async def merge(
         self, pull: PullRequest, title: str, message: str, *, waives_ci: bool = False
     ) -> MergeResult:
-        method = fields.text(await self._get(""), "default_merge_style") or "merge"
+        method = await self._method()
         how = {"Do": method, "head_commit_id": pull.head}
         words = {"MergeTitleField": title, "MergeMessageField": message}
         try:
@@ -75,16 +87,23 @@ class Gitea(Forge):
         except PostFailed as failure:
             if failure.status not in (405, 409, 422):
                 raise
-            if "try again later" in str(failure):  # no field tells the refusals apart
+            said = str(failure)  # no field tells the refusals apart
+            if method.startswith("rebase") and said.endswith(CONFLICT):
+                return MergeResult("rebase")
+            if "try again later" in said or "push out of date" in said:
                 return MergeResult("later")
-            is_behind = "behind the base" in str(failure)
-            return MergeResult("behind" if is_behind else "refused", str(failure))
+            is_behind = "behind the base" in said
+            return MergeResult("behind" if is_behind else "refused", said)
         return MergeResult("merged")
 
     async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:
         if (id := fields.number(review, "review_id")) is None:
             return ()
-        return await if_allowed(self._get(f"/pulls/{number}/reviews/{id}/comments")) or ()
+        return await self.lines_of(number, id)
+
+    async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
+        """This list has no pages."""
+        return await if_allowed(self._get(f"/pulls/{number}/reviews/{review}/comments")) or ()
 
     async def _comments(self, number: int) -> Sequence[Payload]:
         return list(await self._get(f"/issues/{number}/comments"))  # this list has no pages

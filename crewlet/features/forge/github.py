@@ -2,35 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Final
 from urllib.parse import quote
 
-from crewlet.features.checks.machine.pull import Job, JobState, MergeResult, PullRequest
+from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest
+from crewlet.features.forge import results
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.polling.deliveries import seconds
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 DENIED_FOR: Final = timedelta(hours=1)
 """A refused request counts against the rate limit, so it is not repeated for this long."""
 
-_CONCLUSIONS: Final[Mapping[str, JobState]] = {
-    "success": "green",
-    "neutral": "green",
-    "skipped": "green",
-    "failure": "red",
-    "timed_out": "red",
-    "startup_failure": "red",
-}
 _METHODS: Final = {
     "squash": "allow_squash_merge",
     "merge": "allow_merge_commit",
     "rebase": "allow_rebase_merge",
 }
 _CLOSING_RULES: Final = ("pull_request", "required_status_checks", "update", "merge_queue")
+_IMPOSSIBLE: Final = {
+    "required_signatures": "signed commits",
+    "update": "a merge by a person who may bypass its rules",
+}
+_DEMANDS: Final = {
+    "required_review_thread_resolution": "resolved conversations",
+    "require_code_owner_review": "a code owner's approval",
+    "require_last_push_approval": "an approval of the last push",
+    "required_status_checks": "a required check",
+    "required_deployment_environments": "a deployment",
+    "code_scanning_tools": "results of code scanning",
+    "workflows": "a required workflow",
+}
+"""By the parameter of a rule."""
+
+_QUEUE_EVENTS: Final = ("added_to_merge_queue", "removed_from_merge_queue", "merged")
+_ROUNDING_S: Final = 2.0
 _OBSTACLES: Final = {
     "blocked": "the branch's protection needs an approval, a check or a resolved conversation",
     "unstable": "a check has not passed",
@@ -51,10 +63,17 @@ class GitHub(Forge):
             fields.number(one, "parameters", "required_approving_review_count") for one in rules
         )
         is_closed = any(one.get("type") in _CLOSING_RULES for one in rules)
+        kinds = {fields.text(one, "type") for one in rules}
+        impossible = " and ".join(text for kind, text in _IMPOSSIBLE.items() if kind in kinds)
         return Protection(
             closed_to_pushes=is_closed or bool(is_protected and not rules),
             required_approvals=max(filter(None, counts), default=0),
+            demands=(impossible,) if impossible else tuple(_demands(rules)),
+            impossible=impossible,
         )
+
+    async def is_rebased(self, base: str) -> bool:
+        return await self._method(await self._rules(base)) == "rebase"
 
     async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
         owner = self.address.name.partition("/")[0]
@@ -68,24 +87,23 @@ class GitHub(Forge):
     async def jobs(self, commit: str) -> list[Job]:
         """Workflows are read as runs: a job that waits for another has no check yet."""
         found = await super().jobs(commit)
-        for check in await self._optional("checks", f"/commits/{commit}/check-runs", "check_runs"):
-            if fields.text(check, "app", "slug") != "github-actions":
-                found.append(_job(check, fields.short(check, "name")))
-        runs = sorted(await self._runs(commit), key=lambda run: fields.number(run, "id") or 0)
-        latest = {(run.get("workflow_id"), run.get("event")): run for run in runs}
-        for run in latest.values():
-            found += await self._results_of(run)
+        path = f"/commits/{commit}/check-runs"
+        checks = await self._optional("checks", path, "check_runs", filter="all")
+        of_apps = (one for one in checks if fields.text(one, "app", "slug") != "github-actions")
+        for tries in _grouped(of_apps, ("app", "slug"), ("check_suite", "id"), ("name",)):
+            found.append(results.of_check(tries[0]))
+        for runs in _grouped(await self._runs(commit), ("workflow_id",), ("event",)):
+            found += await self._results_of(runs)
         return found
 
-    async def _results_of(self, run: Payload) -> list[Job]:
-        whole = _job(run, fields.short(run, "name"))
-        if whole.state != "red":
-            return [whole]
-        parts = [
-            _job(one, f"{whole.name} / {fields.short(one, 'name')}", fields.number(one, "id") or 0)
-            for one in await self._jobs_of(run)
-        ]
-        return [one for one in parts if one.state == "red"] or [whole]
+    async def _results_of(self, runs: Sequence[Payload]) -> list[Job]:
+        workflow = results.Workflow()
+        for run in runs:
+            has_ended = run.get("status") == "completed"
+            workflow.add(run, await self._jobs_of(run) if has_ended else ())
+            if workflow.is_complete:
+                break
+        return workflow.results
 
     async def merge(
         self, pull: PullRequest, title: str, message: str, *, waives_ci: bool = False
@@ -101,16 +119,29 @@ class GitHub(Forge):
         try:
             if any(one.get("type") == "merge_queue" for one in rules):
                 queue = {"sha": pull.head, "merge_action": "merge_queue", "bypass_rules": False}
-                await self._write("PUT", f"{path}/merge-async", queue)
-                return MergeResult("queued")
+                asked = await self._write("PUT", f"{path}/merge-async", queue)
+                return MergeResult("queued", request=fields.name(asked, "details", "uuid"))
             how = {"sha": pull.head, "merge_method": await self._method(rules)}
             words = {"commit_title": title, "commit_message": message}
             await self._write("PUT", f"{path}/merge", how | words)
         except PostFailed as failure:
             if failure.status not in (400, 405, 409, 422):
                 raise
-            return MergeResult("refused", str(failure))
+            return _refusal(str(failure))
         return MergeResult("merged")
+
+    async def left_queue(self, number: int, request: str, since: datetime) -> str:
+        """The request ends once it is enqueued, so only the timeline tells of a removal."""
+        path = f"/pulls/{number}/merge-async/{quote(request, safe='')}"
+        result = await if_allowed(self._get(path)) if request else None
+        if fields.text(result, "status") == "failed":
+            return f"the merge queue has refused it: {fields.short(result, 'details', 'message')}"
+        timeline = await self._all(f"/issues/{number}/timeline")
+        last = next((one for one in timeline[::-1] if one.get("event") in _QUEUE_EVENTS), None)
+        if last is None or last["event"] != "removed_from_merge_queue":
+            return ""
+        is_new = seconds(last, "created_at") >= (since + self.api.skew).timestamp() - _ROUNDING_S
+        return "it was removed from the merge queue" if is_new else ""
 
     async def _method(self, rules: Sequence[Payload]) -> str:
         repository = await self._get("")
@@ -128,23 +159,31 @@ class GitHub(Forge):
     async def _rules(self, branch: str) -> list[Payload]:
         return await self._optional("rules", f"/rules/branches/{quote(branch)}")
 
-    async def _optional(self, kind: str, path: str, key: str = "") -> list[Payload]:
+    async def _optional(self, kind: str, path: str, key: str = "", **query: str) -> list[Payload]:
         """A fine-grained token may lack the checks, and a free private repository has no rules."""
         denied_until = self.api.memory.denied_until
         if kind in denied_until and self.api.now() < denied_until[kind]:
             return []
-        if (found := await if_allowed(self._all(path, key))) is None:
+        if (found := await if_allowed(self._all(path, key, **query))) is None:
             denied_until[kind] = self.api.now() + DENIED_FOR
         return found or []
 
 
-def _job(found: Payload, name: str, log: int = 0) -> Job:
-    """`found` is a check, a run or a job of a run. Any other conclusion needs a person."""
-    ended = _CONCLUSIONS.get(fields.text(found, "conclusion"), "cancelled")
-    return Job(
-        name=name,
-        state=ended if found.get("status") == "completed" else "running",
-        description=fields.short(found, "output", "summary"),
-        url=fields.short(found, "html_url"),
-        log=log,
-    )
+def _demands(rules: Sequence[Payload]) -> Iterator[str]:
+    for name, text in _DEMANDS.items():
+        if any(fields.at(one, "parameters", name) for one in rules):
+            yield text
+
+
+def _grouped(found: Iterable[Payload], *paths: tuple[str, ...]) -> Iterator[list[Payload]]:
+    groups = defaultdict(list)
+    for one in found:
+        groups[tuple(str(fields.at(one, *path)) for path in paths)].append(one)
+    return map(results.newest_first, groups.values())
+
+
+def _refusal(said: str) -> MergeResult:
+    """No field tells the refusals apart."""
+    if "Base branch was modified" in said:
+        return MergeResult("later")
+    return MergeResult("rebase" if "can't be rebased" in said else "refused", said)

@@ -12,11 +12,13 @@ from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import Job, PullRequest, Review
 from crewlet.features.checks.machine.pull_inputs import Seen
 from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.snapshot import head_of
+from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.checks.merge import settings_of
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.feature import Host
-from crewlet.features.forge import ordering
+from crewlet.features.forge import bot_reviews, ordering
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.description import Subject
 from crewlet.features.forge.links import Links
@@ -40,7 +42,16 @@ async def read(
 ) -> Seen:
     """With `exact`, it includes each confirmed write to the items, which are read last."""
     jobs = await forge.jobs(found.head)
-    reviews = await _reviews(People(host.company(), forge), await forge.reviews(found.number))
+    people = People(host.company(), forge)
+    listed = await forge.all_reviews(found.number)
+    verdicts = forge.verdicts_in(listed)
+    reviews = await _reviews(people, verdicts)
+    bots = await bot_reviews.read(forge, people, row, listed)
+    if bots:
+        await bot_reviews.limit_tools(Links(host.store), subjects)
+    protection = await forge.protection(row.base)
+    is_rebased = await forge.is_rebased(row.base)
+    left_queue = await _left_queue(forge, row, found)
     base = await forge.tip(row.base)
     red = [job for job in jobs if job.state == "red"]
     base_jobs = await forge.jobs(base) if red or not jobs else []
@@ -77,6 +88,13 @@ async def read(
         spoken=_spoken(subjects, row.seat),
         doubt=doubt,
         retries=spec.check_retries if can_mend(host.company(), row.seat) else 0,
+        has_new_settings=row.check is not None and row.check.settings != settings_of(spec),
+        bots=bots,
+        approvals=await _approvals(people, verdicts),
+        required_approvals=protection.required_approvals,
+        demands=protection.demands,
+        is_rebased=is_rebased,
+        left_queue=left_queue,
     )
     seen = await ordering.dated(seen, row, Links(host.store), forge.api.skew)
     return ordering.without_uncopied(seen) if exact else seen
@@ -91,6 +109,20 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
             text = end_of_log(one.text, LOG_CHARS)
             counting.append(replace(one, text=text, is_agents=standing == "agent"))
     return tuple(counting)
+
+
+async def _approvals(people: People, reviews: Sequence[Review]) -> int:
+    """In doubt an approval counts, because the forge has the last word."""
+    logins = [one.by for one in reviews if one.approves]
+    return sum([bot_reviews.is_bot(by) or await people.standing(by) != "stranger" for by in logins])
+
+
+async def _left_queue(forge: Forge, row: Landing, found: PullRequest) -> str:
+    head = head_of(row)
+    if head.queued_since is None:
+        return ""
+    why = await forge.left_queue(found.number, head.queue_request, head.queued_since)
+    return one_line(why, 300)
 
 
 async def _log(forge: Forge, job: Job, commit: str) -> str:

@@ -114,7 +114,7 @@ class VendorApi:
         data = bytearray()
         try:
             async with (
-                asyncio.timeout(REQUEST_S),
+                asyncio.timeout(self._limit_s(request)),
                 aclosing(await self._http.send(request, stream=True)) as response,
             ):
                 async for chunk in response.aiter_bytes():
@@ -131,6 +131,9 @@ class VendorApi:
             date: datetime = parsedate_to_datetime(response.headers.get("date", ""))
             self.skew = date - self._clock.now()
         return response, bytes(data)
+
+    def _limit_s(self, request: httpx.Request) -> float:
+        return REQUEST_S
 
     def _failure(self, response: httpx.Response, detail: str, writes: bool) -> PostFailed:
         """Classify by status. A vendor's module corrects the verdict on 403 and 404."""

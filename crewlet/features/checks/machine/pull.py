@@ -7,12 +7,17 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
-JobState: TypeAlias = Literal["running", "green", "red", "cancelled"]
+JobState: TypeAlias = Literal["running", "green", "red", "cancelled", "optional"]
+"""`cancelled` has tested nothing. `optional` has failed, which its workflow allows."""
+
+SetbackKind: TypeAlias = Literal["blocked", "refused", "stopped"]
 Due: TypeAlias = Literal["", "fetch", "check", "merge", "update"]
 
 
 class PullRequest(Struct, frozen=True, kw_only=True):
-    """`head` is a commit and `base` a branch. `merge` is the commit that the merge has made."""
+    """`head` is a commit and `base` a branch. `merge` is the commit that the merge has made.
+
+    `mergeability` is GitHub's `mergeable_state`."""
 
     number: int
     url: str = ""
@@ -23,6 +28,7 @@ class PullRequest(Struct, frozen=True, kw_only=True):
     body: str = ""
     merge: str = ""
     merged_by: str = ""
+    mergeability: str = ""
 
 
 class Job(Struct, frozen=True, kw_only=True):
@@ -47,13 +53,25 @@ class Review(Struct, frozen=True, kw_only=True):
     at: datetime = datetime.fromtimestamp(0, UTC)
 
 
+class BotReview(Struct, frozen=True, kw_only=True):
+    """It `objects` while its request for changes stands. `text` includes its comments on lines."""
+
+    id: int
+    by: str
+    text: str
+    objects: bool = False
+    has_lines: bool = False
+
+
 class MergeResult(Struct, frozen=True):
     """`behind`: the forge demands that the branch contain the newest base.
 
-    `later`: the forge is still working out whether it can merge."""
+    `later`: the forge is still working out whether it can merge. `rebase`: it cannot rebase the
+    commits. `request` names the request to enter its merge queue."""
 
-    outcome: Literal["merged", "queued", "behind", "later", "refused"]
+    outcome: Literal["merged", "queued", "behind", "later", "rebase", "refused"]
     reason: str = ""
+    request: str = ""
 
 
 class Comparison(Struct, frozen=True, kw_only=True):
@@ -66,16 +84,54 @@ class Comparison(Struct, frozen=True, kw_only=True):
     doubt: str = ""
 
 
+class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A place in the node's queue. `tried` has the base's commits since it became the first."""
+
+    since: datetime
+    until: datetime
+    first_since: datetime | None = None
+    tried: tuple[str, ...] = ()
+    undecided_since: datetime | None = None
+
+
+class Setback(Struct, frozen=True):
+    """Why a head has left the node's queue. It returns when its `signs` change.
+
+    A `blocked` one also returns when the forge allows its merge. The forge is not asked to merge a
+    `stopped` one."""
+
+    kind: SetbackKind
+    why: str
+    signs: str
+
+
+class Heard(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The bots' `reviews` that went back, and whether one had comments on `lines`.
+
+    Until its answer, `turn` is the one that got the last of them, at the head `commit`."""
+
+    reviews: tuple[int, ...] = ()
+    lines: bool = False
+    commit: str = ""
+    turn: str = ""
+
+
 class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What has become of one `commit` of a pull request, `since` the node first saw it there."""
 
     commit: str = ""
     since: datetime | None = None
     green_since: datetime | None = None
+    place: Place | None = None
+    setback: Setback | None = None
     queued_since: datetime | None = None
+    """When it entered the forge's own merge queue, by `queue_request`."""
+    queue_request: str = ""
     is_foreign: bool = False
     """No turn has pushed it."""
     was_returned: bool = False
+    was_blocked: bool = False
+    """By GitHub's last verdict, although CI was green."""
     waiver: str = ""
     """The trouble with CI about which a person was asked, and which their yes waives."""
     earlier: tuple[str, ...] = ()
@@ -101,6 +157,12 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     compared: Comparison = Comparison()
     due: Due = ""
     """What the node does next, by the last read."""
+
+    lacks_approval: bool = False
+    """It waits for an approving review, which the base's protection demands."""
+    is_rebased: bool = False
+    """The forge merges by a rebase, so a merge commit cannot resolve a conflict."""
+    heard: Heard = Heard()
 
     has_ci: bool = False
     rounds: int = 0

@@ -6,7 +6,14 @@ from datetime import datetime
 
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.inputs import Input
-from crewlet.features.checks.machine.pull import Comparison, Job, MergeResult, PullRequest, Review
+from crewlet.features.checks.machine.pull import (
+    BotReview,
+    Comparison,
+    Job,
+    MergeResult,
+    PullRequest,
+    Review,
+)
 from crewlet.features.checks.machine.row import Hold, Item
 from crewlet.features.checks.machine.yes import Remark
 
@@ -67,6 +74,22 @@ class Seen(Input, frozen=True, kw_only=True):
     spoken: int = 0
     doubt: str = ""
     retries: int = 0
+    has_new_settings: bool = False
+    bots: tuple[BotReview, ...] = ()
+    approvals: int = 0
+    """Those that the forge may count, also of agents and of earlier commits."""
+    required_approvals: int = 0
+    demands: tuple[str, ...] = ()
+    """What else may keep the forge from merging, by the base's rules."""
+    is_rebased: bool = False
+    is_behind: bool = False
+    """Another pull request goes first in the node's queue."""
+    left_queue: str = ""
+    """Why it is no longer in the forge's own merge queue."""
+
+    @property
+    def lacks_approval(self) -> bool:
+        return self.approvals < self.required_approvals
 
 
 class Fetched(Input, frozen=True):
@@ -82,3 +105,4 @@ class Postponed(Input, frozen=True):
 
     at: datetime
     result: MergeResult
+    seen: Seen | None = None

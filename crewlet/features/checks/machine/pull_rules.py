@@ -11,14 +11,21 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from crewlet.events.bodies import WorkItem
-from crewlet.features.checks.machine import pull_inputs, sentences
+from crewlet.features.checks.machine import bots, pull_inputs, queue, sentences
 from crewlet.features.checks.machine.inputs import Failed, Input, Passed, Stale
 from crewlet.features.checks.machine.pull import Head, Pull
 from crewlet.features.checks.machine.reason import Facts, Offer, outranks, ruling
 from crewlet.features.checks.machine.retries import MAX_CONFLICTS
-from crewlet.features.checks.machine.row import ENDED, Hold, Landing, State
+from crewlet.features.checks.machine.row import (
+    ENDED,
+    AskForHelp,
+    Hold,
+    Landing,
+    SetState,
+    State,
+    Wake,
+)
 from crewlet.features.checks.machine.snapshot import (
-    after_reading,
     for_forge,
     for_person,
     head_of,
@@ -33,6 +40,7 @@ from crewlet.features.checks.machine.transitions import (
     held,
     judged,
     merged,
+    owing,
     submitted,
     with_check,
     with_new_work,
@@ -44,7 +52,7 @@ from crewlet.sources.native import TRACKER
 JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
 """The states in which more counts of a pull request than whether it is open."""
 
-MAX_UPDATES: Final = 3
+MAX_EARLIER: Final = 100
 
 FOREIGN: Final = "It has commits of a person, so a person decides."
 
@@ -52,6 +60,9 @@ FOREIGN: Final = "It has commits of a person, so a person decides."
 def passed(row: Landing, given: Passed) -> Landing:
     """The rule for a pass with `workspace.forge`."""
     found = given.found
+    row = bots.after_answer(row)
+    if row.has_pull and row.state != "submitted":
+        row = with_head(row, place=None)
     if not row.is_offered:
         return judged(entered(row, "passed"), found.held_by(sentences.UNCLAIMED))
     if given.hold is not None and not outranks(row, given.hold, on_forge=True):
@@ -73,7 +84,7 @@ def _wanting_pull(row: Landing) -> Landing:
     pull = pull_of(row)
     if pull.is_followed:
         return row
-    reopened = Pull(number=pull.number, used_reviews=pull.used_reviews)
+    reopened = Pull(number=pull.number, used_reviews=pull.used_reviews, heard=pull.heard)
     return replace(row, pull=reopened if pull.state == "closed" else Pull())
 
 
@@ -128,6 +139,8 @@ def _left(row: Landing, given: pull_inputs.Left) -> Landing:
 
 
 def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
+    if pull_of(row).due in ("check", "update"):  # it may fail each time, for this branch alone
+        row = with_head(row, place=None)
     wait = for_person if given.is_lasting else for_forge
     return with_pull(wait(row, f"the forge: {given.reason}"), due="")
 
@@ -137,7 +150,7 @@ def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
 
 def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
     _expect(row, *JUDGED)
-    return after_reading(row, given)
+    return queue.after_reading(row, given)
 
 
 def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
@@ -151,27 +164,44 @@ def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
         return row
     new = submitted(with_new_work(row, given.work))
     if commit == old.update:
-        head = Head(commit=commit, earlier=(*old.earlier, row.head), is_foreign=old.is_foreign)
-        opinion = None if row.open_review else row.opinion
-        return with_pull(replace(carried_over(row, new), opinion=opinion), head=head)
+        return _updated(row, new)
     return with_head(replace(new, needs_person=FOREIGN), is_foreign=True)
+
+
+def _updated(row: Landing, new: Landing) -> Landing:
+    """`new` has the node's own merge with the base as its head, which is the commit that passed."""
+    old = head_of(row)
+    head = Head(
+        commit=new.head,
+        earlier=(*old.earlier, row.head)[-MAX_EARLIER:],
+        is_foreign=old.is_foreign,
+        waiver=old.waiver,
+        place=old.place and replace(old.place, undecided_since=None),
+    )
+    if row.check is not None and row.check.tested == new.head:
+        new = with_check(new, replace(row.check, head=new.head))
+    opinion = None if row.open_review else row.opinion
+    return with_pull(replace(carried_over(row, new), opinion=opinion), head=head)
 
 
 def _postponed(row: Landing, given: pull_inputs.Postponed) -> Landing:
     _expect(row, "submitted")
-    match given.result.outcome:
-        case "queued":
-            return for_forge(with_head(row, queued_since=given.at), "the merge queue")
-        case "behind" if row.check is not None and len(head_of(row).earlier) < MAX_UPDATES:
-            return with_pull(with_head(row, update=row.check.tested), due="update")
-        case "behind":
-            return for_person(
-                row, f"a person: {row.base} moved after each of {MAX_UPDATES} updates"
-            )
-        case "refused":
-            return for_person(row, f"the forge to allow its merge: {given.result.reason}")
-        case _:
-            return row
+    if given.result.outcome == "rebase":
+        return _not_rebased(row, can_mend=given.seen is not None and given.seen.retries > 0)
+    return queue.after_postponing(row, given)
+
+
+def _not_rebased(row: Landing, *, can_mend: bool) -> Landing:
+    """The node's check merges, so it misses a conflict that only a rebase has."""
+    head = head_of(row)
+    conflicts = pull_of(row).conflicts
+    text = f"The forge merges by a rebase, and {row.head[:7]} then has a conflict with {row.base}."
+    found = Finding(verdict="failed", head=row.head, text=text, reason="conflict", on_forge=True)
+    row = owing(entered(row, "failed"), *(SetState(key, "doing") for key in row.claims))
+    row = with_pull(with_head(judged(row, found), was_returned=True), due="", is_rebased=True)
+    if head.was_returned or head.is_foreign or conflicts >= MAX_CONFLICTS or not can_mend:
+        return owing(replace(row, mender="person"), AskForHelp())
+    return owing(with_pull(replace(row, mender="agent"), conflicts=conflicts + 1), Wake())
 
 
 def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:

@@ -302,6 +302,10 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Whether its pull request is open, or about to be opened."""
         return self.pull is not None and self.pull.is_followed
 
+    @property
+    def is_rebased(self) -> bool:
+        return self.pull is not None and self.pull.is_rebased
+
     def is_for_forge(self, spec: WorkspaceSpec | None) -> bool:
         return bool(spec and spec.forge and plain_url(spec.repo) == plain_url(self.repo))
 

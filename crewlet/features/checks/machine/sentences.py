@@ -111,11 +111,13 @@ def _claimed_state(row: Landing) -> str:
     return "review" if "review" in row.claims.values() else "done"
 
 
-def for_agent(found: Finding, base: str, *, in_turn: bool) -> str:
+def for_agent(found: Finding, base: str, *, in_turn: bool, is_rebased: bool = False) -> str:
     """A message that wakes an agent is fenced as a whole."""
     facts = f"{found.text}\n{found.output}".strip()
     how = "Mend it"
-    if found.reason == "conflict":
+    if found.reason == "conflict" and is_rebased:
+        how = f"Your next push needs `force`. Run `git rebase origin/{base}`, resolve the conflict"
+    elif found.reason == "conflict":
         how = f"Run `git merge origin/{base}`, resolve the conflict"
     elif found.reason == "base":
         how = f"Leave the failure of {base} alone unless it is your task. If it is, mend it"

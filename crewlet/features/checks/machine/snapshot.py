@@ -1,16 +1,18 @@
 """What one read of an open pull request does to its landing. No I/O.
 
 The first of LINES that applies decides. If none does, the forge is ready, and reason.py decides.
+A merge then still waits for its turn and for a check on the current base: see queue.py.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from typing import Any, Final
 
 from msgspec.structs import replace
 
+from crewlet.features.checks.machine import bots
 from crewlet.features.checks.machine.approvals import with_reviews
 from crewlet.features.checks.machine.pull import Due, Head, Job, JobState, Pull
 from crewlet.features.checks.machine.pull_inputs import Seen
@@ -36,24 +38,24 @@ SILENT_AFTER: Final = timedelta(minutes=15)
 SLOW_AFTER: Final = timedelta(hours=2)
 NAME_CHARS: Final = 80
 
+_HIDDEN: Final = "hidden"
+"""The trouble with a check that the token cannot read."""
+
 
 def after_reading(row: Landing, seen: Seen) -> Landing:
-    before = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
-    row = with_pull(before, due="")
+    row = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
+    row = with_pull(row, due="", lacks_approval=False, is_rebased=seen.is_rebased)
     if head_of(row).queued_since is None:
         row = replace(row, reason="")
     for line in LINES:
         if (decided := line(row, seen)) is not None:
             return decided
-    return _as_ruled(row, seen, was_due=pull_of(before).due == "merge")
+    return _as_ruled(row, seen)
 
 
-def _as_ruled(row: Landing, seen: Seen, *, was_due: bool) -> Landing:
-    """A merge that was due before keeps its hold, which may have the forge's refusal."""
+def _as_ruled(row: Landing, seen: Seen) -> Landing:
     assert row.check is not None
     match ruling(row, facts_of(row, seen)):
-        case Merge(reason=reason) if was_due and row.state == "submitted":
-            return replace(with_pull(row, due="merge"), reason=reason)
         case Merge(reason=reason):
             return replace(_doing(row, "merge", f"its merge ({reason})"), reason=reason)
         case Offer(why=why):
@@ -77,6 +79,8 @@ def _noted(row: Landing, seen: Seen) -> Landing:
     head = head_of(row)
     green_since = (head.green_since or seen.at) if is_green and not is_silent else None
     row = with_head(row, since=head.since or seen.at, green_since=green_since)
+    if seen.found.mergeability != "unknown":
+        row = with_head(row, was_blocked=seen.found.mergeability == "blocked" and is_green)
     return with_pull(row, has_ci=expects_ci)
 
 
@@ -101,7 +105,8 @@ def _failed(row: Landing, seen: Seen) -> Landing | None:
     """A person may run CI again in place of an answer."""
     if row.state != "failed":
         return None
-    was_asked = row.mender == "person" and row.check is not None and row.check.on_forge
+    has_failed_ci = row.check is not None and row.check.on_forge and row.check.reason == "check"
+    was_asked = row.mender == "person" and has_failed_ci
     if was_asked and head_of(row).green_since and not _objections(row, seen):
         return _doing(with_head(row, was_returned=False), "check", "its check")
     return row
@@ -158,17 +163,28 @@ def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
         return _unless_waived(row, "slow", slow)
     if _named(seen.jobs, "red"):  # and waived
         return None
-    if cancelled := _named(seen.jobs, "cancelled"):
-        why = f"CI was cancelled, or needs a person to start it: {listed(cancelled)}"
-        return _unless_waived(row, "cancelled", why)
+    if troubles := _unmendable(seen.jobs):
+        return _unless_waived(row, " and ".join(troubles), "; ".join(troubles.values()))
     if waited < SILENT_AFTER:
         return for_forge(row, "CI to start")
     return _unless_waived(row, "silent", "CI has reported nothing for 15 minutes")
 
 
+def _hidden_check(row: Landing, seen: Seen) -> Landing | None:
+    """GitHub does not say whether such a check still runs or has failed."""
+    head = head_of(row)
+    if seen.found.mergeability != "unstable" or head.green_since is None:
+        return None
+    if seen.at - (head.since or seen.at) < SILENT_AFTER:
+        return for_forge(row, "a check that the token cannot read")
+    return _unless_waived(row, _HIDDEN, "A check that the token cannot read has not passed")
+
+
 def _needless_waiver(row: Landing, seen: Seen) -> Landing | None:
     head = head_of(row)
     if not head.waiver or head.green_since is None:
+        return None
+    if head.waiver == _HIDDEN and seen.found.mergeability not in ("clean", "has_hooks"):
         return None
     return _doing(with_head(row, waiver=""), "check", "its check")
 
@@ -190,8 +206,21 @@ def _queued(row: Landing, seen: Seen) -> Landing | None:
     return for_person(row, "a person: the merge queue has not merged it in two hours")
 
 
-def _moved_base(row: Landing, seen: Seen) -> Landing | None:
-    return None if seen.is_checked else _doing(row, "check", f"its check on the new {row.base}")
+def _new_settings(row: Landing, seen: Seen) -> Landing | None:
+    return _doing(row, "check", "its check") if seen.has_new_settings else None
+
+
+def _protected(row: Landing, seen: Seen) -> Landing | None:
+    """The node asks for no yes while the forge would refuse the merge."""
+    if seen.lacks_approval:
+        return with_pull(for_person(submitted(row), "an approving review"), lacks_approval=True)
+    # After each move of the base, GitHub needs a moment to repeat its verdict.
+    verdict = seen.found.mergeability
+    if verdict != "blocked" and not (verdict == "unknown" and head_of(row).was_blocked):
+        return None
+    # Only admins can read a classic protection, which most often wants an approval.
+    may_lack_approval = not seen.approvals and not seen.demands
+    return with_pull(for_person(submitted(row), blocked_by(seen)), lacks_approval=may_lack_approval)
 
 
 LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
@@ -203,12 +232,15 @@ LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
     _unchecked,
     _red_ci,
     _agents_review,
+    bots.sent_back,
     _unfinished_ci,
+    _hidden_check,
     _needless_waiver,
     _changes_requested,
     _asked,
     _queued,
-    _moved_base,
+    _new_settings,
+    _protected,
 )
 
 
@@ -223,9 +255,26 @@ def facts_of(row: Landing, seen: Seen) -> Facts:
         found=row.check,
         hold=seen.hold,
         is_paused=seen.is_paused,
-        doubt=pull.compared.doubt or seen.doubt,
+        doubt=pull.compared.doubt or seen.doubt or bots.doubt(row, seen),
         on_forge=True,
     )
+
+
+def blocked_by(seen: Seen) -> str:
+    demands = " or ".join(seen.demands) or "an approval, a check or a resolved conversation"
+    return f"the forge to allow its merge: the branch's protection needs {demands}"
+
+
+def _unmendable(jobs: Sequence[Job]) -> dict[str, str]:
+    """Return a sentence for each trouble that says nothing against the commit."""
+    troubles = {}
+    if cancelled := _named(jobs, "cancelled"):
+        said = next(job.description for job in jobs if job.state == "cancelled")
+        which = listed(cancelled) + (said and f" ({one_line(said, 2 * NAME_CHARS)})")
+        troubles["cancelled"] = f"CI was cancelled, or needs a person to start it: {which}"
+    if optional := _named(jobs, "optional"):
+        troubles["optional"] = f"CI has a failed job that its workflow allows: {listed(optional)}"
+    return troubles
 
 
 def _place(row: Landing) -> str:

@@ -99,7 +99,7 @@ async def wake(host: Host, row: Landing, verdict: Verdict | None, text: str = ""
         text = outcome(request, verdict)
     elif not text:
         assert row.check is not None
-        text = sentences.for_agent(row.check, row.base, in_turn=False)
+        text = sentences.for_agent(row.check, row.base, in_turn=False, is_rebased=row.is_rebased)
     company = host.company()
     if is_agent_or_program(company, row.seat) and (spec := company.workspaces.get(row.seat)):
         text = sentences.with_claim_rule(text, row, spec.merge)

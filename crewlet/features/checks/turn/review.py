@@ -229,7 +229,9 @@ class AnswerReview:
             note.sent_back += 1
             note.found = found
             await self._stage_note()
-            text = sentences.for_agent(found, self._row.base, in_turn=True)
+            text = sentences.for_agent(
+                found, self._row.base, in_turn=True, is_rebased=self._row.is_rebased
+            )
             return sentences.with_claim_rule(text, self._row, self._merger.trials.spec.merge)
         if retries.needs_second_try(found, told):
             found = await self._merger.attempt(await self._merger.on_current_base(), found)

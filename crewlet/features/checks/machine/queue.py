@@ -1,0 +1,182 @@
+"""The queue of the pull requests for one base. No I/O.
+
+Each merge outdates the checks of all others, so only the first is checked again or updated. The
+queue is the order of the places in the rows, and so is the same for all seats and nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.log_store import digest_of
+from crewlet.features.checks.machine import snapshot
+from crewlet.features.checks.machine.pull import Place, Setback, SetbackKind
+from crewlet.features.checks.machine.pull_inputs import Postponed, Seen
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.snapshot import (
+    for_forge,
+    for_person,
+    head_of,
+    pull_of,
+    with_head,
+    with_pull,
+)
+
+MAX_TRIES: Final = 3
+"""On how many commits of the base the first is checked or updated."""
+
+PLACE_HOLDS: Final = timedelta(minutes=12)
+"""Reads renew a place, so it ends if its seat has no node or cannot reach the forge."""
+
+UNDECIDED_FOR: Final = timedelta(minutes=10)
+
+SLOWER: Final = 3
+GRACE: Final = timedelta(minutes=1)
+"""A check keeps its place for SLOWER times as long as its last run took, and this."""
+
+_LAST: Final = datetime.max.replace(tzinfo=UTC)
+
+
+def is_behind(row: Landing, rows: Iterable[Landing], now: datetime) -> bool:
+    """Whether another of `rows`, which are for the same base, goes first."""
+    others = (one for one in rows if one.id != row.id and _has_place(one, now))
+    return any(_rank(one, now) < _rank(row, now) for one in others)
+
+
+def _has_place(row: Landing, now: datetime) -> bool:
+    place = head_of(row).place
+    return row.state == "submitted" and place is not None and now < place.until
+
+
+def _rank(row: Landing, now: datetime) -> tuple[datetime, datetime, str]:
+    if (place := head_of(row).place) is None:
+        return _LAST, _LAST, row.id
+    first_since = place.first_since if now < place.until else None
+    return first_since or _LAST, place.since, row.id
+
+
+def after_reading(row: Landing, seen: Seen) -> Landing:
+    """Hold back the merge that snapshot.py finds due, until the row is first and checked."""
+    if seen.left_queue:
+        why = f"a person: {seen.left_queue}"
+        row = _set_back(with_head(row, queued_since=None), "stopped", why, seen)
+    new = snapshot.after_reading(row, seen)
+    if pull_of(new).due != "merge":
+        return _not_ready(new, seen)
+    setback = head_of(new).setback
+    if setback is not None and _still_stands(setback, new, seen):
+        return _resting(new, setback, seen)
+    return _in_line(with_head(new, setback=None), seen)
+
+
+def _not_ready(row: Landing, seen: Seen) -> Landing:
+    """The first keeps its place while CI tests its update."""
+    head = head_of(row)
+    if head.place is None or pull_of(row).due == "fetch":
+        return row
+    is_first = head.place.first_since is not None and not seen.is_behind
+    has_failed = any(job.state == "red" for job in seen.jobs)
+    if is_first and row.is_under_way and not has_failed:
+        return with_head(row, place=_renewed(head.place, seen.at))
+    if is_first and seen.found.mergeability == "blocked":
+        # Once the base moves, GitHub says only that the branch is behind.
+        setback = Setback("blocked", snapshot.blocked_by(seen), _signs(row, seen))
+        row = with_head(row, setback=setback)
+    return with_head(row, place=None)
+
+
+def _in_line(row: Landing, seen: Seen) -> Landing:
+    usual = timedelta(seconds=row.check.seconds if row.check else 0)
+    place = _renewed(head_of(row).place or Place(since=seen.at, until=seen.at), seen.at)
+    if seen.is_behind:
+        row = with_head(row, place=Place(since=place.since, until=place.until))
+        return for_forge(_idle(row), f"its turn in the queue for {row.base}")
+    place = replace(place, first_since=place.first_since or seen.at)
+    if seen.found.mergeability == "unknown":
+        return _undecided(_idle(with_head(row, place=place)), seen.at, seen)
+    if seen.base not in place.tried:
+        if len(place.tried) >= MAX_TRIES:
+            why = f"a person: {row.base} moved during each of {MAX_TRIES} tries"
+            return _set_back(_idle(row), "stopped", why, seen)
+        place = replace(place, tried=(*place.tried, seen.base), undecided_since=None)
+    if seen.is_checked:
+        return with_head(row, place=place)
+    until = seen.at + SLOWER * usual + GRACE
+    row = with_pull(with_head(_idle(row), place=replace(place, until=until)), due="check")
+    return for_forge(row, f"its check on the new {row.base}")
+
+
+def _renewed(place: Place, now: datetime) -> Place:
+    """Not at each read, which would write the row each time."""
+    is_fresh = place.until - now > PLACE_HOLDS / 2
+    return place if is_fresh else replace(place, until=now + PLACE_HOLDS)
+
+
+def _idle(row: Landing) -> Landing:
+    return replace(with_pull(row, due=""), reason="")
+
+
+def after_postponing(row: Landing, given: Postponed) -> Landing:
+    assert row.check is not None
+    tested = row.check.tested
+    result = given.result
+    match result.outcome:
+        case "queued":
+            row = with_head(row, queued_since=given.at, queue_request=result.request)
+            return for_forge(with_head(row, place=None, setback=None), "the merge queue")
+        case "refused":
+            why = f"the forge to allow its merge: {result.reason}"
+            return _set_back(row, "refused", why, given.seen)
+        case "behind" if tested != row.head:
+            if head_of(row).place is None:  # the cause of its setback is gone
+                return with_head(row, setback=None)
+            return with_pull(with_head(row, update=tested), due="update")
+        case _:
+            return _undecided(row, given.at, given.seen)
+
+
+def _undecided(row: Landing, now: datetime, seen: Seen | None) -> Landing:
+    if (place := head_of(row).place) is None:
+        return row
+    since = place.undecided_since or now
+    if now - since >= UNDECIDED_FOR:
+        return _set_back(row, "blocked", "the forge, which cannot tell whether it can merge", seen)
+    row = with_head(row, place=replace(place, undecided_since=since))
+    return for_forge(row, "the forge to test its merge")
+
+
+# -- setbacks --------------------------------------------------------------------------
+
+
+def _set_back(row: Landing, kind: SetbackKind, why: str, seen: Seen | None) -> Landing:
+    setback = Setback(kind, why, _signs(row, seen) if seen else "")
+    return _telling(with_head(row, place=None, setback=setback), setback)
+
+
+def _telling(row: Landing, setback: Setback) -> Landing:
+    again = f"`crewlet approve {next(iter(row.keys), 'KEY')}` tries again"
+    return for_person(row, f"{setback.why} ({again})")
+
+
+def _resting(row: Landing, setback: Setback, seen: Seen) -> Landing:
+    """While its check holds, it costs nothing to ask the forge again."""
+    may_ask = setback.kind != "stopped" and seen.is_checked and not seen.is_behind
+    return _telling(row if may_ask else _idle(row), setback)
+
+
+def _still_stands(setback: Setback, row: Landing, seen: Seen) -> bool:
+    if setback.kind == "blocked" and seen.found.mergeability in ("clean", "unstable"):
+        return False
+    return setback.signs == _signs(row, seen)
+
+
+def _signs(row: Landing, seen: Seen) -> str:
+    """Return a digest of the reviews, the results of CI and the yes."""
+    reviews = sorted((one.by, one.id, one.approves) for one in seen.reviews)
+    jobs = sorted((one.name, one.state, one.url) for one in seen.jobs)
+    yes = row.yes.at.timestamp() if row.yes and row.yes.review is None else 0
+    return digest_of(ascii((reviews, seen.approvals, jobs, yes)).encode())

@@ -1,0 +1,75 @@
+"""Reads the reviews of bots. An app can review only where the repository has installed it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine.pull import BotReview
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.snapshot import pull_of
+from crewlet.features.forge.client import Forge
+from crewlet.features.forge.description import Subject
+from crewlet.features.forge.links import Links
+from crewlet.features.forge.markup import as_shown, within
+from crewlet.features.forge.people import People
+from crewlet.redaction import redacted
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+MAX_REVIEWS: Final = 10
+"""Of those that request no change, the latest that are searched for comments on lines."""
+
+PART_BYTES: Final = 2000
+
+
+def is_bot(login: str) -> bool:
+    """No person can register such a name."""
+    return login.endswith("[bot]") or login in ("gitea-actions", "forgejo-actions")
+
+
+async def read(
+    forge: Forge, people: People, row: Landing, listed: Sequence[Payload]
+) -> tuple[BotReview, ...]:
+    """Return the standing requests for changes, and the reviews whose lines are still unheard."""
+    pull = pull_of(row)
+    of_bots = [one for one in listed if is_bot(_author(one)) and not people.seat(_author(one))]
+    objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
+    recent = [] if pull.heard.lines else list(filter(_stands, of_bots))[-MAX_REVIEWS:]
+    found = []
+    for one in of_bots:
+        id = fields.number(one, "id") or 0
+        objects = id in objections
+        is_news = id not in pull.heard.reviews and (objects or one in recent)
+        lines = await forge.lines_of(pull.number, id) if is_news else ()
+        if objects or lines:
+            text = "\n\n".join(filter(None, map(_text, (one, *lines))))
+            found.append(
+                BotReview(id=id, by=_author(one), text=text, objects=objects, has_lines=bool(lines))
+            )
+    return tuple(found)
+
+
+async def limit_tools(links: Links, subjects: Sequence[Subject]) -> None:
+    """A bot's words stay in the conversation, so they count like a guest's."""
+    for one in subjects:
+        if not one.link.has_guest:
+            await links.change(one.item.id, lambda link: replace(link, has_guest=True))
+
+
+def _author(review: Payload) -> str:
+    return fields.name(review, "user", "login")
+
+
+def _stands(review: Payload) -> bool:
+    return review.get("state") not in ("DISMISSED", "PENDING") and not review.get("dismissed")
+
+
+def _text(post: Payload) -> str:
+    text = as_shown(fields.text(post, "body"))
+    if path := fields.text(post, "path"):
+        line = fields.number(post, "line") or fields.number(post, "position")
+        text = f"{path}:{line}: {text}" if line else f"{path}: {text}"
+    return within(redacted(text), PART_BYTES)

@@ -1,0 +1,101 @@
+"""Turns what a forge lists of CI into the results that count. No I/O.
+
+A run that tested nothing replaces no other, and only what a commit can mend is red.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine.pull import Job, JobState
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+_STATUSES: Final[Mapping[str, JobState]] = {
+    "success": "green",
+    "skipped": "green",
+    "failure": "red",
+    "error": "red",
+    "warning": "red",
+}
+_CONCLUSIONS: Final[Mapping[str, JobState]] = {
+    "success": "green",
+    "neutral": "green",
+    "skipped": "green",
+    "failure": "red",
+    "timed_out": "red",
+    "startup_failure": "red",
+}
+
+_NOT_RUN: Final = re.compile(
+    r"(?i)has been cancelled|(build|deployment) (was |has been )?(blocked|cancell?ed|rate limited)"
+    r"|authorization required to|git author .* must have access|no github account was found"
+)
+"""A status has no state for this, so Gitea and Vercel say it in the description of a failure."""
+
+
+def of_status(status: Payload) -> Job:
+    """An unknown state counts as running."""
+    state = _STATUSES.get(str(status.get("state") or status.get("status")), "running")
+    description = fields.short(status, "description")
+    return Job(
+        name=fields.short(status, "context"),
+        state="cancelled" if state == "red" and _NOT_RUN.match(description) else state,
+        description=description,
+        url=fields.short(status, "target_url"),
+    )
+
+
+def is_skipped(result: Payload) -> bool:
+    """An older Gitea reports a skipped job as a success."""
+    states = (result.get("conclusion"), result.get("status"))
+    return "skipped" in states or result.get("description") == "Has been skipped"
+
+
+def newest_first(results: Iterable[Payload]) -> list[Payload]:
+    """Skipped ones count only if there is no other."""
+    ordered = sorted(results, key=lambda one: fields.number(one, "id") or 0, reverse=True)
+    return [one for one in ordered if not is_skipped(one)] or ordered[:1]
+
+
+def of_check(found: Payload) -> Job:
+    """`found` is a check, a run or a job of a run. Any other conclusion needs a person."""
+    ended = _CONCLUSIONS.get(fields.text(found, "conclusion"), "cancelled")
+    return Job(
+        name=fields.short(found, "name"),
+        state=ended if found.get("status") == "completed" else "running",
+        description=fields.short(found, "output", "summary"),
+        url=fields.short(found, "html_url"),
+    )
+
+
+class Workflow:
+    """Takes the runs of one workflow on a commit, newest first, until it `is_complete`."""
+
+    def __init__(self) -> None:
+        self.results: list[Job] = []
+        self.is_complete = False
+        self._tested: set[str] = set()
+
+    def add(self, run: Payload, jobs: Sequence[Payload]) -> None:
+        whole = of_check(run)
+        parts = [_part_of(whole, one) for one in jobs if not is_skipped(one)]
+        troubles = [one for one in parts if one.state != "green" and one.name not in self._tested]
+        stands_alone = not self.results or whole.state == "running"
+        self.results += troubles or ([whole] if stands_alone else [])
+        tested = [one.name for one in parts if one.state != "cancelled"]
+        self._tested.update(tested)
+        self.is_complete = whole.state != "cancelled" and len(tested) == len(jobs)
+
+
+def _part_of(run: Job, job: Payload) -> Job:
+    part = of_check(job)
+    part = replace(part, name=f"{run.name} / {part.name}", log=fields.number(job, "id") or 0)
+    if part.state == "red" and job.get("steps") == []:
+        why = "it ran no step; the minutes of Actions may be used up"
+        return replace(part, state="cancelled", description=why)
+    return replace(part, state="optional") if (part.state, run.state) == ("red", "green") else part
