@@ -40,6 +40,7 @@ from crewlet.storage.record.rows import (
 from crewlet.storage.record.schema import entry_of
 from crewlet.storage.record.spend import Periods
 from crewlet.storage.record.writer import Writer
+from crewlet.storage.threads import run_in
 
 T = TypeVar("T")
 
@@ -229,7 +230,7 @@ class EventStore:
             found = read(Reader(self._days, lambda: False, failed.__setitem__))
         else:
             reader = Reader(self._days, lambda: time.monotonic() > deadline, failed.__setitem__)
-            found = await asyncio.get_running_loop().run_in_executor(self._readers, read, reader)
+            found = await run_in(self._readers, partial(read, reader))
         for day, error in failed.items():  # so that `health` names the day with this answer
             await self._within(CATCH_UP_S, partial(self._writer.unreadable, day, error))
         return found

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -20,6 +19,7 @@ from crewlet.storage.statelog.domain import Domain, Rejected
 from crewlet.storage.statelog.group_commit import GroupCommit
 from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
 from crewlet.storage.statelog.writer_thread import WriterThread
+from crewlet.storage.threads import run_in
 
 T = TypeVar("T")
 
@@ -126,7 +126,7 @@ class Store:
     async def _in_writer(self, job: Callable[[], T]) -> T:
         self.group.commit()
         self._writer_job = job
-        result = await _run(self._writer, job)
+        result = await run_in(self._writer, job)
         if self._writer_job is job:
             self._writer_job = None
         return result
@@ -157,7 +157,7 @@ class Store:
         if self._readers is None:
             return self.read_now(job)
         self._check_open()
-        return await _run(self._readers, lambda: self._read(job, within_s))
+        return await run_in(self._readers, lambda: self._read(job, within_s))
 
     def size(self) -> int | None:
         if not isinstance(self._place, Path):
@@ -325,9 +325,3 @@ def _in_transaction(tables: Reading, job: Callable[[Reading], T]) -> T:
     finally:
         if db.in_transaction:
             db.execute("ROLLBACK")
-
-
-async def _run(pool: Executor | None, job: Callable[[], T]) -> T:
-    if pool is None:
-        return job()
-    return await asyncio.get_running_loop().run_in_executor(pool, job)
