@@ -1,4 +1,4 @@
-"""The blocking client of an admin endpoint. Each call uses its own connection."""
+"""The client of an admin endpoint. Each call uses its own connection."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import select
 import socket
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from msgspec import UNSET
 
@@ -54,16 +54,25 @@ class ReaderGone(BrokenPipeError):
 class AdminClient:
     """Calls the verbs of the node that runs on `data_dir`."""
 
-    def __init__(self, data_dir: Path) -> None:
-        self._data_dir = data_dir
+    def __init__(self, data_dir: Path | str) -> None:
+        self._data_dir = Path(data_dir)
 
-    def call(self, verb: str, args: Mapping[str, object] | None = None) -> Iterator[object]:
+    def call(self, verb: str, args: Mapping[str, object] | None = None) -> Iterator[Any]:
         """Yield the decoded rows of the reply as they arrive. Integers of any size stay exact.
 
         Raises NotRunning, CallFailed or NoAnswer, before or after any row.
         """
         for row in self.call_raw(verb, args):
             yield json.loads(row)
+
+    async def acall(self, verb: str, args: Mapping[str, object] | None = None) -> list[Any]:
+        """`call` for asynchronous code: return all rows. It needs no thread."""
+        request = frames.encode_request(verb, args or {})
+        with self._connect() as connection:  # a Unix socket connects or fails at once
+            connection.setblocking(False)
+            reply = await _exchange(connection, request)
+        *lines, _unterminated = reply.split(b"\n")
+        return [json.loads(row) for row in _rows(iter(lines))]
 
     def call_raw(
         self,
@@ -127,6 +136,27 @@ def _send(connection: socket.socket, request: bytes) -> None:
         except TimeoutError:
             silent_s += LOOK_S
             _check_silence(connection, silent_s, SILENCE_S)
+
+
+async def _exchange(connection: socket.socket, request: bytes) -> bytes:
+    """Send the request, and read until the node closes the connection."""
+    import asyncio  # the command line would start slower
+
+    loop = asyncio.get_running_loop()
+    reply = bytearray()
+    try:
+        async with asyncio.timeout(SILENCE_S) as silence:
+            with contextlib.suppress(ConnectionError):  # as in `call_raw`
+                await loop.sock_sendall(connection, request)
+            with contextlib.suppress(ConnectionError):
+                while data := await loop.sock_recv(connection, 1 << 18):
+                    reply += data
+                    if len(reply) > frames.MAX_FRAME_BYTES:
+                        raise NoAnswer(f"a reply of more than {frames.MAX_FRAME_BYTES} bytes")
+                    silence.reschedule(loop.time() + SILENCE_S)
+    except TimeoutError:
+        _check_silence(connection, SILENCE_S, SILENCE_S)
+    return bytes(reply)
 
 
 def _rows(lines: Iterator[bytes]) -> Iterator[bytes]:

@@ -36,8 +36,8 @@ REQUEST_S: Final = 30.0
 FAREWELL_S: Final = 1.0
 """How long the endpoint tries to send the last line to a client that is not reading."""
 
-MAX_CONNECTIONS: Final = 64
-"""More than an operator and scripts need at once. Further clients get the error `busy`."""
+MAX_CONNECTIONS: Final = 512
+"""Each caller that waits for an answer holds one. Further clients get the error `busy`."""
 
 FINISH_S: Final = 2.0
 """How long `stop` waits for verbs that end by themselves."""
@@ -225,7 +225,7 @@ class Endpoint:
         bound = binding.bind(path)
         self._path, self._identity = path, binding.identity(path)
         self._server = await asyncio.start_unix_server(
-            self._serve, sock=bound, limit=MAX_REQUEST_BYTES
+            self._serve, sock=bound, limit=MAX_REQUEST_BYTES, backlog=MAX_CONNECTIONS
         )
 
     async def stop(self) -> None:
