@@ -27,6 +27,7 @@ EPILOG = """\b
 Examples:
   crewlet send dev "Read the README and list what is missing"
   crewlet send dev "What is open?" --wait
+  crewlet send dev "Refund order 7" --id refund-7 --wait
   git log --oneline | crewlet send dev -
   crewlet send dev "Go on" -o json | jq -r .event_id
 \b
@@ -49,6 +50,7 @@ TIMEOUT_S: Final = 600.0
 @click.option(
     "--conversation", metavar="NAME", help="The seat remembers earlier tasks of this name."
 )
+@click.option("--id", metavar="ID", help="For 7 days, the same ID is the same task and answer.")
 @click.option("--wait", is_flag=True, help="Wait for the seat's answer and print it.")
 @click.option(
     "--timeout",
@@ -63,6 +65,7 @@ def send(
     text: str,
     sender: str | None,
     conversation: str | None,
+    id: str | None,
     wait: bool,
     timeout_s: float | None,
     data: Path,
@@ -81,6 +84,8 @@ def send(
         args["sender"] = _utf8(sender)
     if conversation is not None:
         args["conversation"] = _utf8(conversation)
+    if id is not None:
+        args["id"] = _checked_id(id)
     for row in ask(data, "send", args):
         if wait or timeout_s is not None:
             _print_answer(handle, json.loads(row), timeout_s, data, out)
@@ -197,6 +202,13 @@ def _outcome_text(handle: str, row: dict[str, Any]) -> str:
         return visible(row["reason"])
     did = f"{handle} {word('did', row['outcome'])}"
     return visible(": ".join(filter(None, (did, row["reason"]))))
+
+
+def _checked_id(id: str) -> str:
+    """Unlike a text, an id cannot be repaired: two ids could become one."""
+    if not id or not id.isprintable():
+        raise click.UsageError("--id needs printable text")
+    return id
 
 
 def _utf8(text: str) -> str:

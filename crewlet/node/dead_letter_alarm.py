@@ -29,6 +29,7 @@ from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import DeadLetterStored, TaskAssigned
 from crewlet.events.ids import derived_id, new_span
 from crewlet.node.dead_letters import SEARCHED, event_of, row_of
+from crewlet.node.task_rows import TaskRows
 from crewlet.wording import counted
 
 CURSOR: Final = "dead_letters.announced"
@@ -127,6 +128,8 @@ class DeadLetterAlarm:
             f"{row.handle or row.topic}: {row.type or 'a message'} became dead letter {row.id} "
             f"after {counted(row.deliveries, 'attempt')}: {row.reason}"
         )
+        if dead is not None and row.handle and letter.mailbox == topics.inbox_of(row.handle):
+            await TaskRows(self._broker.store).mark_dead(row.handle, dead, summary)
         from_notice = dead is not None and dead.trace.trace_id.startswith(NOTICE_TRACE)
         body = DeadLetterStored(
             letter_id=row.id,

@@ -7,11 +7,11 @@ that fails stops the parts that it had already started.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, Self
+from typing import Any, Final, Self, TypeVar
 
 import structlog
 
@@ -45,17 +45,21 @@ from crewlet.node.fleet import Disk, disk_of
 from crewlet.node.http_ports import DashboardPort, WebhookPort
 from crewlet.node.joint_stop import wait_for_stopping_peers
 from crewlet.node.parts import NodeOptions, NodeParts
-from crewlet.node.request import answer_to
+from crewlet.node.request import request_answer
 from crewlet.node.seat_factory import Reflect
 from crewlet.node.seat_handlers import SeatHandlers
-from crewlet.node.send import send_task
+from crewlet.node.send import new_task, store_task
 from crewlet.node.state_logs import check_state_logs, log_trouble
 from crewlet.node.verbs import AdminServer
 from crewlet.turns.running import TurnRegistry
 from crewlet.web import make_app
 
+T = TypeVar("T")
+
 FLUSH_S: Final = 2.0
 """How long a drain waits for recorded events to reach the broker."""
+
+NOT_STARTED: Final = "the node has not started: send inside `async with node:`"
 
 log = structlog.get_logger(__name__)
 
@@ -100,7 +104,7 @@ class Node(FeatureAttributes):
         self.turns = TurnRegistry(self.settings.node.max_concurrent)
         self.overdue_calls = OverdueCalls()
         self.stopping = asyncio.Event()
-        self._stopped = asyncio.Event()
+        self._loop: asyncio.AbstractEventLoop | None = None
         self.protocol: int = PROTOCOL
         self.lost = False
         self.failed = False
@@ -153,6 +157,7 @@ class Node(FeatureAttributes):
             raise
 
     async def _start(self) -> None:
+        self._loop = asyncio.get_running_loop()
         self.current.load_handlers()
         self._closers.push_async_callback(self.current.close)
         core = self._core = await self._connect()
@@ -275,6 +280,9 @@ class Node(FeatureAttributes):
     async def drain(self, bound_s: float | None = None) -> NodeDrained:
         """Start no new turns. Cancel those that still run after `bound_s` and requeue their
         messages."""
+        return self._drained or await self._on_own_loop(self._drain(bound_s))
+
+    async def _drain(self, bound_s: float | None) -> NodeDrained:
         if self._drained is None:
             if self._watchdog is not None:  # a slow shutdown must not trigger a hard exit
                 self._watchdog.disarm()
@@ -299,12 +307,25 @@ class Node(FeatureAttributes):
 
     async def stop(self) -> None:
         """Drain, then stop all parts in reverse order. Idempotent."""
+        if self._loop is not None and not self._loop.is_closed():
+            await self._on_own_loop(self._stop())
+
+    async def _stop(self) -> None:
         try:
             if self._drained is None and hasattr(self, "runtime"):
                 await self.drain()
         finally:
-            self._stopped.set()
             await self._closers.aclose()
+
+    async def _on_own_loop(self, call: Coroutine[Any, Any, T]) -> T:
+        """Run a call on the loop of the start, because no part of a node is thread-safe."""
+        loop = self._loop
+        if loop is None or loop is asyncio.get_running_loop():
+            return await call
+        if not loop.is_running():
+            call.close()
+            raise NodeRefused("the node's event loop does not run: keep it running, in a thread")
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, loop))
 
     async def __aenter__(self) -> Self:
         await self.start()
@@ -365,17 +386,18 @@ class Node(FeatureAttributes):
         sender: str = "",
         conversation: str = "",
         within_s: float = UNKNOWN_AFTER_S,
+        id: str | None = None,
     ) -> Published:
         """Put a task into a seat's inbox and return once it is stored.
 
-        An agent remembers the earlier tasks of a `conversation`: up to 200 letters, digits and
+        For seven days, calls with the same `id` for a seat are one task, on any node. An agent
+        remembers the earlier tasks of a `conversation`: up to 200 letters, digits and
         `_:.@-`. Raises NodeRefused if `handle` is not an agent seat, StorageFull if the broker's
         disk has no room, and PublishUnknown if the broker does not confirm within `within_s`."""
         if self._core is None:
-            raise NodeRefused("the node has not started: send inside `async with node:`")
-        return await send_task(
-            self._core, handle, text, sender=sender, conversation=conversation, within_s=within_s
-        )
+            raise NodeRefused(NOT_STARTED)
+        task = new_task(self._core, handle, text, sender=sender, conversation=conversation, id=id)
+        return await self._on_own_loop(store_task(self._core, handle, task, within_s))
 
     async def request(
         self,
@@ -385,15 +407,19 @@ class Node(FeatureAttributes):
         conversation: str = "",
         sender: str = "",
         timeout_s: float = 600.0,
+        id: str | None = None,
     ) -> str:
         """`send` a task and return its answer, from any node, after retries and approvals.
 
         Raises TaskFailed if it ends without one. After `timeout_s` it raises TimeoutError, and
-        NodeRefused if this node stops first; the task then stays in the inbox."""
+        NodeRefused if this node stops first; the task then stays in the inbox. A call with
+        the same `id` waits for that task again, or returns its first answer."""
         if not timeout_s > 0:
             raise ValueError(f"timeout_s={timeout_s!r} must be a positive number of seconds")
-        sent = await self.send(handle, text, sender=sender, conversation=conversation)
-        return await answer_to(self.parts, handle, sent.event.id, timeout_s, self._stopped)
+        if not hasattr(self, "parts"):
+            raise NodeRefused(NOT_STARTED)
+        task = new_task(self.parts, handle, text, sender=sender, conversation=conversation, id=id)
+        return await self._on_own_loop(request_answer(self.parts, handle, task, timeout_s))
 
     def on_answer(self, heard: Callable[[str, str], None]) -> None:
         """Call `heard(handle, answer)` for each turn that this node finishes with an answer."""

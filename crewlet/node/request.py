@@ -1,47 +1,35 @@
-"""Waits for the answer to one task, for `Node.request`."""
+"""Sends one task and waits for its answer, for `Node.request`."""
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import aclosing
-
-from actors.tasks import cancel_and_wait
+from crewlet.broker.queue.publisher import UNKNOWN_AFTER_S
 from crewlet.display_names import word
 from crewlet.errors import NodeRefused, TaskFailed
+from crewlet.events import Event
 from crewlet.node.parts import NodeParts
-from crewlet.node.verbs.answer import Awaited, Progress, progress_of
+from crewlet.node.progress import Progress
+from crewlet.node.send import store_task
 
 
-async def answer_to(
-    node: NodeParts, handle: str, event_id: str, timeout_s: float, stopped: asyncio.Event
-) -> str:
+async def request_answer(node: NodeParts, handle: str, task: Event, timeout_s: float) -> str:
     """`Node.request` lists the errors."""
-    following = asyncio.create_task(_last_rows(node, Awaited(event_id, timeout_s)))
-    stopping = asyncio.create_task(stopped.wait())
-    try:
-        done, _ = await asyncio.wait((following, stopping), return_when=asyncio.FIRST_COMPLETED)
-        if following not in done:
-            raise NodeRefused(f"the node stopped before {handle} answered the task {event_id}")
-        before, last = following.result()
-    finally:
-        await cancel_and_wait(following)
-        await cancel_and_wait(stopping)
+    answers = node.answers
+    await answers.listen()
+    answers.expect(task.id)
+    with answers.waiter(task.id) as waiter:
+        await store_task(node, handle, task, UNKNOWN_AFTER_S)
+        rows = [row async for row in answers.follow(waiter, timeout_s)]
+    if not rows or not rows[-1].final:
+        raise NodeRefused(f"the node stopped before {handle} answered the task {task.id}")
+    *before, last = rows
     if last.outcome == "ack":
         return last.answer or ""
     if last.outcome == "timeout":
-        since = "" if before is None else f"; last: {_text(handle, before)}"
+        since = f"; last: {_text(handle, before[-1])}" if before else ""
         raise TimeoutError(
             f"{handle} did not answer within {timeout_s:g} s; the task stays in its inbox{since}"
         )
-    raise TaskFailed(_text(handle, last), outcome=last.outcome, event_id=event_id)
-
-
-async def _last_rows(node: NodeParts, task: Awaited) -> tuple[Progress | None, Progress]:
-    before = None
-    async with aclosing(progress_of(node, task)) as rows:
-        while not (row := await anext(rows)).final:
-            before = row
-    return before, row
+    raise TaskFailed(_text(handle, last), outcome=last.outcome, event_id=task.id)
 
 
 def _text(handle: str, row: Progress) -> str:

@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
-from typing import Final
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
 
 from msgspec import UNSET
 
+from actors.ports import NotLive, Receipt
 from crewlet import topics
 from crewlet.broker.queue import Published
 from crewlet.broker.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
-from crewlet.errors import NodeRefused
+from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
+from crewlet.events.ids import is_named, named_id
 from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
+from crewlet.node.task_rows import TaskRow, TaskRows
+
+T = TypeVar("T")
 
 CHAT: Final = "chat:"
 
@@ -22,18 +29,21 @@ NAME: Final = r"^[\w:.@-]*(?!\n)$"
 MAX_NAME: Final = 200
 """The form and the length of a conversation's name."""
 
+MAX_ID: Final = 200
+RETRY_S: Final = 0.5
 
-async def send_task(
+
+def new_task(
     core: NodeCore,
     handle: str,
     text: str,
     *,
     sender: str,
-    within_s: float,
     conversation: str = "",
     by_machine: bool = False,
-) -> Published:
-    """Return once the task is stored. `Node.send` lists the errors.
+    id: str | None = None,
+) -> Event:
+    """Build a task's event. Raises NodeRefused for a wrong seat, conversation or id.
 
     A conversation always starts with `chat:`, so a task cannot pose as part of a vendor's."""
     seat = core.company.seat(handle)
@@ -43,15 +53,54 @@ async def send_task(
         raise NodeRefused(f"{handle!r} is {what}; agent seats: {known}")
     if len(conversation) > MAX_NAME or not re.match(NAME, conversation):
         raise NodeRefused(f"a conversation's name has up to {MAX_NAME} letters, digits and _:.@-")
-    check_storage(core.trouble())
+    if id is not None and not _is_id(id):
+        raise NodeRefused(f"a task's id is a text of 1 to {MAX_ID} printable characters")
     key = CHAT + conversation.removeprefix(CHAT)
     place = {PARTITION_KEY: key, CONVERSATION_IDENTITY: key} if conversation else {}
-    event = Event.new(
+    return Event.new(
         types.TASK_ASSIGNED,
+        id="" if id is None else named_id(handle, id),
         at=core.clock.now(),
         trace=Trace.below_current(),
         source=sender,
         payload={"recipient_handle": handle, **place},
         body=TaskAssigned(handle=handle, text=text, sender=sender, by_machine=by_machine or UNSET),
     )
-    return await core.queue.publish(topics.inbox(handle), event, within_s=within_s)
+
+
+def _is_id(id: object) -> bool:
+    return isinstance(id, str) and 0 < len(id) <= MAX_ID and id.isprintable()
+
+
+async def store_task(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:
+    """Return once the task is stored, now or by an earlier call. `Node.send` lists the errors."""
+    if not is_named(task.id):
+        return await _publish(core, handle, task, within_s)
+    rows = TaskRows(core.broker.store)
+    try:
+        async with asyncio.timeout(within_s):
+            if row := await _until_answered(lambda: rows.get(task.id)):
+                return Published(task.stamped(core.node_id), Receipt(row.position, duplicate=True))
+            sent = await _publish(core, handle, task, within_s)
+            # The row comes second: without a task it would turn every repeat away, while a second
+            # copy of a task is skipped.
+            await _until_answered(lambda: rows.add(task.id, TaskRow(handle, sent.receipt.position)))
+            return sent
+    except TimeoutError:
+        raise PublishUnknown(task.id, topics.inbox(handle), within_s) from None
+
+
+async def _publish(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:
+    check_storage(core.trouble())
+    return await core.queue.publish(topics.inbox(handle), task, within_s=within_s)
+
+
+async def _until_answered(call: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a call of the store through an election. Raises NotLive if the node has stopped."""
+    while True:
+        try:
+            return await call()
+        except StoreUnavailable as error:
+            if isinstance(error.__cause__, NotLive):
+                raise error.__cause__ from None
+        await asyncio.sleep(RETRY_S)

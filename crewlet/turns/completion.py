@@ -11,9 +11,12 @@ import structlog
 from actors.failpoints import reached
 from actors.fleet.lease import Fence, Fenced
 from actors.retry import retry_until_answered
+from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
+from crewlet.events.ids import is_named
 from crewlet.turns.hooks import CompletedTurn
-from crewlet.turns.ledger import message_key
+from crewlet.turns.ledger import message_key, resumed_key
+from crewlet.turns.runs.events import triggers_of
 from crewlet.turns.services import Services
 
 LEDGER_RETRY_S: Final = 1.0
@@ -38,9 +41,10 @@ class CompletionRecorder:
         after the completion. Returns the outboxes' notes, or None if the result stays unknown.
         Raises Fenced if another node owns the seat.
         """
-        messages = turn.messages
-        shown_keys = (message_key(one) for one in shown)
-        ids = list(dict.fromkeys((*(message.id for message in messages), *shown_keys)))
+        own = [message.id for message in turn.messages]
+        triggers = triggers_of([event_of(message) for message in turn.messages])
+        resumed = [resumed_key(id) for id in triggers if id not in own and is_named(id)]
+        ids = list(dict.fromkeys((*own, *resumed, *map(message_key, shown))))
 
         def failed(error: Exception) -> None:
             log.warning("ledger_unwritable", turn=turn.turn_id, error=str(error))
@@ -74,6 +78,7 @@ class CompletionRecorder:
             node=services.node_id,
             at=services.clock.now(),
             fence=fence,
+            result=turn.result,
         )
         return notes
 

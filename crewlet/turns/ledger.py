@@ -16,11 +16,12 @@ from typing import Final
 
 import msgspec
 import structlog
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from actors.delivery import Fence
 from crewlet.broker.coordination.store import LEDGER, Conflict, KeyListing, Store, Unwritten
 from crewlet.errors import StoreUnavailable
+from crewlet.events.ids import is_named
 from crewlet.turns.ledger_keys import LedgerKeys
 
 MOST_LISTED: Final = 10_000
@@ -30,16 +31,32 @@ REREAD_S: Final = 3.0
 """How long an owner repeats a failed read before it runs the turn: a server may restart."""
 PAUSE_S: Final = 0.25
 
+_RESUMED: Final = "resumed:"
+
 log = structlog.get_logger(__name__)
 
 
-class Worked(Struct, frozen=True):
-    """Which turn handled a trigger, and when. `event_id` may be a `message_key`."""
+class Result(Struct, frozen=True, omit_defaults=True):
+    """How a turn ended for good. The fields are those of `agent_turn_completed`."""
+
+    outcome: str
+    answer: str = ""
+    reason: str = ""
+    work: str = ""
+    verdict: str = ""
+
+
+class Worked(Struct, frozen=True, omit_defaults=True):
+    """Which turn handled a trigger, and when. `event_id` may be a `message_key` or `resumed_key`.
+
+    The row of a named task has the turn's `result`, or in `result_in` the id of the row with it."""
 
     turn_id: str
     event_id: str
     node: str
     completed_at: datetime
+    result: Result | None = None
+    result_in: str = ""
 
 
 class Ledger:
@@ -86,6 +103,15 @@ class Ledger:
         """Whether a turn has handled the event. Unlike `worked`, raises StoreUnavailable."""
         return await self._row(seat, event_id) is not None
 
+    async def with_result(self, seat: str, event_id: str) -> Worked | None:
+        """The row with a named task's result, else its own row. Raises StoreUnavailable."""
+        row = await self._row(seat, event_id)
+        if row is None or row.result is not None:
+            return row
+        if not row.result_in:
+            row = await self._row(seat, resumed_key(event_id)) or row
+        return await self._row(seat, row.result_in) if row.result_in else row
+
     async def _row(self, seat: str, event_id: str) -> Worked | None:
         entry = await self._store.get(LEDGER, ledger_key(seat, event_id))
         if entry is None:
@@ -105,14 +131,17 @@ class Ledger:
         node: str,
         at: datetime,
         fence: Fence | None = None,
+        result: Result | None = None,
     ) -> None:
         """Write a row for each id. An existing row stays, whichever turn wrote it.
 
         With a fence, the rows are written atomically and only while this node owns the seat; Fenced
         means that nothing was or will be written. After StoreUnavailable a row may be missing, and
-        the caller must not ack.
+        the caller must not ack. The `result` is kept only for named tasks.
         """
         rows = [Worked(turn_id, event_id, node, at) for event_id in event_ids]
+        if result is not None:
+            _add_result(rows, result)
         if fence is None:
             self.expect(seat, event_ids)
             await asyncio.gather(*(self._write(seat, row) for row in rows))
@@ -157,6 +186,24 @@ class Ledger:
     async def forget(self, seat: str, event_id: str) -> None:
         """Delete a row, so that an event that an operator replays is handled again."""
         await self._store.delete(LEDGER, ledger_key(seat, event_id))
+
+
+def _add_result(rows: list[Worked], result: Result) -> None:
+    """An answer can have 1 MiB, so only one row of a turn holds it."""
+    holder = ""
+    for at, row in enumerate(rows):
+        if not is_named(row.event_id.removeprefix(_RESUMED)):
+            continue
+        if holder:
+            rows[at] = structs.replace(row, result_in=holder)
+        else:
+            rows[at] = structs.replace(row, result=result)
+            holder = row.event_id
+
+
+def resumed_key(event_id: str) -> str:
+    """The ledger id for the end of a named task whose own row was written at a suspension."""
+    return _RESUMED + event_id
 
 
 def message_key(message: str) -> str:

@@ -124,6 +124,9 @@ LANDINGS: Final = Bucket("landings", log=OWNERSHIP)
 MERGES: Final = Bucket("merges", age_s=90 * 24 * 3600.0, log=OWNERSHIP)
 """The merges that the nodes have made, by day."""
 
+TASKS: Final = Bucket("tasks", age_s=LEDGER.age_s, log=OWNERSHIP)
+"""The tasks that were sent with an id (docs/internals/adr/0037). They need no further stream."""
+
 CUSTODY: Final = Bucket("custody", age_s=7 * 24 * 3600.0)
 """The data node that stores each batch of a leaf's events. It is created on first use."""
 

@@ -1,0 +1,195 @@
+"""`Answers` follows tasks to their end, with one listener for all callers of a node.
+
+The listener may miss an event, for example while the connection is down. So a caller that has heard
+nothing for REREAD_S, or that comes after the send, also reads what is stored.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
+
+from actors.ports import BrokerError
+from crewlet import topics
+from crewlet.broker.port import Subscription
+from crewlet.errors import CorruptEvent, StoreUnavailable
+from crewlet.events import Event, decode
+from crewlet.events.ids import is_named
+from crewlet.node.core import NodeCore
+from crewlet.node.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
+from crewlet.node.task_rows import TaskRows
+from crewlet.turns.ledger import Ledger
+
+REREAD_S: Final = 10.0
+RECENT: Final = 200
+"""The newest stored events of each watched type that one read takes, for all waiters."""
+
+READ_S: Final = 3.0
+"""The least time for a read, so that a caller that does not wait still gets a stored answer."""
+
+MAX_EXPECTED: Final = 128
+
+
+class Waiter:
+    """One caller's wait for one task. None among its `rows` means that the node has stopped."""
+
+    def __init__(self, event_id: str, reads: int) -> None:
+        self.event_id = event_id
+        self.tracker = TaskTracker(event_id)
+        self.rows: asyncio.Queue[Progress | None] = asyncio.Queue()
+        self.ids: set[str] = set()
+        """The task's id, and those of its suspended turns."""
+        self.reads = reads
+        """Reads of stored events up to this number began too early for it."""
+        self.is_late = False
+        """It began to listen after the send."""
+
+
+class Answers:
+    """It subscribes at the first wait, so a node without one pays nothing."""
+
+    def __init__(self, core: NodeCore, ledger: Ledger) -> None:
+        self._core = core
+        self._ledger = ledger
+        self._tasks = TaskRows(core.broker.store)
+        self._waiters: dict[str, list[Waiter]] = {}
+        self._expected: dict[str, Waiter] = {}
+        self._subscriptions: list[Subscription] = []
+        self._subscribing = asyncio.Lock()
+        self._reading = asyncio.Lock()
+        self._reads_begun = 0
+        self._last_whole_read = 0
+        self._stopped = False
+
+    async def listen(self) -> None:
+        """Subscribe once. If the broker is down, a later call does it."""
+        async with self._subscribing:
+            with suppress(BrokerError):
+                for kind in WATCHED[len(self._subscriptions) :]:
+                    subscribing = self._core.queue.subscribe_stream(topics.event(kind), self._hear)
+                    self._subscriptions.append(await subscribing)
+
+    async def stop(self) -> None:
+        """End all waits."""
+        self._stopped = True
+        for waiters in self._waiters.values():
+            for waiter in waiters:
+                waiter.rows.put_nowait(None)
+        for subscription in self._subscriptions:
+            await subscription.close()
+
+    def expect(self, event_id: str) -> None:
+        """Collect the events of a task that is about to be sent, for a caller that may wait."""
+        if len(self._subscriptions) < len(WATCHED) or event_id in self._expected:
+            return
+        self._expected[event_id] = self._add(event_id)
+        if len(self._expected) > MAX_EXPECTED:
+            self._remove(self._expected.pop(next(iter(self._expected))))
+
+    @contextmanager
+    def waiter(self, event_id: str) -> Iterator[Waiter]:
+        """Take over what `expect` has collected, or begin late."""
+        waiter = self._expected.pop(event_id, None)
+        if waiter is None:
+            waiter = self._add(event_id)
+            waiter.is_late = True
+        try:
+            yield waiter
+        finally:
+            self._remove(waiter)
+
+    async def follow(self, waiter: Waiter, timeout_s: float) -> AsyncGenerator[Progress, None]:
+        """Yield the task's progress. The last row is final, unless the node stops first."""
+        now = self._core.clock.monotonic
+        deadline = now() + timeout_s
+        named = is_named(waiter.event_id)
+        if named or waiter.is_late:
+            await self._catch_up(waiter, timeout_s, with_events=not named)
+        while not (self._stopped and waiter.rows.empty()):
+            try:
+                async with asyncio.timeout(min(REREAD_S, deadline - now())):
+                    row = await waiter.rows.get()
+            except TimeoutError:
+                if now() >= deadline:
+                    yield Progress(outcome="timeout", final=True)
+                    return
+                await self._catch_up(waiter, deadline - now(), with_events=True)
+                continue
+            if row is not None and row.final and named:
+                row = await self._confirmed(waiter.event_id, row)
+            if row is not None:
+                yield row
+                if row.final:
+                    return
+
+    # -- events -----------------------------------------------------------------------
+
+    def _add(self, event_id: str) -> Waiter:
+        waiter = Waiter(event_id, self._reads_begun)
+        self._index(waiter, event_id)
+        return waiter
+
+    def _index(self, waiter: Waiter, id: str) -> None:
+        if id not in waiter.ids:
+            waiter.ids.add(id)
+            self._waiters.setdefault(id, []).append(waiter)
+
+    def _remove(self, waiter: Waiter) -> None:
+        for id in waiter.ids:
+            self._waiters[id].remove(waiter)
+            if not self._waiters[id]:
+                del self._waiters[id]
+
+    def _hear(self, topic: str, event: Event) -> None:
+        for waiter in [one for id in ids_in(event) for one in self._waiters.get(id, ())]:
+            if row := waiter.tracker.progress(event):
+                waiter.rows.put_nowait(row)
+                if row.outcome == "suspend":
+                    self._index(waiter, row.turn_id)
+
+    # -- what is stored ---------------------------------------------------------------
+
+    async def _catch_up(self, waiter: Waiter, left_s: float, *, with_events: bool) -> None:
+        with suppress(BrokerError, StoreUnavailable, TimeoutError):  # the next round tries again
+            async with asyncio.timeout(max(READ_S, left_s)):
+                await self.listen()
+                if is_named(waiter.event_id):
+                    await self._read_rows(waiter)
+                if with_events:
+                    await self._read_events(waiter)
+
+    async def _read_events(self, waiter: Waiter) -> None:
+        """Give the newest stored events to all waiters, unless another waiter has just done so."""
+        async with self._reading:
+            if self._last_whole_read <= waiter.reads:
+                self._reads_begun += 1
+                for kind in WATCHED:
+                    for topic, body in await self._core.broker.recent(topics.event(kind), RECENT):
+                        with suppress(CorruptEvent):
+                            self._hear(topic, decode(body))
+                self._last_whole_read = self._reads_begun
+            waiter.reads = self._reads_begun
+
+    async def _read_rows(self, waiter: Waiter) -> None:
+        if (task := await self._tasks.get(waiter.event_id)) is None:
+            return
+        worked = await self._ledger.with_result(task.handle, waiter.event_id)
+        if row := final_row(task, worked):
+            waiter.rows.put_nowait(row)
+        elif worked is not None:  # the turn is suspended, or an older release has finished it
+            waiter.tracker.resumes_as(worked.turn_id)
+            self._index(waiter, worked.turn_id)
+            await self._read_events(waiter)
+
+    async def _confirmed(self, event_id: str, heard: Progress) -> Progress | None:
+        """The recorded end outranks an event, which may be of a second turn or an old failure."""
+        try:
+            if (task := await self._tasks.get(event_id)) is None:
+                return heard
+            worked = await self._ledger.with_result(task.handle, event_id)
+        except StoreUnavailable:  # the next round reads the rows again
+            return None
+        is_outdated = task.replayed and heard.outcome == "dead_letter"
+        return final_row(task, worked) or (None if is_outdated else heard)

@@ -1,0 +1,113 @@
+"""What events and stored rows say about the progress of one task. No I/O."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+from msgspec import UNSET, Struct, UnsetType
+
+from crewlet.events import Event, types
+from crewlet.events.bodies import RunStarted
+from crewlet.node.task_rows import TaskRow
+from crewlet.turns.ledger import Worked
+
+WATCHED: Final = (
+    types.RUN_STARTED,
+    types.AGENT_TURN_COMPLETED,
+    types.DEAD_LETTER_STORED,
+    types.TURN_GUARD_BREACH,
+)
+
+FINAL: Final = ("ack", "stopped", "abandon", "dead_letter", "timeout")
+
+
+class Progress(Struct, frozen=True, kw_only=True):
+    """`outcome` is that of a turn, `dead_letter` or `timeout`. The last row is `final`.
+
+    For `running`, a program works in the run that `reason` names, until `deadline` at the latest.
+    """
+
+    outcome: str
+    final: bool
+    answer: str | None = None
+    reason: str = ""
+    turn_id: str = ""
+    node: str = ""
+    deadline: datetime | UnsetType = UNSET
+    work: str | UnsetType = UNSET
+    verdict: str | UnsetType = UNSET
+
+
+class TaskTracker:
+    """Turns the events about one task into progress rows, once each."""
+
+    def __init__(self, event_id: str) -> None:
+        self._event_id = event_id
+        self._seen: set[str] = set()
+        self._suspended: set[str] = set()
+
+    def resumes_as(self, turn_id: str) -> None:
+        """A suspended turn resumes under its id, with another trigger."""
+        self._suspended.add(turn_id)
+
+    def progress(self, event: Event) -> Progress | None:
+        outcome = self._outcome(event)
+        if not outcome or event.id in self._seen:
+            return None
+        self._seen.add(event.id)
+        turn_id = event.value("turn_id", str, "")
+        if outcome == "running":
+            started = event.read(RunStarted)
+            return Progress(
+                outcome=outcome, final=False, reason=started.run_id, deadline=started.deadline
+            )
+        if outcome == "suspend":
+            self.resumes_as(turn_id)
+        return Progress(
+            outcome=outcome,
+            final=outcome in FINAL,
+            answer=event.value("answer", str, "") or None,
+            reason=event.summary if outcome == "dead_letter" else event.value("reason", str, ""),
+            turn_id=turn_id,
+            node=event.node,
+            work=event.value("work", str, "") or UNSET,
+            verdict=event.value("verdict", str, "") or UNSET,
+        )
+
+    def _outcome(self, event: Event) -> str:
+        if event.type == types.DEAD_LETTER_STORED:
+            return "dead_letter" if event.value("event_id", str, "") == self._event_id else ""
+        resumed = event.value("turn_id", str, "") in self._suspended
+        if not resumed and self._event_id not in event.value("triggers", list, []):
+            return ""
+        if event.type == types.RUN_STARTED:
+            return "running" if event.value("program", str, "") else ""
+        if event.type == types.TURN_GUARD_BREACH:
+            return "abandon" if event.value("guard", str, "") == "panic" else ""
+        return event.value("outcome", str, "")
+
+
+def ids_in(event: Event) -> tuple[str, ...]:
+    """The ids of the tasks and of the turn that a watched event is about."""
+    if event.type == types.DEAD_LETTER_STORED:
+        return (event.value("event_id", str, ""),)
+    return (*event.value("triggers", tuple[str, ...], ()), event.value("turn_id", str, ""))
+
+
+def final_row(task: TaskRow, worked: Worked | None) -> Progress | None:
+    """The recorded end of a named task, if it has one."""
+    if worked is not None and (result := worked.result) is not None:
+        return Progress(
+            outcome=result.outcome,
+            final=True,
+            answer=result.answer or None,
+            reason=result.reason,
+            turn_id=worked.turn_id,
+            node=worked.node,
+            work=result.work or UNSET,
+            verdict=result.verdict or UNSET,
+        )
+    if task.dead_letter:
+        return Progress(outcome="dead_letter", final=True, reason=task.dead_letter)
+    return None
