@@ -37,7 +37,8 @@ def test_schemathesis_finds_no_answer_that_breaks_the_document(tmp_path):
         token = demo.cli("token", "create", "fuzz", "--role", "operator")["token"]
         # A state log refuses with 503, also for a caller's fault such as a reused operation id.
         allowed = '[checks.not_a_server_error]\nexpected-statuses = ["2xx", "3xx", "4xx", "503"]\n'
-        (tmp_path / "schemathesis.toml").write_text(allowed)
+        without_waits = '[parameters]\n"query.timeout_s" = 0\n'
+        (tmp_path / "schemathesis.toml").write_text(allowed + without_waits)
         command = [sys.executable, "-m", "schemathesis.cli", "run", f"{url}/openapi.json"]
         command += ["-H", f"Authorization: Bearer {token}", "--checks", CHECKS, "--seed", "1"]
         command += ["--phases", "coverage,fuzzing", "--max-examples", "15", "--no-shrink"]
