@@ -104,12 +104,18 @@ def _item(key: str, title: str, text: str) -> Line:
 def _closed(row: Finished) -> Line:
     cost = _usd(row.cost_usd + row.parts_cost_usd)
     whole = " with its parts" if row.parts_cost_usd else ""
-    return _item(row.key, row.title, f"{row.text}, {cost}{whole}")
+    return _item(row.key, row.title, f"{row.text}, {cost}{whole}{_because(row.reason)}")
 
 
 def _merge(merge: Merge) -> Line:
-    text = f"{short(merge.branch, MAX_TITLE_CHARS)}: merged {merge.commit[:7]}"
+    text = (
+        f"{short(merge.branch, MAX_TITLE_CHARS)}: merged {merge.commit[:7]}{_because(merge.reason)}"
+    )
     return Line(merge.items[0] if merge.items else merge.seat, text)
+
+
+def _because(reason: str) -> str:
+    return reason and f" ({short(reason)})"
 
 
 def _cost(report: CompanyReport, usd: float) -> str:

@@ -68,6 +68,7 @@ function Branch({ item, work, merge }) {
       <${Name} handle=${seat} /> · <code>${branch}</code> · ${counted(files, "file")}
     </p>
     ${(check || files > 0) && html`<${Verdict} work=${work} />`}
+    ${work.reason && html`<p class="muted">Reason for the merge: ${work.reason}.</p>`}
     ${work.mergeable &&
     html`<${AgentWords} handle=${seat} id=${merge?.id} latest=${work.answer} />`}
     <${PullRequest} work=${work} />

@@ -10,6 +10,8 @@ import { capital } from "../../words.js";
 const EVERY_S = 30;
 const TONES = { stalled: "bad", failed: "bad", held: "warn", merged: "good", passed: "good" };
 
+const because = (reason) => (reason ? ` (${reason})` : "");
+
 function Line({ row }) {
   const isUnchecked = row.state === "done" && !row.parts;
   const tone = TONES[row.code ?? row.verdict] ?? (isUnchecked ? "warn" : "");
@@ -18,17 +20,17 @@ function Line({ row }) {
     <a class="grow subject" href=${href("work", row.key)}>
       <span class="key">${row.key}</span> <bdi>${row.title}</bdi>
     </a>
-    <span class="status ${tone}">${capital(row.text)}</span>
+    <span class="status ${tone}">${capital(row.text)}${because(row.reason)}</span>
     ${cost > 0 && html`<span class="muted number">${money(cost)}</span>`}
   </li>`;
 }
 
-function MergeLine({ row: { items: [key], seat, branch, commit } }) {
+function MergeLine({ row: { items: [key], seat, branch, commit, reason } }) {
   return html`<li class="row">
     <a class="grow subject" href=${key ? href("work", key) : href("seats", seat)}>
       <span class="key">${key ?? seat}</span> <bdi>${branch}</bdi>
     </a>
-    <span class="status good">Merged ${commit.slice(0, 7)}</span>
+    <span class="status good">Merged ${commit.slice(0, 7)}${because(reason)}</span>
   </li>`;
 }
 
