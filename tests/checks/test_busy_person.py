@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from tests.checks.shop import call, claim, make_repository, run, running
+from tests.checks.shop import call, claim, make_repository, run, running, unclaimed, work
 from tests.checks.test_own_work import restore
 from tests.workspaces.conftest import needs_bwrap, sh
 
@@ -141,6 +141,56 @@ class Day:
         print(self.shop.branch(key)["check"])
         self.person.expect({first: "first"} | {second: "second"})
 
+    # -- work that must not land by itself ---------------------------------------------
+
+    def file(self, seat, *steps):
+        self.number += 1
+        key = f"ENG-{self.number}"
+        self.shop.plans[key] = list(steps)
+        self.shop.write("work.new", title="Some work", assignee=seat)
+        self.shop.after(key)
+        return key
+
+    def expect_request(self, key):
+        self.shop.wait(lambda: self.shop.waiting(key) or self.shop.item(key)["state"] == "done")
+        self.person.expect({})
+
+    def gives_up(self):
+        first = work(f"touch BUG {next(self.names)}")
+        self.expect_request(self.file("one", *first, *unclaimed("rm BUG"), "It is NOT finished."))
+
+    def slips(self):
+        """The agent squashes onto a newer base, which undoes the person's commit."""
+        squash = f"git reset -q --soft origin/main; touch {next(self.names)}"
+        key = self.file("two", *unclaimed(f"touch {next(self.names)}"))
+        self.person.act("commit")
+        self.shop.plans[key] = [run(squash), PUSH, claim(), "Squashed."]
+        self.shop.write("work.comment", key=key, text="Squash it")
+        self.shop.after(key, 2)
+        self.expect_request(key)
+
+    def takes_a_yes_back(self, how):
+        """The agent claims the same commit again, and only the next yes merges it."""
+        name = next(self.names)
+        key = self.file("one", *work(f"echo mine > {name}", "review"), claim(), "It is right.")
+        self.person.act("commit")
+        hold = self.person.folder.parent / "gate/hold"
+        hold.touch()
+        self.shop.say(key, "yes")
+        self.shop.text(*how, key, "Do not merge this")
+        hold.unlink()
+        self.shop.after(key, 2)
+        self.expect_request(key)
+        self.shop.say(key, "yes")
+        self.shop.reaches(key, "done")
+        self.person.expect({name: "mine"})
+
+    def refuses(self):
+        self.takes_a_yes_back(["refuse"])
+
+    def comments(self):
+        self.takes_a_yes_back(["work", "comment"])
+
 
 def days():
     return [pytest.param(n, marks=[pytest.mark.campaign] if n >= 4 else []) for n in range(24)]
@@ -150,7 +200,7 @@ def days():
 @pytest.mark.real
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.certifies(980, 985, 986, 987, 988)
+@pytest.mark.certifies(980, 985, 986, 987, 988, 1311, 1313, 1340)
 @pytest.mark.parametrize("seed", days())
 def test_each_merge_adds_its_items_work_and_nothing_else(seed, tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -162,10 +212,16 @@ def test_each_merge_adds_its_items_work_and_nothing_else(seed, tmp_path, monkeyp
         repository = tmp_path / "app.git"
         sh(folder, f"git clone -q --bare . {repository}; git remote add origin {repository}")
     setup = "mkdir -p packages; touch packages/x; echo installed >> hello.txt"
-    auto = {"repo": str(repository), "setup": setup, "check": "true", "merge": "auto"}
+    (gate := tmp_path / "gate").mkdir()
+    check = f"while [ -e {gate}/hold ]; do sleep 0.05; done; test ! -e BUG"
+    auto = {"repo": str(repository), "setup": setup, "check": check, "merge": "auto"}
+    auto["read"] = [str(gate)]
     rng = random.Random(seed)
     with running({"one": auto, "two": auto, "asks": auto | {"merge": "ask"}}) as shop:
         day = Day(shop, Person(folder, repository, rng), rng)
         restored = rng.randrange(ITEMS)
+        troubles = rng.sample([day.gives_up, day.slips, day.refuses, day.comments], 4)
         for number in range(ITEMS):
             day.item(after_restore=number == restored)
+            if troubles:
+                troubles.pop()()

@@ -4,13 +4,25 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
 from msgspec.structs import replace
 
 from crewlet.company.sections import workspace
 from crewlet.events.ids import new_id
 from crewlet.features.checks import bases, effects, keeper, store
-from crewlet.features.checks.machine import inputs, retries, reviewer_rules, row, rules, transitions
+from crewlet.features.checks.machine import (
+    approvals,
+    inputs,
+    pull_inputs,
+    retries,
+    reviewer_rules,
+    row,
+    rules,
+    stored,
+    transitions,
+)
 from crewlet.features.checks.people import holds
+from crewlet.features.checks.turn import review
 from crewlet.turns.contract.workspace import Blocker
 from crewlet.turns.runs.publication import Publication
 from crewlet.turns.runs.request import Request
@@ -220,3 +232,58 @@ def any_end_of_a_review_is_a_yes(patch: Patches) -> None:
 def a_checkout_lacks_the_work_of_its_blockers(patch: Patches) -> None:
     """An item builds on code that it does not have."""
     patch.set(Blocker, "tip_in", lambda self, refs: ("", ""))
+
+
+HISTORY = "tests/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason"
+
+
+@TIER.fault(f"{HISTORY}[auto-push]", lines=(1310,))
+def a_pause_ends_the_claim(patch: Patches) -> None:
+    """Finished work needs a person after each pause."""
+    patch.set(transitions, "PAUSED", "")
+
+
+@TIER.fault(f"{HISTORY}[auto-push]", lines=(1311,))
+def a_claim_outlasts_a_new_commit(patch: Patches) -> None:
+    """The remains of an agent that has given up are merged."""
+    after(patch, inputs.Pushed, lambda old, new: replace(new, claim=old.claim and new.head))
+
+
+@TIER.fault("tests/checks/test_programs.py::test_a_programs_push_is_no_claim", lines=(1312,))
+def each_answer_is_a_claim(patch: Patches) -> None:
+    """An experiment from a chat is merged."""
+    patch.set(review.AnswerReview, "_claim", lambda self: asyncio.sleep(0, "new"))
+
+
+@TIER.fault(f"{HISTORY}[ask-push]", f"{HISTORY}[ask-forge]", lines=(1313,))
+def a_yes_outlasts_a_comment(patch: Patches) -> None:
+    """A person writes "wait", and the work is merged in their name."""
+    patch.set(transitions, "objection", lambda yes, remarks: None)
+
+
+@TIER.fault(f"{HISTORY}[ask-forge]", lines=(1314,))
+def a_review_outlasts_a_refusal(patch: Patches) -> None:
+    """An approval that the node reads only after a no merges the refused commit."""
+    after(patch, inputs.Decided, lambda old, new: replace(new, refused_at=None))
+
+
+@TIER.fault(f"{HISTORY}[ask-forge]", lines=(1315,))
+def the_condition_of_an_approval_is_ignored(patch: Patches) -> None:
+    """The work is merged whatever the agent makes of the review's words."""
+    yes_of = approvals._yes_of
+    patch.set(approvals, "_yes_of", lambda *facts: replace(yes_of(*facts), has_words=False))
+
+
+@TIER.fault(f"{HISTORY}[auto-push]", f"{HISTORY}[auto-forge]", lines=(1316,))
+def auto_merges_during_a_pause(patch: Patches) -> None:
+    """Work lands during a release freeze."""
+    for kind in (inputs.Passed, pull_inputs.Seen):
+        before(patch, kind, lambda old, given: (old, replace(given, is_paused=False)))
+
+
+@TIER.fault(
+    "tests/checks/test_yes.py::test_the_flags_have_only_a_claim_and_a_yes_that_stand", lines=(1317,)
+)
+def a_row_lacks_the_flags(patch: Patches) -> None:
+    """A node of the last release takes a lapsed claim for one that stands."""
+    patch.set(stored, "encode", msgspec.json.encode)

@@ -1,0 +1,119 @@
+"""A person's latest word decides about a pull request, whatever the model does."""
+
+# ruff: noqa: F401, F811 - a fixture of another file
+import time
+
+import httpx
+import pytest
+
+from tests.checks.shop import claim, unclaimed, work
+from tests.forge.team import working
+from tests.stories.test_pull_requests import forge, stays_open
+
+pytestmark = pytest.mark.real
+
+
+def opened(team, *later):
+    """Return the item, its issue, its pull request, and the commit whose CI runs."""
+    key, issue = team.hand_over(*work("echo one > a.txt"), *later)
+    return key, issue, team.pull(key), team.ci(key, "pending")
+
+
+def is_asked(team, key, pull):
+    team.wait(lambda: team.waiting(key) or team.forge.pull(pull)["merged"])
+    return stays_open(team, pull)
+
+
+def next_second(team):
+    """A forge's times are whole seconds, and a tie counts against the yes."""
+    now = int(time.time())
+    team.wait(lambda: time.time() > now + 1)
+
+
+@pytest.mark.certifies(1313, 1314)
+@pytest.mark.parametrize(
+    "stop", [pytest.param("issue", marks=pytest.mark.quick), "no", "refuse", "item"]
+)
+def test_a_later_word_ends_an_approval_until_the_next(forge, stop):
+    with working(forge) as team:
+        key, issue, pull, head = opened(team, claim(), "It is right.")
+        forge.approve("reviewer", pull)
+        stops = {
+            "issue": lambda: forge.comment("reviewer", issue, "Wait until Friday"),
+            "no": lambda: forge.comment("ada", pull, "no"),
+            "refuse": lambda: team.text("refuse", key, "Do not merge this"),
+            "item": lambda: team.write("work.comment", key=key, text="Wait"),
+        }
+        stops[stop]()
+        team.after(key, 2)
+        forge.status(head, "success")
+        assert is_asked(team, key, pull)
+
+        forge.approve("reviewer", pull, "LGTM, thanks!")
+        team.until_state(key, "done")
+        assert len(team.requests[key]) == 6
+
+
+@pytest.mark.certifies(1314)
+def test_a_comment_before_the_approval_ends_nothing_however_late_it_is_read(forge):
+    def hide_from_polls(request, send):
+        is_poll = request.url.path.endswith("/issues")
+        return httpx.Response(200, json=[]) if is_poll else send(request)
+
+    with working(forge, merge="ask") as team:
+        key, _, pull, head = opened(team, "Thank you.")
+        forge.fault = hide_from_polls
+        forge.comment("ada", pull, "That was quick")
+        next_second(team)
+        forge.approve("ada", pull)
+        forge.status(head, "success")
+        assert not is_asked(team, key, pull)
+        assert "That was quick" in team.requests[key][4]
+
+
+@pytest.mark.certifies(1315)
+@pytest.mark.parametrize(("then", "asks"), [([claim(), "It is."], False), (["I cannot."], True)])
+def test_the_agent_reads_the_words_of_an_approval_first(forge, then, asks):
+    with working(forge, merge="ask") as team:
+        key, _, pull, head = opened(team, *then)
+        forge.approve("reviewer", pull, "Fine if the file is named a.txt")
+        forge.status(head, "success")
+        assert is_asked(team, key, pull) == asks
+        assert "Fine if the file is named" in team.requests[key][-1]
+
+
+@pytest.mark.certifies(1314)
+def test_another_writer_is_told_once_that_only_a_review_is_their_yes(forge):
+    with working(forge, merge="ask") as team:
+        key, _, pull, head = opened(team)
+        for turns in (2, 3):
+            forge.comment("reviewer", pull, "yes")
+            team.after(key, turns)
+        forge.status(head, "success")
+        assert is_asked(team, key, pull)
+        assert str(forge.comments(pull)).count("approve the pull request in a review") == 1
+
+
+@pytest.mark.certifies(1316)
+def test_auto_merges_no_pull_request_during_a_pause(forge):
+    with working(forge) as team:
+        key, _, pull, head = opened(team)
+        team.call("seat.pause", handle="dev")
+        forge.status(head, "success")
+        assert stays_open(team, pull)
+        team.until_waits(key, "the pause of dev")
+        assert "the pause of dev" in " ".join(team.text("report").split())
+        team.call("seat.resume", handle="dev")
+        assert not is_asked(team, key, pull)
+
+
+@pytest.mark.certifies(1312)
+def test_unclaimed_work_of_a_task_gets_a_pull_request_only_after_a_yes(forge):
+    with working(forge) as team:
+        team.call("send", handle="dev", text=team.task(*unclaimed("echo one > a.txt")))
+        team.wait(lambda: team.call("todo") or forge.pulls())
+        assert forge.pulls() == []
+        team.text("approve", team.call("todo")[0]["id"])
+        team.wait(forge.pulls)
+        team.ci("ENG-1")
+        team.until_state("ENG-1", "done")
