@@ -4,14 +4,17 @@ python -m tests.checks.exploration > docs/internals/landing.md
 """
 
 from collections import defaultdict
+from contextlib import suppress
+from datetime import timedelta
 from functools import cache
 from typing import NamedTuple, get_args
 
 from msgspec.structs import replace
 
 from crewlet.events.bodies import WorkItem
-from crewlet.features.checks.machine import inputs, rules
+from crewlet.features.checks.machine import inputs, pull_inputs, rules
 from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.pull import Comparison, Job, PullRequest
 from crewlet.features.checks.machine.row import (
     NEVER,
     Hold,
@@ -22,6 +25,7 @@ from crewlet.features.checks.machine.row import (
     new_landing,
 )
 from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.machine.yes import Remark
 from crewlet.turns.contract.branch import FileChange
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
@@ -40,9 +44,27 @@ HEAD = """\
 A landing is one branch on its way to the base ([ADR 32](adr/0032-landing.md)).
 `python -m tests.checks.exploration` prints this page, by giving each input to each row that
 [rules.py](../../crewlet/features/checks/machine/rules.py) can reach.
-The table lists the inputs that change the state.
+
+[reason.py](../../crewlet/features/checks/machine/reason.py) has
+[the rule](../reference/checks.md#the-rule) that allows a merge.
+The row's `claim` is the commit that was called finished.
+Its `yes` says who approved which commit, and when.
+
+## The way to the base
+
+The diagram leaves out new commits, failures and refusals, which can come in any state.
+
+{forward}
+
+## The ways out of `submitted`
+
+The [rules of a pull request](../reference/pull-requests.md) decide here.
+
+{submitted}
+
+## Each change of state without a pull request
+
 An effect in brackets depends on other fields of the row.
-From `submitted` on, the [rules of a pull request](../reference/pull-requests.md) decide.
 
 | Input | From | To | Effects |
 |---|---|---|---|
@@ -83,6 +105,7 @@ def inputs_for(row):
     yield "another base", answered("done", base="other")
     yield from _checks(row)
     yield from _reviews(row)
+    yield "a later comment", inputs.Remarked((Remark(by="ada", position=1, at=NEVER),))
     yield "a hold", inputs.Held(HOLD)
     yield "yes", decided(row, "yes")
     yield "an outdated yes", decided(row, "yes", head="other")
@@ -141,6 +164,7 @@ class Step(NamedTuple):
 
 
 _ENDS_YES = {"a new commit", "another's commit", "another base", "no, or expiry", "a reason"}
+_ENDS_YES |= {"a later comment"}
 _ENDS_YES |= {"the item is closed or taken away", "a new assignee", "the repository refuses"}
 
 
@@ -206,12 +230,64 @@ def steps():
 def _label(one):
     if not isinstance(one.given, inputs.Passed) or one.given.merge == "off":
         return one.name
-    if not one.old.claims:
-        return "a pass without a claim"
     if one.new.state == "approved" and one.old.approved_by:
         return "a pass after a yes"
+    if not one.old.claims:
+        return "a pass without a claim"
     asks = one.given.merge == "auto" and one.new.state == "waiting"
     return "a pass, `auto`, that needs a person" if asks else one.name
+
+
+def _forge_inputs(row):
+    """Yield each name with its inputs. The node reads a pull request twice before it acts."""
+    found = PullRequest(number=1, head=row.head, base=row.base)
+
+    def reads(state, **facts):
+        jobs = (Job(name="test", state=state),)
+        seen = pull_inputs.Seen(at=NEVER, found=found, base="base", jobs=jobs, is_checked=True)
+        return [replace(seen, at=NEVER + timedelta(minutes=one), **facts) for one in (0, 1)]
+
+    yield "red CI", reads("red")
+    yield "CI needs a person", reads("cancelled")
+    yield "only a yes is missing", reads("green", doubt="Odd.")
+    yield "a hold", reads("green", hold=HOLD)
+    yield "`forge` is removed", [pull_inputs.Left()]
+    for state in ("merged", "closed"):
+        yield f"it is {state} on the forge", [pull_inputs.Ended(replace(found, state=state))]
+    yield from ((name, [given]) for name, given in inputs_for(row) if "a pass" not in name)
+
+
+def ways_out_of_submitted():
+    row = next(one.new for one in steps() if one.new.has_pull and not one.new.approved_by)
+    row = rules.step(row, pull_inputs.Opened(PullRequest(number=1, head=row.head, base=row.base)))
+    compared = Comparison(head=row.head, base="base")
+    row = rules.step(row, pull_inputs.Fetched(row.head, row.work, compared))
+    for name, sequence in _forge_inputs(row):
+        new = row
+        with suppress(inputs.Stale):
+            for given in sequence:
+                new = rules.step(new, given)
+        yield "submitted", new.state, name.partition(", for")[0]
+
+
+def _way_forward():
+    for one in steps():
+        is_first_pass = one.old.state == "pushed" and one.name.startswith("a pass")
+        is_merge = (one.old.state, one.new.state) == ("approved", "merged")
+        is_released = one.old.state == "held" and _label(one) in ("a pass, `ask`", "a pass, `auto`")
+        if is_first_pass or is_merge or is_released or one.name == "yes":
+            yield one.old.state, one.new.state, _label(one)
+
+
+def _diagram(arrows):
+    names = defaultdict(set)
+    for old, new, name in arrows:
+        if old != new:
+            names[old, new].add(name.replace("`", ""))
+    lines = (
+        f"    {old} --> {new}: {'<br>'.join(sorted(names[old, new]))}" for old, new in sorted(names)
+    )
+    return "\n".join(["```mermaid", "stateDiagram-v2", "    direction LR", *lines, "```"])
 
 
 def page():
@@ -227,7 +303,10 @@ def page():
         always = set.intersection(*sets)
         effects = [*sorted(always), *(f"({one})" for one in sorted(set.union(*sets) - always))]
         lines.append(f"| {name} | {before} | `{state}` | {', '.join(effects)} |\n")
-    return HEAD + "".join(lines)
+    head = HEAD.format(
+        forward=_diagram(_way_forward()), submitted=_diagram(ways_out_of_submitted())
+    )
+    return head + "".join(lines)
 
 
 if __name__ == "__main__":
