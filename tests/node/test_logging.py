@@ -18,6 +18,8 @@ from crewlet.handlers import wrap
 from tests.handlers.handler_turns import a_turn
 from tests.node.conversing import COMPANY, talking
 
+pytestmark = pytest.mark.slow
+
 KEY = "sk-" + "very-secret"
 HOOK = "hook-" + "of-the-company"
 

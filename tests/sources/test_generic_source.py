@@ -20,6 +20,8 @@ from crewlet.sources.generic_rule import Rule, written
 from crewlet.sources.json_path import BadPath, parse_path, values
 from crewlet.sources.skip_reasons import PARSER_REFUSED
 
+pytestmark = pytest.mark.slow
+
 SECRET = b"between the two of us"
 NAME = "generic/deploys"
 RULED = Rule(

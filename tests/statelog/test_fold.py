@@ -34,6 +34,8 @@ from crewlet.testing.statelog.registers import (
     Under,
 )
 
+pytestmark = pytest.mark.slow
+
 STREAM = REGISTERS.stream
 
 

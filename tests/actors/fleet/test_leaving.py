@@ -12,6 +12,8 @@ from actors.fleet.lease import Lease
 from crewlet.testing import run_virtual
 from tests.actors.fleet.fleet_bench import TIMING, Fleet
 
+pytestmark = pytest.mark.slow
+
 MANY: Final = 300
 WITHOUT_S: Final = 0.05
 """What L2 allows between the release of a seat and its successor at work."""
