@@ -61,6 +61,7 @@ from tests.mutants.catalogue import (
     traces,
     turn_input,
     wakes,
+    wanted_work,
     workspaces,
 )
 from tests.mutants.mutant import Mutant
@@ -119,6 +120,7 @@ TIERS = (
     log_callers,
     derived,
     wakes,
+    wanted_work,
     workspaces,
     repository,
     repositories,

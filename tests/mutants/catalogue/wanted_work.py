@@ -1,0 +1,58 @@
+"""Faults that merge work which is no longer wanted, or that leave passed work stuck."""
+
+from __future__ import annotations
+
+from crewlet.features.checks import by_hand, repositories
+from crewlet.features.checks.judging import undoing
+from crewlet.features.checks.machine import sentences
+from crewlet.features.tracker import lineage, standing
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("wanted_work")
+STORIES = "tests/stories/test_wanted_work.py"
+
+
+async def _nothing(*_) -> bool:
+    return False
+
+
+@TIER.fault("tests/checks/test_undoing.py::test_a_slip_is_found[ours]", lines=(1340,))
+def only_whole_files_are_undone(patch: Patches) -> None:
+    """`git checkout --ours` takes back a person's line, and no person is asked."""
+    patch.set(undoing, "takes_back", lambda *_: False)
+
+
+@TIER.fault(
+    f"{STORIES}::test_a_part_of_a_dropped_goal_starts_only_after_a_yes",
+    f"{STORIES}::test_a_goal_that_is_dropped_during_the_check_asks",
+    lines=(1341,),
+)
+def parts_outlive_their_goal(patch: Patches) -> None:
+    """The parts of a dropped goal are built and merged."""
+    patch.set(standing, "_dropped_goal", lambda *_: None)
+
+
+@TIER.fault(
+    f"{STORIES}::test_an_item_that_is_filed_for_a_strangers_issue_asks[triage-True]", lines=(1342,)
+)
+def a_new_item_sheds_the_strangers_mark(patch: Patches) -> None:
+    """A stranger's issue has the agent file an item, which is merged without a yes."""
+    patch.set(lineage, "_is_on_marked_item", _nothing)
+
+
+@TIER.fault(f"{STORIES}::test_work_whose_branch_is_deleted_during_its_check_asks", lines=(1342,))
+def a_deleted_branch_is_merged(patch: Patches) -> None:
+    """The node merges a deleted branch from its own clone."""
+    patch.set(sentences, "BRANCH_DELETED", "")
+
+
+@TIER.fault(f"{STORIES}::test_another_spelling_of_the_repository_changes_nothing", lines=(1343,))
+def another_spelling_is_another_repository(patch: Patches) -> None:
+    """`./app` in place of `app` withdraws the waiting merges."""
+    patch.set(repositories, "place_of", lambda host, repo: repo)
+
+
+@TIER.fault(f"{STORIES}::test_the_node_notices_a_merge_by_hand[no-ff]", lines=(1345,))
+def a_merge_by_hand_goes_unseen(patch: Patches) -> None:
+    """The item still asks after a person has merged its branch."""
+    patch.set(by_hand, "_merged", _nothing)
