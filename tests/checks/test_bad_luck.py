@@ -47,7 +47,7 @@ def test_work_that_failed_on_a_red_base_lands_once_that_is_mended():
         for key in keys:
             item = shop.reaches(key, "done")
             assert item["questions"] == []
-            assert len(shop.requests[key]) == 4
+            assert len(shop.requests[key]) == 5
 
 
 @pytest.mark.certifies(844, 955)

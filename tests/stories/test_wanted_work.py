@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.features.checks import lander
 from tests.checks.embedded import embedded
-from tests.checks.shop import PUSH, call, run, work
+from tests.checks.shop import call, run, work
 from tests.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 
@@ -85,7 +85,7 @@ def test_a_reopened_item_may_take_back_its_own_merge(shop):
 @pytest.mark.certifies(1340)
 def test_a_pull_request_that_undoes_a_commit_asks(forge):  # noqa: F811
     with working(forge) as team:
-        key, _ = team.hand_over(run(A), PUSH, "Begun.")
+        key, _ = team.hand_over(run(f"{A}; git add .; git commit -qm Own"), "Begun.")
         team.after(key)
         team.merge_other("echo terms > TERMS.md")
         reopen(team, key, *work("git reset --soft origin/main"))
