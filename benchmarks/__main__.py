@@ -20,6 +20,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "publish": "a durable publish to its acknowledgement, beside bare nats-py",
     "turns": "from a webhook to a settled turn: rate and latency, beside DBOS and Temporal",
     "slow_disk": "the same with 2 ms added to each sync, beside DBOS",
+    "request": "`node.request` beside DBOS in its own process, and beside `send`",
     "agents": "a model round, a tool call and a log, beside pydantic-ai and openai-agents",
     "busy_seat": "twelve items and a chat on an agent with five turns at once, beside the ideal",
     "cache": "the share of a request that a provider's prompt cache can serve",

@@ -20,17 +20,21 @@ PARTS: Final = (0.5, 0.9)
 
 CALL_S: Final = 120.0
 SATURATION: Final = "saturation"
+COMMON: Final = "at half of DBOS's rate"
 
 
 class Load(Struct, frozen=True):
     """`callers` call at once for `saturated_s`; `singles` calls are made one at a time; each
-    steady rate lasts `steady_s`, or is left out if that is 0."""
+    steady rate lasts `steady_s`, or is left out if that is 0. All systems also get the same
+    `common_rate` for `common_s`."""
 
     callers: int
     warm_s: float
     saturated_s: float
     singles: int
     steady_s: float
+    common_s: float = 0.0
+    common_rate: float = 0.0
 
 
 class Figure(Struct, frozen=True):
@@ -57,6 +61,8 @@ async def measure(call: Call, load: Load, root: psutil.Process) -> list[Figure]:
     figures += _latencies("one at a time", singles)
     for part in PARTS if load.steady_s else ():
         figures += _latencies(f"at {part:.0%}", await _steady(call, rate * part, load.steady_s))
+    if load.common_rate:
+        figures += _latencies(COMMON, await _steady(call, load.common_rate, load.common_s))
     return figures
 
 

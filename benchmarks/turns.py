@@ -14,12 +14,13 @@ import tempfile
 from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 import nats
 import psutil
+from msgspec import structs
 
 from actors.consumer.leased_mailbox import REMOVE_EVERY_S
 from benchmarks import load, syncs
@@ -58,7 +59,7 @@ FULL: Final = Size(
     subjects=(*NODES, *workflows.PEERS),
     rounds=5,
     seats=60,
-    load=Load(callers=32, warm_s=1.0, saturated_s=5.0, singles=200, steady_s=1.5),
+    load=Load(callers=32, warm_s=1.0, saturated_s=5.0, singles=200, steady_s=1.5, common_s=3.0),
 )
 QUICK: Final = Size(
     subjects=(ONE_NODE, *workflows.PEERS),
@@ -81,6 +82,9 @@ def run(*, quick: bool) -> Report:
 async def measure(report: Report, size: Size) -> None:
     absent = {one: workflows.missing(one) for one in size.subjects if one not in NODES}
     subjects = [one for one in size.subjects if not absent.get(one)]
+    if DBOS in subjects and size.load.common_s:
+        size = await _with_common_rate(size)
+        report.add(DBOS, load.COMMON, "calls/s", size.load.common_rate)
     values: dict[tuple[str, str], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     pooled: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     for subject in in_turns(subjects, size.rounds):
@@ -103,6 +107,13 @@ async def measure(report: Report, size: Size) -> None:
     for subject, why in absent.items():
         if why:
             report.missing(subject, why)
+
+
+async def _with_common_rate(size: Size) -> Size:
+    """Measure DBOS once beforehand, so that every round of every system gets the same rate."""
+    figures = await workflows.measure(DBOS, structs.replace(size.load, singles=1, steady_s=0.0))
+    rate = next(one.value for one in figures if one.metric == SATURATION)
+    return replace(size, load=structs.replace(size.load, common_rate=rate / 2))
 
 
 def _compare_p99(report: Report, calls: Mapping[str, list[float]], metric: str, unit: str) -> None:

@@ -1,4 +1,4 @@
-"""DBOS and Temporal as peers of `turns`: a workflow of one step that does nothing.
+"""DBOS, Temporal and an embedded node as subjects of `turns`: one step that does nothing.
 
 `python -m benchmarks.peers.workflows NAME LOAD` is the peer's process. It starts the peer's server,
 runs the worker and the callers, and prints the figures as JSON. The callers use the peer's client
@@ -36,6 +36,8 @@ class Peer(NamedTuple):
 
 
 PEERS: Final[Mapping[str, Peer]] = {
+    "crewlet, request": Peer("embedded_node:requests", "crewlet"),
+    "crewlet, request with id": Peer("embedded_node:named_requests", "crewlet"),
     "dbos, sqlite": Peer("dbos_app:on_sqlite", "dbos"),
     "dbos, postgres": Peer("dbos_app:on_postgres", "dbos", ("initdb", "postgres")),
     "dbos, postgres, webhook": Peer("dbos_webhook:on_postgres", "dbos", ("initdb", "postgres")),
