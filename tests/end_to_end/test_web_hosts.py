@@ -1,0 +1,144 @@
+"""The web applications of the guide on embedding, under real uvicorn and gunicorn."""
+
+import json
+import os
+import secrets
+import socket
+import subprocess
+import sys
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+
+import httpx
+import psutil
+import pytest
+
+from benchmarks.peers.servers import free_port
+from tests.end_to_end.harness import Company, until
+from tests.end_to_end.test_embedding import PROGRAMS
+from tests.end_to_end.test_examples import ROOT
+
+EXAMPLES = ROOT / "examples" / "web"
+IDS = 1000
+CLOSE = {"Connection": "close"}
+
+COMPANY = '{name: Acme, roles: [{name: dev, handler: {python: "noting:turn"}}]}'
+HANDLER = """
+async def turn(turn):
+    with open({path!r}, "a") as calls:
+        print(turn.text, turn.events[0].id, file=calls)
+    return turn.text + " " + turn.turn_id
+"""
+
+
+@contextmanager
+def serving(folder, command, **variables):
+    """Yield a client of a server. `{fd}` in its command is the socket on which it listens."""
+    for package in ("fastapi", "flask", "gunicorn"):
+        pytest.importorskip(package, reason=f"{package} is missing: pip install '.[test]'")
+    env = {**os.environ, **variables, "PYTHONPATH": f"{EXAMPLES}:{ROOT}", "no_proxy": "*"}
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        words = [sys.executable, "-m", *command.format(fd=listener.fileno()).split()]
+        words += ["--log-level", "warning"]
+        server = subprocess.Popen(words, cwd=folder, env=env, pass_fds=[listener.fileno()])
+    try:
+        with httpx.Client(base_url=url, timeout=200, trust_env=False, headers=CLOSE) as client:
+            yield client
+    finally:
+        server.terminate()
+        server.wait(60)
+
+
+def put(client, id, text):
+    while (reply := client.put(f"/tasks/{id}", params={"text": text})).status_code == 503:
+        pass
+    assert reply.status_code == 200, reply.text
+    return reply.json()
+
+
+def kill(node):
+    """Kill a node together with its server, as the loss of its machine does."""
+    if node.process.poll() is None:
+        process = psutil.Process(node.process.pid)
+        for one in (process, *process.children(recursive=True)):
+            with suppress(psutil.NoSuchProcess):
+                one.kill()
+        node.process.wait()
+
+
+def start_fleet(folder, stack):
+    """Return three nodes with a server each, by their ids, and the addresses of their APIs."""
+    routes = [free_port() for _ in range(3)]
+    peers = [f"127.0.0.1:{port}" for port in routes]
+    env = {"CREWLET_CLUSTER_SECRET": secrets.token_hex(32)}
+    nodes, urls = {}, []
+    for name, route in zip(("n1", "n2", "n3"), routes, strict=True):
+        (home := folder / name).mkdir()
+        (home / "noting.py").write_text(HANDLER.format(path=str(folder / "calls")))
+        port = free_port()
+        stream = {"replicas": 3, "cluster": {"name": "acme", "port": route, "peers": peers}}
+        settings = {"node": {"id": name}, "stream": stream, "dashboard": {"port": port}}
+        (file := home / "fleet.yaml").write_text(json.dumps(settings))
+        nodes[name] = Company(home, COMPANY).start("--node", str(file), env=env, wait=False)
+        stack.callback(kill, nodes[name])
+        urls.append(f"http://127.0.0.1:{port}")
+    for node in nodes.values():
+        until(node.try_status, 120, why="the node is up")
+    return nodes, urls
+
+
+def cli(node, *words):
+    command = [sys.executable, "-m", "crewlet", *words, "--data", node.company.data]
+    return subprocess.check_output(command, text=True).strip()
+
+
+@pytest.mark.parametrize("name", ["one_worker", "many_workers"])
+def test_the_guide_shows_the_example(name):
+    assert (EXAMPLES / f"{name}.py").read_text().split("\n\n", 1)[1] in PROGRAMS
+
+
+@pytest.mark.real
+def test_a_node_in_a_lifespan_keeps_an_answer_across_a_restart(tmp_path):
+    for text in ("first", "second"):
+        with serving(tmp_path, "uvicorn one_worker:app --fd {fd}") as client:
+            assert put(client, "7", text) == "FIRST"
+
+
+@pytest.mark.real
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.certifies(1430, 1432)
+def test_each_id_is_one_task_with_one_answer_while_a_node_is_killed(tmp_path):
+    def calls():
+        return (tmp_path / "calls").read_text().splitlines()
+
+    with ExitStack() as stack:
+        (tmp_path / "calls").touch()
+        pool = ThreadPoolExecutor(32)
+        stack.callback(pool.shutdown, cancel_futures=True)
+        nodes, urls = start_fleet(tmp_path, stack)
+        variables = {
+            "NODE_FOLDERS": " ".join(str(node.company.data) for node in nodes.values()),
+            "NODE_URLS": " ".join(urls),
+            "NODE_TOKEN": cli(nodes["n1"], "token", "create", "web", "--role", "operator"),
+        }
+        commands = (
+            "uvicorn many_workers:app --workers 2 --fd {fd}",
+            "gunicorn over_http:app --workers 2 --threads 8 --bind fd://{fd}",
+        )
+        hosts = [stack.enter_context(serving(tmp_path, one, **variables)) for one in commands]
+        first = pool.map(lambda id: put(hosts[id % 2], id, id), range(IDS))
+        until(lambda: len(calls()) >= IDS // 3, 200, why="a third of the tasks has run")
+        (seat,) = nodes["n1"].call("seats")
+        kill(nodes.pop(seat["owner"]))
+        assert len(calls()) < IDS
+        answers = list(first)
+        again = pool.map(lambda id: put(hosts[1 - id % 2], id, "again"), range(IDS))
+        assert list(again) == answers
+        assert cli(nodes.popitem()[1], "send", "dev", "x", "--id", "0", "--wait") == answers[0]
+    assert [int(answer.split()[0]) for answer in answers] == list(range(IDS))
+    runs = Counter(calls())
+    assert len(runs) == IDS, "each id is one event"
+    assert runs.total() <= IDS + 1, "only the turn that the kill cut runs again"
