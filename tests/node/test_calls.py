@@ -45,6 +45,7 @@ def without_events(node):
     return reads
 
 
+@pytest.mark.certifies(1430)
 def test_an_id_is_one_task_of_its_seat_on_any_node():
     async def test(one, two):
         calls = (each.node.request("dev", "a", id="order/7 ü") for each in (one, two, one))
@@ -178,6 +179,7 @@ def test_a_bad_id_is_refused_before_anything_is_sent():
     on_nodes(test, turn=counting())
 
 
+@pytest.mark.certifies(1431)
 def test_calls_read_no_stored_events():
     async def test(one):
         reads = without_events(one.node)
@@ -192,6 +194,7 @@ def test_calls_read_no_stored_events():
     on_nodes(test)
 
 
+@pytest.mark.certifies(1431)
 def test_long_waits_share_their_reads_and_leave_none_behind():
     async def test(one):
         await one.ask("seat.pause", handle="dev")

@@ -39,6 +39,7 @@ def node_in(data):
 
 
 @pytest.mark.quick
+@pytest.mark.certifies(1433)
 def test_a_call_from_another_loop_runs_on_the_nodes_loop(tmp_path):
     async def main():
         loops = set()
