@@ -13,6 +13,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.connection import connect
 from crewlet.features.forge.detection import detect
+from crewlet.features.forge.workflows import may_stay_silent
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.node.doctor_connections import Line
 from crewlet.redaction import redacted
@@ -50,7 +51,7 @@ async def _with_forge(company: Company, spec: WorkspaceSpec, token: str, check: 
     address = address_of(spec.forge, spec.repo, company.posting.urls.get(spec.forge, ""))
     try:
         async with connect(address, token, SystemClock()) as forge:
-            lines = [line async for line in _reads(company, forge, spec.base, check)]
+            lines = [line async for line in _reads(company, forge, spec, check)]
             owner = company.by_contact(f"{spec.forge}_login", await forge.me())
     except PostFailed as failure:
         return [("failed", check, redacted(str(failure)), failure.fix or "try again later")]
@@ -59,9 +60,11 @@ async def _with_forge(company: Company, spec: WorkspaceSpec, token: str, check: 
     return lines
 
 
-async def _reads(company: Company, forge: Forge, base: str, check: str) -> AsyncIterator[Line]:
+async def _reads(
+    company: Company, forge: Forge, spec: WorkspaceSpec, check: str
+) -> AsyncIterator[Line]:
     repository = await forge.repository()
-    base = base or repository.default_branch
+    base = spec.base or repository.default_branch
     await forge.try_reads(base)
     login = await forge.me() or "the token's account"
     if not repository.can_push:
@@ -70,7 +73,15 @@ async def _reads(company: Company, forge: Forge, base: str, check: str) -> Async
     yield "ok", check, f"{login} can read its pull requests and the CI of {base}", ""
     if not repository.has_issues:
         yield "warning", check, "its issues are turned off", "file work with `crewlet work new`"
-    if approvals := (await forge.protection(base)).required_approvals:
+    protection = await forge.protection(base)
+    if protection.impossible:
+        why = f"{base} needs {protection.impossible}, so the node can merge nothing"
+        fix = "remove that rule, or set another `workspace.base`"
+        yield "warning" if spec.merge == "off" else "failed", check, why, fix
+    if await may_stay_silent(forge, base):
+        why = "no workflow starts for every pull request, and one without a result needs a yes"
+        yield "warning", check, why, "let a workflow start `on: pull_request`, without `paths`"
+    if approvals := protection.required_approvals:
         needed = counted(approvals, "approval")
         why = f"{base} needs {needed}, which {login} as the author cannot give"
         yield "warning", check, why, "let another person review, or use another account's token"
