@@ -184,6 +184,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         hosts=init_workspace.hosts_for(found),
         forge=found.address.vendor if found.address and check not in ("", here.NONE) else "",
         account=found.account,
+        email=found.email,
         token=token,
         timezone=local_zone(),
         notifies=bool(url),

@@ -50,6 +50,7 @@ class Found(Struct, frozen=True):
     address: Address | None = None
     account: str = ""
     problem: str = ""
+    email: str = ""
 
 
 NEW: Final = Found(NEW_BASE, FOR_NEW)
@@ -97,10 +98,11 @@ async def _with_forge(found: Found, repo: str, token: str) -> Found:
         return found
     async with connect(address, token, SystemClock()) as forge:
         account = await forge.me()
+        email = await forge.no_reply_address()
     proposal = found.proposal
     if not proposal.check and "make" not in proposal.tools:  # `forge` needs a check
         proposal = replace(proposal, check=FIRST_CHECK)
-    return Found(found.base, proposal, address, account)
+    return Found(found.base, proposal, address, account, email=email)
 
 
 def hosts_for(found: Found) -> tuple[str, ...]:

@@ -88,6 +88,8 @@ class Team(Struct, frozen=True, kw_only=True):
     forge: str = ""
     account: str = ""
     """The person's login on the forge."""
+    email: str = ""
+    """That account's no-reply address. Some CI refuses a commit of an unknown author."""
 
     @property
     def network(self) -> str:
@@ -171,6 +173,7 @@ class Team(Struct, frozen=True, kw_only=True):
         for name, handle in zip(self.workers, workers, strict=True):
             keys = _named(name, handle)
             keys |= {"goal": scalar(self.template.goal)} if name == self.template.worker else {}
+            keys |= {"email": scalar(self.email)} if self.forge and self.email else {}
             keys["max_concurrent"] = "2         # an item and a chat at once"
             yield from _block(keys)
 

@@ -124,3 +124,36 @@ def test_doctor_fails_if_a_tool_server_has_the_persons_token(init, crewlet):
     server = {"command": ["true"], "env": {"TOKEN": "${GIT_TOKEN}"}, "read": ["*"]}
     edit(lambda keys: keys.update(tools={"issues": server}))
     assert "the tool server issues has the same token" in findings(crewlet, "failed")
+
+
+@pytest.mark.certifies(1406)
+def test_init_gives_the_workers_an_address_that_the_forge_knows(forge, init):
+    init()
+    host = {"github": "7+ada@users.noreply", "gitea": "ada@noreply"}[forge.vendor]
+    email = company().seat("dev").email
+    assert email == f"{host}.127.0.0.1"
+    edit(lambda keys: keys["roles"].append({"name": "Ops", "email": email}))
+    assert company().seat("ops").email == email
+
+
+@pytest.mark.certifies(1406)
+def test_doctor_warns_if_the_only_workflow_deploys_main(forge, init, crewlet):
+    init()
+    folder = f".{forge.vendor}/workflows"
+    forge.push(
+        "main", f"mkdir -p {folder}; echo 'on: {{push: {{branches: main}}}}' > {folder}/a.yml"
+    )
+    assert "no workflow starts" in findings(crewlet, "warning")
+    forge.push("main", f"echo 'on: pull_request' > {folder}/b.yml")
+    assert "no workflow starts" not in findings(crewlet, "warning")
+
+
+@pytest.mark.certifies(1406)
+@pytest.mark.parametrize("forge", ["github"], indirect=True)
+def test_doctor_fails_for_signed_commits_and_for_a_renamed_repository(forge, init, crewlet):
+    init()
+    forge.server.rules = [{"type": "required_signatures"}]
+    assert "main needs signed commits" in findings(crewlet, "failed")
+    moved = httpx.Response(301, headers={"location": f"{forge.url}/api/v3/repositories/1"})
+    forge.fault = lambda request, send: moved if "/repos/" in request.url.path else send(request)
+    assert findings(crewlet, "failed") == "acme/app was renamed or moved; correct `workspace.repo`"

@@ -38,13 +38,26 @@ async def _conflicts(repository: Repository, tips: Tips) -> bool:
     return False
 
 
+def is_agents(author: str, company: Company) -> bool:
+    """`author` is `NAME <ADDRESS>`. An agent may have the address of a person's account."""
+    name, _, email = author.removesuffix(">").rpartition("<")
+    known = {("crewlet", NODE_EMAIL)}
+    for seat in company.agents():
+        addresses = filter(None, (seat.email, f"{seat.handle}@crewlet.invalid"))
+        known |= {(_as_in_git(seat.name), address) for address in addresses}
+    return (_as_in_git(name), email) in known
+
+
+def _as_in_git(name: str) -> str:
+    return name.replace("<", "").replace(">", "").strip(" .,:;\"'\\")
+
+
 async def _doubt(
     repository: Repository, tips: Tips, company: Company, issues: Collection[int]
 ) -> str:
     span = f"{tips.base}..{tips.head}"
-    agents = {seat.email or f"{seat.handle}@crewlet.invalid" for seat in company.agents()}
-    authors = await repository.git("log", "--format=%ae", span, "--")
-    if set(authors.splitlines()) - {*agents, NODE_EMAIL}:
+    authors = await repository.git("log", "--format=%an <%ae>", span, "--")
+    if not all(is_agents(author, company) for author in set(authors.splitlines())):
         return FOREIGN
     messages = await repository.git("log", "--format=%B", span, "--")
     if others := sorted(set(closed_by(messages)) - {f"#{number}" for number in issues}):
