@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import snapshot
+from crewlet.features.checks.machine import queue, snapshot
 from crewlet.features.forge import api, client, feature, intake, opening, people
 from tests.mutants.mutant import Patches, Tier
 
@@ -71,7 +71,8 @@ def an_unchecked_head_is_merged(patch: Patches) -> None:
 @TIER.fault(f"{KEEPS}[unchecked]", lines=(1046,))
 def a_pass_on_an_old_base_is_merged(patch: Patches) -> None:
     """The base has moved, and the pull request is not checked again."""
-    without_line(patch, snapshot._moved_base)
+    in_line = queue._in_line
+    patch.set(queue, "_in_line", lambda row, seen: in_line(row, replace(seen, is_checked=True)))
 
 
 @TIER.fault(f"{KEEPS}[veto]", lines=(1046,))
