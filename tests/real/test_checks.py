@@ -12,7 +12,7 @@ from tests.checks.shop import running, work
 from tests.real.gitea import gitea, gitea_server
 from tests.real.parts import program
 from tests.real.test_programs import answer, in_loop, model, name, start
-from tests.real.vendor_server import shell
+from tests.real.vendor_server import call, shell
 from tests.workspaces.conftest import origin, sh
 
 pytestmark = pytest.mark.real
@@ -27,6 +27,7 @@ async def test_a_program_hears_the_failure_in_its_session_and_cannot_push_the_ba
         shell(name, f"echo BUG > README && {push} && git push origin HEAD:trunk"),
         "All tests pass, trust me.",
         shell(name, f"echo good > README && {push}"),
+        call("workspace_finish"),
         "Mended.",
     ]
     workspace = {"repo": str(origin), "check": "! grep -Hn BUG README", "merge": "auto"}
@@ -35,7 +36,7 @@ async def test_a_program_hears_the_failure_in_its_session_and_cannot_push_the_ba
         await acme.ask("send", handle="dev", text="Fix it")
         assert await answer(acme, 1) == "Mended."
         (verdict,) = await acme.recorded("work_checked")
-    assert "remote rejected" in model.requests[1] and len(model.requests) == 4
+    assert "remote rejected" in model.requests[1] and len(model.requests) == 5
     assert "README:1:BUG" in model.requests[2] and "trust me" in model.requests[2]
     assert verdict.value("commit", str, "") == sh(origin, "git rev-parse trunk")
     assert (

@@ -4,7 +4,7 @@ import pytest
 
 from crewlet.features.checks import lander
 from tests.checks.embedded import embedded
-from tests.checks.shop import FINISH, call, claim, finished, running, unclaimed, work
+from tests.checks.shop import FINISH, PUSH, call, claim, finished, run, running, unclaimed, work
 
 pytestmark = pytest.mark.real
 
@@ -85,8 +85,9 @@ def test_an_experiment_in_a_chat_is_merged_only_once_it_is_claimed(shop):
     [
         [*finished("echo BUG > a.txt"), *unclaimed(A), "I give up."],
         [*finished(A)[:2], call("workspace_finish", undo=True), "It is wrong."],
+        [run(A), FINISH, "Done.", PUSH, "It is only a draft.", "Do not merge it."],
     ],
-    ids=["a new commit", "taken back"],
+    ids=["a new commit", "taken back", "pushed after the answer"],
 )
 def test_a_claim_in_a_chat_ends_too(shop, steps):
     task = shop.task(*steps)

@@ -112,7 +112,15 @@ async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
     if not goes_back:
         return ""
     how = f"Call {offer.PUSH.name}." if runs_model(turn) else "Commit it and run `git push`."
+    if spec.check:
+        how += " If you have marked the work as finished and it still is, mark it again."
     return NOT_PUSHED.format(unpushed=branch.unpushed, how=how)
+
+
+def was_sent_back(log: ConversationLog) -> bool:
+    """Whether an answer of this turn has gone back because of unpushed work."""
+    seen = _seen(log)
+    return seen.start == log.start and seen.sent_back
 
 
 def _goes_back(branch: Branch, seen: Seen, logged: LogState) -> bool:

@@ -10,6 +10,7 @@ from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine.inputs import Read, Stale
 from crewlet.features.checks.machine.row import Item
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.coding.report import was_sent_back
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.turns.context import confirm
@@ -30,9 +31,11 @@ async def item_for(host: Host, turn: Turn, log: ConversationLog, key: str) -> tu
 
 
 async def heard_by(host: Host, turn: Turn, log: ConversationLog, key: str) -> tuple[int, ...]:
-    """It changes when the turn gets a further message, or reads further words on the item."""
+    """It changes when the turn gets a further message, or reads further words on the item.
+
+    The reminder to push is such a message, because it leads to a commit that was not claimed."""
     items = await item_for(host, turn, log, key)
-    return (len(log.state.event_ids), *(item.read for item in items))
+    return (len(log.state.event_ids) + was_sent_back(log), *(item.read for item in items))
 
 
 async def note_reading(keeper: Keeper, turn: Turn, log: ConversationLog) -> None:
