@@ -262,10 +262,15 @@ def _may_land(work: Row) -> bool:
     return bool(is_open and work["merges"] and work["files"])
 
 
+def _is_on_forge(work: Row) -> bool:
+    """Such work takes a yes, which counts once the forge allows the merge."""
+    return bool(work["state"] == "submitted" and (work["check"] or {}).get("verdict") == "passed")
+
+
 def _decide_work(id: str, text: str, data: Path, out: Output, state: str = "") -> bool:
     """False if `id` names no such work in this state. Only a yes needs work that has passed."""
     for work in _unasked_work(id, data):
-        takes_it = text != "yes" or work["mergeable"] or work["approved"]
+        takes_it = text != "yes" or work["mergeable"] or work["approved"] or _is_on_forge(work)
         if takes_it and state in ("", work["state"]):
             out.rows(ask(data, "workspace.decide", _decision(id, work, text)), _SETTLED)
             return True

@@ -255,6 +255,15 @@ class GitHub:
         found = (one for one in self.timelines[number] if one["event"] == "commented")
         return call.page(_without(one, "event", "actor") for one in found)
 
+    @route("PATCH", "issues/comments/{comment_id}", "Issues")
+    def edit_comment(self, call, id):
+        for number, timeline in self.timelines.items():
+            for one in (one for one in timeline if one["id"] == id):
+                one["body"] = call.body["body"]
+                one["updated_at"] = self.issues[number]["updated_at"] = self._time()
+                return _without(one, "event", "actor")
+        raise Refusal(404, "Not Found")
+
     # -- pull requests ------------------------------------------------------------------
 
     @route("POST", "pulls", "Pull requests")
@@ -306,6 +315,24 @@ class GitHub:
         pull["base"] = call.body.get("base", pull["base"])
         self.edit_issue(call, number)
         return self.pull(call, number)
+
+    @route("GET", "pulls/{pull_number}/commits", "Pull requests")
+    def list_commits(self, call, number):
+        pull = self.pulls[number]
+        return call.page(
+            {"sha": id, "parents": [{"sha": one} for one in parents], "commit": {"message": text}}
+            for (id, *parents), text in self.git.commits(pull["base"], pull["head"])
+        )
+
+    @route("POST", "pulls/{pull_number}/requested_reviewers", "Pull requests")
+    def request_review(self, call, number):
+        for login in call.body["reviewers"]:
+            if self.issues[number]["user"] == user(login):
+                raise Refusal(422, "Review cannot be requested from pull request author.")
+            if login not in PERMISSIONS:
+                raise Refusal(422, "Reviews may only be requested from collaborators.")
+            self._event(call.by, number, "review_requested", requested_reviewer=user(login))
+        return {"number": number}
 
     @route("POST", "pulls/{pull_number}/reviews", "Pull requests")
     def review(self, call, number):

@@ -145,6 +145,21 @@ class Rig:
     def comments(self, number):
         return [one["body"] for one in self.api("ada", "GET", f"issues/{number}/comments")]
 
+    def standing(self, number):
+        """The text of the node's status comment."""
+        found = [text for text in self.comments(number) if text.endswith("-status -->")]
+        assert len(found) <= 1
+        return "".join(found)
+
+    def requested(self, number):
+        """The login of each request for a review, in order."""
+        events = self.api("ada", "GET", f"issues/{number}/timeline")
+        return [
+            (one.get("requested_reviewer") or one["assignee"])["login"]
+            for one in events
+            if (one.get("event") or one["type"]).startswith("review_request")
+        ]
+
     def issue(self, number):
         return self.api("ada", "GET", f"issues/{number}")
 
@@ -234,6 +249,11 @@ class BareRepository:
     def show(self, branch, path):
         shown = self._git("show", f"{branch}:{path}")
         return None if shown.returncode else shown.stdout
+
+    def commits(self, base, head):
+        log = self._git("log", "-z", "--reverse", "--format=%H %P%n%B", f"{base}..{head}").stdout
+        entries = (one.partition("\n") for one in log.split("\0") if one)
+        return [(ids.split(), text.strip()) for ids, _, text in entries]
 
     def squash(self, base, head, message):
         tree = self._git("merge-tree", "--write-tree", base, head).stdout.strip()

@@ -1,6 +1,7 @@
 """A real node whose agent works for a forge, with a model that follows a plan for each item."""
 
 import contextlib
+import re
 import tempfile
 from pathlib import Path
 
@@ -42,7 +43,8 @@ class Team(Shop):
         return [one["key"] for one in listed["items"]]
 
     def pulls(self, key):
-        return [one for one in self.forge.pulls() if one["title"].startswith(f"{key}:")]
+        names = re.compile(rf"^{key}:|wrote this for {key}\b")  # the first is that of e80f399e
+        return [one for one in self.forge.pulls() if names.search(f"{one['title']} {one['body']}")]
 
     def pull(self, key):
         return self.wait(lambda: self.pulls(key))[0]["number"]

@@ -6,6 +6,7 @@ import httpx
 import pytest
 
 from crewlet.features.forge import connection, markup  # noqa: F401 - imported before a test patches
+from crewlet.features.forge.inert import as_markdown
 from tests.forge.scene import played
 
 
@@ -98,12 +99,11 @@ def test_one_account_is_enough_and_a_lost_response_doubles_no_answer():
         forge.fault = lose_answers
         issue = await scene.labelled()
         forge.comment("ada", issue, "Go on")
-        await sleep(250)
+        await sleep(310)
         assert len(scene.asked()) == 2
-        answers = [text for text in forge.comments(issue) if text != "Go on"]
-        assert [text.split("\n")[1:4] for text in answers] == [
-            ["```", "@ada fixes issue #2", "```"]
-        ] * 2
+        answers = [text for text in forge.comments(issue) if text.startswith("The agent")]
+        assert [text.split("\n")[2] for text in answers] == ["@\u200bada fixes issue #2"] * 2
+        assert forge.standing(issue)
 
     played(story, account="ada", answer="@ada fixes #2")
 
@@ -178,5 +178,5 @@ def test_hidden_markup_of_a_stranger_is_dropped(hidden):
 )
 def test_an_agents_text_closes_no_issue(text):
     assert markup.closed_by(text)
-    assert not markup.closed_by(markup.as_quotation(text))
+    assert not markup.closed_by(as_markdown(text))
     assert not markup.closed_by(markup.as_title(text))

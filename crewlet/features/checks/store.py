@@ -123,7 +123,7 @@ class LandingStore:
     async def add_merge(self, row: Landing) -> None:
         check = row.check and replace(row.check, output="")
         work = replace(row.work, commits=(), files=(), check=check)
-        value = stored.encode(replace(row, work=work, answer="", effects=()))
+        value = stored.encode(replace(row, work=work, answer="", description="", effects=()))
         await self._store.put(MERGES, f"{_day_prefix(row.changed_at)}{row.id}.{row.head}", value)
 
 

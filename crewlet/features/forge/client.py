@@ -8,6 +8,8 @@ from datetime import UTC, datetime
 from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlsplit
 
+import structlog
+
 from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest, Review
 from crewlet.features.forge import results
 from crewlet.features.forge.api import ForgeApi
@@ -26,6 +28,8 @@ MAX_ENTRIES: Final = 10_000
 PAGE: Final = 100
 
 _VERDICTS: Final = ("APPROVED", "CHANGES_REQUESTED", "REQUEST_CHANGES", "DISMISSED")
+
+log = structlog.get_logger(__name__)
 
 
 class Forge(ABC):
@@ -125,10 +129,22 @@ class Forge(ABC):
         return fields.text(post, "user", "type") == "Bot"
 
     async def comment_once(self, number: int, text: str, marker: str) -> None:
+        if not await self._own_comment(number, marker):
+            await self._write("POST", f"/issues/{number}/comments", {"body": marked(text, marker)})
+
+    async def keep_comment(self, number: int, text: str, marker: str) -> None:
+        """Give the comment with this marker that text, or post it."""
+        new = {"body": marked(text, marker)}
+        if not (old := await self._own_comment(number, marker)):
+            await self._write("POST", f"/issues/{number}/comments", new)
+        elif old["body"] != new["body"]:
+            await self._write("PATCH", f"/issues/comments/{fields.number(old, 'id')}", new)
+
+    async def _own_comment(self, number: int, marker: str) -> Payload:
         for one in await self._comments(number):
             if marker_in(fields.text(one, "body")) == marker and await self.is_own(one):
-                return
-        await self._write("POST", f"/issues/{number}/comments", {"body": marked(text, marker)})
+                return one
+        return {}
 
     async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:
         """Return those comments on lines of a review that have no event of their own."""
@@ -151,7 +167,7 @@ class Forge(ABC):
         return self._pull_of(await self._get(f"/pulls/{number}"))
 
     async def edit_pull(self, number: int, **changes: str) -> None:
-        """Change the `body` or the `state`."""
+        """Change the `title`, the `body` or the `state`."""
         await self._write("PATCH", f"/pulls/{number}", changes)
 
     async def all_reviews(self, number: int) -> list[Payload]:
@@ -160,6 +176,17 @@ class Forge(ABC):
     async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
         """Return the comments on lines of one review."""
         return await if_allowed(self._all(f"/pulls/{number}/reviews/{review}/comments")) or ()
+
+    async def commit_messages(self, number: int) -> dict[str, str]:
+        """By commit, without merges. GitHub lists at most 250."""
+        return {
+            fields.text(one, "sha"): fields.text(one, "commit", "message")
+            for one in await self._all(f"/pulls/{number}/commits")
+            if len(fields.items(one, "parents")) < 2
+        }
+
+    async def request_review(self, number: int, login: str) -> None:
+        await self._write("POST", f"/pulls/{number}/requested_reviewers", {"reviewers": [login]})
 
     async def reviews(self, number: int) -> list[Review]:
         return self.verdicts_in(await self.all_reviews(number))
@@ -204,7 +231,9 @@ class Forge(ABC):
             is_draft=bool(found.get("draft")),
             head=fields.name(found, "head", "sha"),
             base=fields.name(found, "base", "ref"),
+            title=fields.text(found, "title"),
             body=fields.text(found, "body"),
+            author=fields.name(found, "user", "login"),
             merge=fields.name(found, "merge_commit_sha") if is_merged else "",
             merged_by=fields.name(found, "merged_by", "login"),
             mergeability=fields.name(found, "mergeable_state"),
@@ -273,3 +302,15 @@ async def if_allowed(read: Awaitable[T]) -> T | None:
         if failure.status not in (403, 404):
             raise
         return None
+
+
+async def unless_refused(write: Awaitable[None]) -> bool:
+    """False if the forge refuses a write that must hold up nothing, as in a locked thread."""
+    try:
+        await write
+    except PostFailed as failure:
+        if failure.kind != "permanent" and not failure.status:
+            raise
+        log.warning("forge_write_refused", reason=str(failure), fix=failure.fix)
+        return False
+    return True

@@ -1,22 +1,29 @@
-"""The title of a pull request, and the node's block in its body. No I/O."""
+"""The title and the body of a pull request, and the message of its merge. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from msgspec import Struct
 
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import pull_of
+from crewlet.features.forge.inert import as_markdown
 from crewlet.features.forge.links import Link
-from crewlet.features.forge.markup import as_quotation, as_title
+from crewlet.features.forge.markup import as_title, closing_nothing, printable, within
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.features.tracker.results import Detail
-from crewlet.wording import argument, counted
 
 START: Final = "<!-- crewlet:"
 END: Final = f"{START}end -->"
+"""Nodes of e80f399e rewrite what stands between the last START and this."""
+
+MESSAGE_BYTES: Final = 30_000
+
+_TRAILERS: Final = re.compile(r"(?:(?:[\w-]+|BREAKING CHANGE): .+(?:\n|\Z))+")
+_NODES_TRAILERS: Final = re.compile(r"(?im)(?<=\n)[ \t]*(?:Branch|Approved-by)[ \t]*:.*\n?")
 
 
 class Subject(Struct, frozen=True):
@@ -32,28 +39,39 @@ def marker_of(row: Landing) -> str:
     return f"{START}{row.id}-{int(first.timestamp()) if first else 0} -->"
 
 
-def title_of(subjects: Sequence[Subject]) -> str:
-    """The key comes first, so that no title makes a draft."""
-    return as_title("; ".join(f"{one.item.key}: {one.item.title}" for one in subjects))[:MAX_TITLE]
+def title_of(row: Landing) -> str:
+    """Return '' if the row does not have the first commit."""
+    commits = row.work.commits
+    if not commits or row.work.commit_count > len(commits):
+        return ""
+    return as_title(commits[0].subject)[:MAX_TITLE].strip()
 
 
-def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
-    """Return `body` with a current block. What a person has written around it stays."""
-    parts = [marker_of(row), *(f"Closes #{one.link.issue}" for one in subjects if one.link.issue)]
-    verdict = row.check.text if row.check else f"{row.head[:7]} is not checked yet."
-    parts += ["The verdict of crewlet:", as_quotation(verdict)]
-    if row.state == "waiting":
-        parts.append(f"It waits for a yes: `crewlet approve {argument(row.request)}`")
-    elif row.state == "submitted" and not row.is_under_way:
-        parts.append(as_quotation(f"It waits for {row.waits_for}"))
-    if row.answer:
-        parts += [f"The answer of the agent `{row.seat}`:", as_quotation(row.answer)]
-    if omitted := sum(len(one.link.omitted) for one in subjects):
-        others = f"{counted(omitted, 'comment')} of bots or of people who may not push"
-        parts.append(f"The agent was not given {others}. Quote one to pass it on.")
-    block = "\n\n".join([*parts, END])
-    start, end, after = body.partition(END)
-    before, marker, _ = start.rpartition(START)
-    if marker and end:
-        return before + block + after
-    return f"{body.replace(END, '')}\n\n{block}".lstrip()
+def body_of(row: Landing, subjects: Sequence[Subject]) -> str:
+    """The node's lines come last, where the agent cannot write."""
+    closes = [f"Closes #{one.link.issue}" for one in subjects if one.link.issue]
+    source = f"The agent `{row.seat}` wrote this for {', '.join(row.keys)}."
+    verdict = verdict_of(row.check.text) if row.check else ""
+    words = as_markdown(row.description or row.answer)
+    parts = [marker_of(row), words, "---", marker_of(row), *closes, source, verdict, END]
+    return "\n\n".join(filter(None, parts))
+
+
+def verdict_of(text: str) -> str:
+    return as_markdown(f"> **crewlet:** {' '.join(text.split())}")
+
+
+def message_of(row: Landing, title: str, messages: Sequence[str], issues: Collection[int]) -> str:
+    """Return what follows the title. Git reads trailers only in the last paragraph."""
+    paragraphs = []
+    trailers: list[str] = []
+    for message in messages:
+        subject, *rest = re.split(r"\n{2,}", _NODES_TRAILERS.sub("", printable(message)).strip())
+        if rest and _TRAILERS.fullmatch(rest[-1]):
+            trailers += rest.pop().splitlines()
+        paragraphs += rest if as_title(subject) == title else [f"* {subject}", *rest]
+    text = within("\n\n".join(paragraphs), MESSAGE_BYTES)
+    theirs = within("\n".join(dict.fromkeys(trailers)), MESSAGE_BYTES)
+    approval = row.approved_by and f"Approved-by: {row.approved_by}"
+    last = "\n".join(filter(None, [theirs, f"Branch: {row.branch}", approval]))
+    return closing_nothing(f"{text}\n\n{last}", but=issues).strip()

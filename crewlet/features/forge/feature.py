@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from actors.admin import Refused
 from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Defer, FreeDefer
 from actors.fleet.lease import SeatLease
@@ -73,13 +74,15 @@ async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
     """Return why it failed, or ''."""
     from crewlet.features.forge.intake import Intake
     from crewlet.features.forge.replies import post_replies
+    from crewlet.features.forge.status import Statuses
 
     try:
         async with forges.of(seat) as forge:
             await Intake(forges, forge).poll()
             if lease.may_start(forges.host.clock.monotonic()):
+                await Statuses(forges, forge).update()
                 await post_replies(forges, forge)
-    except (PostFailed, CrewletError, BrokerError) as error:
+    except (PostFailed, CrewletError, BrokerError, Refused, TimeoutError) as error:
         return reason_of(error)
     return ""
 

@@ -15,12 +15,11 @@ from crewlet.features.checks.machine.pull_rules import JUDGED
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.checks.merge import Merger
-from crewlet.features.forge import description, queueing, reading
+from crewlet.features.forge import description, presenting, queueing, reading, reviewers
 from crewlet.features.forge.comparison import compare
 from crewlet.features.forge.intake import Intake
 from crewlet.features.forge.opening import close_twins
 from crewlet.features.forge.visit import Visit
-from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.tracker.commands import UPDATE, UpdateItem
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.storage.statelog.envelope import OPERATOR, Author
@@ -62,16 +61,18 @@ class Following:
             return ""
         found = await self._forge.pull(visit.pull.number)
         if found.state == "open" and await self._is_dropped():
-            await self._forge.edit_pull(found.number, state="closed")
+            await presenting.give_up(visit, found, self._merger)
             await visit.apply(pull_inputs.Ended(replace(found, state="closed")))
             return ""
         if found.state != "open":
             await self._end(found)
             return ""
         is_judged = visit.row.state in JUDGED and not visit.is_in_turn
+        await presenting.follow_title(visit, found)
         if is_judged:
-            await self._judge(found, exact=False)
-        await self._describe(found)
+            subjects = await visit.subjects()
+            seen = await self._judge(found, exact=False)
+            await reviewers.request_review(visit, seen, subjects)
         return visit.pull.due if is_judged else ""
 
     async def _judge(self, found: PullRequest, *, exact: bool) -> pull_inputs.Seen:
@@ -88,17 +89,6 @@ class Following:
         visit = self._visit
         if self._keeper.rows.get(visit.row.id) != visit.row or visit.is_in_turn:
             raise Stale("a turn or a person has acted since the read")
-
-    async def _describe(self, found: PullRequest) -> None:
-        """A body that the forge refuses, as one that a person has filled, holds up nothing."""
-        body = description.body_of(self._visit.row, await self._visit.subjects(), found.body)
-        if body.split() == found.body.split():
-            return
-        try:
-            await self._forge.edit_pull(found.number, body=body)
-        except PostFailed as failure:
-            if failure.status not in (409, 413, 422):
-                raise
 
     async def _is_dropped(self) -> bool:
         """An item that a person has taken over or finished keeps its pull request."""
@@ -153,6 +143,7 @@ class Following:
         visit = self._visit
         subjects = await visit.subjects()
         issues = [one.link.issue for one in subjects if one.link.issue]
+        messages = await presenting.commit_messages(visit)
         await Intake(visit.forges, self._forge).catch_up([*issues, visit.pull.number])
         found = await self._forge.pull(visit.pull.number)
         if found.state != "open":
@@ -161,10 +152,8 @@ class Following:
         if visit.pull.due != "merge":
             return
         row = visit.row
-        title = f"{description.title_of(subjects)} (#{found.number})"
-        message = f"Branch: {row.branch}"
-        if by := row.approved_by:
-            message += f"\nApproved-by: {by}"
+        title = f"{found.title} (#{found.number})"
+        message = description.message_of(row, found.title, messages, issues)
         async with self._keeper.alone(row) as apply:
             self._expect_unchanged()
             await self._keeper.check_fence()
@@ -177,8 +166,6 @@ class Following:
             elif (found := await self._forge.pull(found.number)).state == "merged":
                 visit.row = await apply(pull_inputs.Ended(found, seen))
                 visit.forges.news += 1  # for the next in the queue
-        if result.outcome == "refused":
-            await self._describe(found)
         if pull_of(visit.row).due == "update":
             await self._update()
 

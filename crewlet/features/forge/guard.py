@@ -11,6 +11,7 @@ from crewlet.events import types
 from crewlet.features.forge.blockers import ask_if_dropped
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.forges import Forges
+from crewlet.features.forge.resuming import resume
 from crewlet.features.skipping import skip_message
 from crewlet.sources import Notification
 from crewlet.sources.native import TRACKER
@@ -32,6 +33,8 @@ async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> No
             why = await _why_skipped(forges, found, seat, address)
         elif found is not None and (found.source, found.event_type) == (TRACKER, "item.unblocked"):
             why = await ask_if_dropped(forges.host, seat.handle, found.metadata["key"], event)
+        elif found is not None and found.source == TRACKER:
+            why = await resume(forges, work, found)
         if why:
             await skip_message(forges.host, work, message, why)
 

@@ -6,7 +6,9 @@ Each write has an operation id from the forge's event, so a repeated event chang
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from itertools import takewhile
 from typing import Any, Final
 
 import structlog
@@ -17,12 +19,11 @@ from crewlet.features.approvals.wording import read_answer
 from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.forge import issues
 from crewlet.features.forge.board import Board
-from crewlet.features.forge.client import Forge, if_allowed
+from crewlet.features.forge.client import Forge, if_allowed, unless_refused
 from crewlet.features.forge.forges import Forges, seats_by_place
 from crewlet.features.forge.links import Copy, Link, place_of
 from crewlet.features.forge.people import People
-from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery
+from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery, seconds
 from crewlet.features.polling.poller import RepositoryPoller
 from crewlet.features.tracker.commands import (
     ADD_COMMENT,
@@ -63,7 +64,13 @@ class Intake:
         self._people = People(self._company, forge)
         self._seats = seats_by_place(self._company)[place_of(forge.address)]
         self._poller = RepositoryPoller(
-            forge.api, forge.address.name, host.store, host.clock, self._take, reader="items"
+            forge.api,
+            forge.address.name,
+            host.store,
+            host.clock,
+            self._take,
+            "items",
+            self._take_edit,
         )
 
     async def poll(self) -> None:
@@ -75,6 +82,7 @@ class Intake:
         for number in numbers:
             if issue := await self._forge.issue(number):
                 await self._poller.peek(issue)
+                await self._take_edit(issue)
 
     async def _take(self, one: Delivery) -> None:
         key = await self._links.key_of(self._address, _number(one))
@@ -101,7 +109,9 @@ class Intake:
             return
         if item is None:
             await self._file(one, seat)
-        elif item.state not in OPEN_STATES:
+            return
+        await self._links.change(item.id, lambda link: replace(link, handed_by=_sender(one)))
+        if item.state not in OPEN_STATES:
             await self._reopen(one, item, seat)
         elif item.assignee != seat:
             await self._change(one, item, assignee=seat)
@@ -110,7 +120,7 @@ class Intake:
         issue = one.payload["issue"]
         author = _author(issue)
         is_strangers = await self._people.standing(author) != "writer"
-        comments, omitted = await self._earlier_comments(one)
+        comments, omitted = await self._of_writers(await self._posts(_number(one), before=one))
         new = CreateItem(
             title=issues.title_of(issue, is_strangers=is_strangers),
             body=issues.body_of(issue, comments, omitted, is_strangers=is_strangers),
@@ -126,30 +136,24 @@ class Intake:
             return
         number = _number(one)
         facts = {"place": place_of(self._address), "issue": number, "replies_to": number}
+        facts |= {"handed_by": _sender(one), "wording": issues.wording_of(issue)}
         await self._links.change(
             item.id, lambda link: replace(link, **facts, is_strangers=is_strangers)
         )
         await self._links.attach(self._address, number, item.key)
 
-    async def _earlier_comments(
-        self, one: Delivery, since: Sequence[str] = ()
-    ) -> tuple[list[Payload], int]:
-        """Return those of writers, and the number of the others, `since` the last such action."""
-        kept: list[Payload] = []
-        omitted = 0
-        for earlier in await self._poller.history(await self._forge.issue(_number(one))):
-            if earlier.id == one.id:
-                break
-            if earlier.payload["action"] in since:
-                kept.clear()
-                omitted = 0
-            if earlier.event != "issue_comment" or await self._forge.is_own(_post(earlier)):
-                continue
-            if await self._people.standing(_sender(earlier)) == "writer":
-                kept.append(_post(earlier))
-            else:
-                omitted += 1
-        return kept, omitted
+    async def _posts(self, number: int, before: Delivery) -> list[Delivery]:
+        """Return what people have written in a thread, up to that event if the thread has it."""
+        issue = await self._forge.issue(number) if number else {}
+        history = await self._poller.history(issue) if issue else []
+        earlier = takewhile(lambda one: one.id != before.id, history)
+        posts = (one for one in earlier if issues.words_of(_post(one)))
+        return [one for one in posts if not await self._forge.is_own(_post(one))]
+
+    async def _of_writers(self, posts: Sequence[Delivery]) -> tuple[list[Payload], int]:
+        """Also return the number of the others."""
+        kept = [one for one in posts if await self._people.standing(_sender(one)) == "writer"]
+        return [*map(_post, kept)], len(posts) - len(kept)
 
     async def _end(self, one: Delivery, item: Detail) -> None:
         is_about_seat = one.payload["action"] == "closed" or self._seat_for(one.payload)
@@ -171,11 +175,46 @@ class Intake:
 
     async def _reopen(self, one: Delivery, item: Detail, seat: str | None) -> None:
         """A closed item takes no comments, so it gets those of that time now."""
-        comments, omitted = await self._earlier_comments(one, since=ENDINGS)
+        comments, omitted = await self._of_writers(await self._missed(one, item))
         if any(self._people.author(_author(post)).guest for post in comments):
             await self._links.change(item.id, lambda link: replace(link, has_guest=True))
         comment = issues.discussion(comments, omitted)
         await self._change(one, item, state="todo", assignee=seat, comment=comment)
+
+    async def _missed(self, reopening: Delivery, item: Detail) -> list[Delivery]:
+        """Return the posts in both threads, since the item last opened, that it does not have."""
+        link = await self._links.of_item(item.id)
+        states = (one for one in reversed(item.history) if one.field == "state")
+        opened = next((one.at for one in states if one.old not in OPEN_STATES), item.opened_at)
+        since = (datetime.fromisoformat(opened) + self._forge.api.skew).timestamp() - AT_ONCE_S
+        copied = {copy.at.timestamp() for copy in link.copies}
+        posts = await self._posts(link.issue, reopening) + await self._posts(link.pull, reopening)
+        missed = (one for one in posts if one.at >= since and one.at not in copied)
+        return sorted(missed, key=lambda one: one.at)
+
+    async def _take_edit(self, listed: Payload) -> None:
+        """No forge names the editor. Only on a writer's issue must that be a writer."""
+        number = fields.number(listed, "number") or 0
+        key = "" if listed.get("pull_request") else await self._links.key_of(self._address, number)
+        if (item := await self._board.item(key)) is None or item.state not in OPEN_STATES:
+            return
+        link = await self._links.of_item(item.id)
+        if link.is_strangers or link.wording == issues.wording_of(listed):
+            return
+        issue = await self._forge.issue(number)  # the list may be older than the link
+        if await self._people.standing(_author(issue)) != "writer":
+            return
+        wording = issues.wording_of(issue)
+        if link.wording not in ("", wording):
+            await self._links.change(item.id, lambda link: _hearing(link, number, is_guest=True))
+            by = replace(self._people.author(_author(issue)), guest=True)
+            at = datetime.fromtimestamp(seconds(issue, "updated_at"), UTC)
+            comment = AddComment(key=item.key, text=issues.edit_of(issue))
+            with suppress(Rejected):  # the item was purged
+                await self._board.write(
+                    ADD_COMMENT, comment, by, self._board.op_id(at, key, wording)
+                )
+        await self._links.change(item.id, lambda link: replace(link, wording=wording))
 
     async def _change(self, one: Delivery, item: Detail, **changes: Any) -> None:
         by = self._people.author(_sender(one))
@@ -206,26 +245,21 @@ class Intake:
         by = self._people.author(_sender(one))
         if one.payload["action"] == "edited":  # perhaps by another writer
             by = replace(by, guest=True)
+        is_approver = by.name in self._company.approvers_of(item.assignee or "")
+        is_void_yes = read_answer(text).answer == "yes" and not is_approver and not item.questions
+        if is_void_yes and (await self._links.of_item(item.id)).pull:
+            await self._explain_yes(one, item)
+            if not await self._board.ends_with_question(item):
+                return
         await self._links.change(item.id, lambda link: _hearing(link, number, by.guest))
-        comment = AddComment(key=item.key, text=text, replies=not by.guest)
-        if position := await self._board.write(ADD_COMMENT, comment, by, self._op_id(one)):
+        if position := await self._board.comment(item, text, by, self._op_id(one)):
             copy = Copy(position, datetime.fromtimestamp(one.at, UTC), _review(one))
             await self._links.change(item.id, lambda link: _with_copy(link, copy))
-        is_approver = by.name in self._company.approvers_of(item.assignee or "")
-        if read_answer(text).answer == "yes" and not is_approver and not item.questions:
-            await self._explain_yes(one, item)
 
     async def _explain_yes(self, one: Delivery, item: Detail) -> None:
-        if not (await self._links.of_item(item.id)).pull:
-            return
         text = ONLY_A_REVIEW.format(login=_sender(one))
         marker = f"{item.id}-{digest_of(_sender(one).encode())[:8]}"
-        try:
-            await self._forge.comment_once(_number(one), text, marker)
-        except PostFailed as failure:  # as in a locked thread; it must not hold up later events
-            if failure.kind == "outage":
-                raise
-            log.warning("reply_not_posted", item=item.key, reason=str(failure))
+        await unless_refused(self._forge.comment_once(_number(one), text, marker))
 
     async def _is_writers(self, one: Delivery) -> bool:
         login = _sender(one)

@@ -35,7 +35,7 @@ class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
     issue: int = 0
     pull: int = 0
     replies_to: int = 0
-    """Where a writer has last spoken, and the agent's comments go."""
+    """Where a writer has last spoken."""
     is_strangers: bool = False
     has_guest: bool = False
     """The item has the words of a person without a role."""
@@ -45,6 +45,18 @@ class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The ids of strangers' comments."""
     copies: tuple[Copy, ...] = ()
     """The latest comments of writers."""
+    handed_by: str = ""
+    """The login of the person who last gave the issue to an agent."""
+    wording: str = ""
+    """A digest of the issue's title and text, as the agent has them."""
+
+
+class Shown(Struct, frozen=True, array_like=True):
+    """The status comment of the item `key` is on the thread `number`, and says `state`."""
+
+    key: str
+    number: int = 0
+    state: str = ""
 
 
 def place_of(address: Address) -> str:
@@ -81,6 +93,14 @@ class Links:
 
     async def set_posted(self, address: Address, position: str) -> None:
         await self._put(f"posted.{place_of(address)}", position)
+
+    async def shown(self, address: Address) -> dict[str, Shown]:
+        """Return the status comments that may still change, by the id of their item."""
+        entry = await self._store.get(LINKS, f"shown.{place_of(address)}")
+        return {} if entry is None else msgspec.json.decode(entry.value, type=dict[str, Shown])
+
+    async def set_shown(self, address: Address, shown: dict[str, Shown]) -> None:
+        await self._store.put(LINKS, f"shown.{place_of(address)}", msgspec.json.encode(shown))
 
     async def _text(self, key: str) -> str:
         entry = await self._store.get(LINKS, key)

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import re
-import textwrap
 import unicodedata
+from collections.abc import Collection
 from typing import Final
 
-from crewlet.features.checks.people.items import code_block
 from crewlet.redaction import redacted
-
-WIDTH: Final = 100
 
 _CLOSING: Final = re.compile(
     r"\b((?:close[sd]?|fix(?:e[sd])?|resolve[sd]?|reopen(?:s|ed)?):?)\s{0,20}"
@@ -26,6 +23,7 @@ _HIDDEN: Final = re.compile(
     r"""|\s(?:"[^"\n]*"|'[^'\n]*')(?=\))""",  # the title of a link
     re.IGNORECASE | re.DOTALL | re.MULTILINE,
 )
+_DRAFT: Final = re.compile(r"^(?:\s*(?:(?:wip|draft):|\[(?:wip|draft)\]))+", re.IGNORECASE)
 _COLOURS: Final = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 _LOG_TIMES: Final = re.compile(r"^\ufeff?\d{4}-\d\d-\d\dT[\d:.]+Z ", re.MULTILINE)
 
@@ -36,23 +34,18 @@ def closed_by(text: str) -> list[str]:
 
 
 def as_title(text: str) -> str:
-    """Return a line that mentions no person and closes no issue."""
-    return re.sub(r"(?<!\w)@(?=\w)", "@ ", _closing_nothing(text))
+    """Return a line that makes no draft, mentions no person and closes no issue."""
+    line = _DRAFT.sub("", closing_nothing(text)).strip()
+    return re.sub(r"(?<![\w`])@[\w/-]+", r"`\g<0>`", line)
 
 
-def as_quotation(text: str) -> str:
-    """Return an agent's text as a block that mentions no person and closes no issue.
-
-    A block alone is not enough: a squash may copy it into a commit's message."""
-    lines = _closing_nothing(text).replace("<!-- crewlet:", "<!-- crewlet ").splitlines()
-    wrapped = (
-        textwrap.fill(one, WIDTH, break_long_words=False, break_on_hyphens=False) for one in lines
+def closing_nothing(text: str, but: Collection[int] = ()) -> str:
+    """Code is changed too, because a squash may copy it into a commit's message."""
+    allowed = {f"#{number}" for number in but}
+    return _CLOSING.sub(
+        lambda found: found[0] if found[2] in allowed else f"{found[1]} issue {found[2]}",
+        redacted(printable(text)),
     )
-    return code_block("\n".join(wrapped))
-
-
-def _closing_nothing(text: str) -> str:
-    return _CLOSING.sub(r"\1 issue \2", redacted(printable(text)))
 
 
 def as_shown(text: str) -> str:

@@ -15,8 +15,9 @@ from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import PullRequest
 from crewlet.features.checks.machine.row import ENDED, Item
 from crewlet.features.forge import description, times
+from crewlet.features.forge.client import unless_refused
 from crewlet.features.forge.links import Link, place_of
-from crewlet.features.forge.markup import printable
+from crewlet.features.forge.markup import as_title, printable
 from crewlet.features.forge.visit import Visit
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.tracker.arguments import ListEdit
@@ -39,6 +40,7 @@ async def open_once(visit: Visit) -> None:
         found = await _reopen(visit) or await _open(visit)
     if found is not None:
         await _link(visit, found)
+        await _describe_adopted(visit, found)
         await visit.apply(pull_inputs.Opened(found))
     elif visit.row.state in ENDED:
         await visit.apply(pull_inputs.Left())
@@ -85,12 +87,20 @@ async def _reopen(visit: Visit) -> PullRequest | None:
 
 async def _open(visit: Visit) -> PullRequest:
     subjects = await visit.subjects(exact=True)
-    await visit.apply(pull_inputs.Opening(visit.host.clock.now()))
+    titles = (description.title_of(visit.row), *(as_title(one.item.title) for one in subjects))
+    title = next(filter(None, titles), visit.row.branch)[:MAX_TITLE]
+    await visit.apply(pull_inputs.Opening(visit.host.clock.now(), title))
     row = visit.row
-    title = description.title_of(subjects) or row.branch
     return await visit.forge.open_pull(
         row.branch, row.base, title, description.body_of(row, subjects)
     )
+
+
+async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
+    """A pull request that a person has opened gets the node's block below their words, once."""
+    if found.state == "open" and description.START not in found.body:
+        body = f"{found.body}\n\n{description.body_of(visit.row, await visit.subjects())}"
+        await unless_refused(visit.forge.edit_pull(found.number, body=body.lstrip()))
 
 
 async def _link(visit: Visit, found: PullRequest) -> None:

@@ -1,4 +1,4 @@
-"""Posts what an item's agent says on the issue or pull request where a writer has last spoken."""
+"""Posts what an item's agent says on its issue or its pull request."""
 
 from __future__ import annotations
 
@@ -10,13 +10,16 @@ import structlog
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.forge.client import Forge
+from crewlet.features.forge.description import verdict_of
 from crewlet.features.forge.forges import Forges
-from crewlet.features.forge.links import place_of
-from crewlet.features.forge.markup import as_quotation, within
+from crewlet.features.forge.inert import as_markdown
+from crewlet.features.forge.links import Link, place_of
+from crewlet.features.forge.markup import within
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.tracker.queries import Changes, Show
+from crewlet.features.tracker.items import OPEN_STATES
+from crewlet.features.tracker.queries import Changes, Show, start_of
 from crewlet.features.tracker.questions import CHANGES, SHOW
-from crewlet.features.tracker.results import CommentView, Entry
+from crewlet.features.tracker.results import CommentView, Detail, Entry
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected
 
@@ -52,24 +55,52 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
         return
     item = shown.value
     link = await forges.links.of_item(item.id)
-    if link.place != place_of(forge.address) or not link.replies_to or change.by != item.assignee:
+    if link.place != place_of(forge.address) or change.by != item.assignee:
         return
     [comment] = item.comments
     rows = await LandingStore(forges.host.store).of_item(item.id)
     verdict, words = _verdict_and_words(comment, rows)
-    quoted = as_quotation(within(words, POST_BYTES))
-    options = as_quotation("\n".join(comment.options)) if comment.options else ""
-    text = f"The agent `{comment.by}` {'asks' if comment.ask else 'says'} on {item.key}:\n{quoted}"
-    if verdict:
-        text = f"The verdict of crewlet:\n{as_quotation(verdict)}\n{text}"
+    is_private = not (link.replies_to or verdict)  # the item's talk has been only in the tracker
+    if is_private or any(_is_description(comment, row) for row in rows):
+        return
+    asked = forges.host.company().seat(comment.ask) if comment.ask else None
+    login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
+    text = _text_of(comment, words, verdict, login)
     try:
-        await forge.comment_once(
-            link.replies_to, f"{text}\n{options}".strip(), f"{item.id}-{comment.number}"
-        )
+        number = _thread_for(change, item, link, rows)
+        await forge.comment_once(number, text, f"{item.id}-{comment.number}")
     except PostFailed as failure:
         if failure.kind != "permanent" and failure.status != 422:
             raise
         log.warning("reply_not_posted", item=item.key, reason=str(failure))
+
+
+def _thread_for(change: Entry, item: Detail, link: Link, rows: Sequence[Landing]) -> int:
+    """A writer is answered where they spoke. All else goes to the pull request, if there is one."""
+    spoken = link.copies[-1].position if link.copies else 0
+    own = (one for one in item.history if one.field == "comment" and one.by == change.by)
+    replying_turn = next((one.turn for one in own if start_of(one.position) > spoken), "")
+    if spoken and link.replies_to and replying_turn == change.turn:
+        return link.replies_to
+    is_open = any(row.pull is not None and row.pull.state == "open" for row in rows)
+    if is_open or item.state not in OPEN_STATES:
+        return link.pull or link.issue
+    return link.issue or link.pull
+
+
+def _text_of(comment: CommentView, words: str, verdict: str, asked: str) -> str:
+    """`asked` is the login of the person to whom a question goes."""
+    verb = f"asks {asked and '@'}{asked}".strip() if comment.ask else "says"
+    options = "\n".join(f"- {one}" for one in comment.options)
+    said = as_markdown(f"{within(words, POST_BYTES)}\n\n{options}")
+    parts = [verdict and verdict_of(verdict), f"The agent `{comment.by}` {verb}:", said]
+    return "\n\n".join(filter(None, parts))
+
+
+def _is_description(comment: CommentView, row: Landing) -> bool:
+    """An answer that was cut for the description is posted whole."""
+    is_of_turn = row.described_in == comment.turn and not comment.ask
+    return is_of_turn and comment.text.strip().endswith(row.description.strip())
 
 
 def _verdict_and_words(comment: CommentView, rows: Sequence[Landing]) -> tuple[str, str]:

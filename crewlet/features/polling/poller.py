@@ -53,7 +53,9 @@ class Cursor(Struct):
 
 
 class RepositoryPoller:
-    """Each `reader` has its own cursor. Methods raise PostFailed, StoreUnavailable, BrokerError."""
+    """Each `reader` has its own cursor. Methods raise PostFailed, StoreUnavailable, BrokerError.
+
+    `on_change` gets each changed issue after its deliveries, because an edit has none."""
 
     def __init__(
         self,
@@ -63,12 +65,14 @@ class RepositoryPoller:
         clock: Clock,
         publish: Callable[[Delivery], Awaitable[None]],
         reader: str = "",
+        on_change: Callable[[Payload], Awaitable[None]] | None = None,
     ) -> None:
         self._api = api
         self._path = f"/repos/{repo}"
         self._store = store
         self._clock = clock
         self._publish = publish
+        self._on_change = on_change
         name = f"{api.url} {repo.casefold()} {reader}".rstrip()
         self._key = hashlib.sha256(name.encode()).hexdigest()[:24]
         self._is_gitea = api.url.endswith(GITEA_API)
@@ -91,6 +95,8 @@ class RepositoryPoller:
                 await self._publish(self._completed(one, repository))
                 cursor.done[one.id] = one.at
                 await self._save(cursor)
+            if self._on_change is not None:
+                await self._on_change(issue)
             if changed_at < began - SETTLED_S:
                 cursor.done[version] = changed_at
         await self._advance(cursor, began)

@@ -25,7 +25,9 @@ class PullRequest(Struct, frozen=True, kw_only=True):
     is_draft: bool = False
     head: str
     base: str
+    title: str = ""
     body: str = ""
+    author: str = ""
     merge: str = ""
     merged_by: str = ""
     mergeability: str = ""
@@ -61,6 +63,17 @@ class BotReview(Struct, frozen=True, kw_only=True):
     text: str
     objects: bool = False
     has_lines: bool = False
+
+
+class ReviewRequest(Struct, frozen=True):
+    """Of the logins that the node has `tried`, the forge has `asked` these to review `commit`.
+
+    `after` is the id of their latest review at that time."""
+
+    commit: str
+    after: int
+    tried: tuple[str, ...]
+    asked: tuple[str, ...]
 
 
 class MergeResult(Struct, frozen=True):
@@ -147,6 +160,11 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     number: int = 0
     url: str = ""
     merge: str = "off"
+    title: str = ""
+    """The last that the node has given it."""
+    review_request: ReviewRequest | None = None
+    closed_claim: str = ""
+    """The commit that was claimed as done when a person closed it."""
 
     tries: int = 0
     """The requests to open it. Each is stored before it is sent."""

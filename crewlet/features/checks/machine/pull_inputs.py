@@ -13,6 +13,7 @@ from crewlet.features.checks.machine.pull import (
     MergeResult,
     PullRequest,
     Review,
+    ReviewRequest,
 )
 from crewlet.features.checks.machine.row import Hold, Item
 from crewlet.features.checks.machine.yes import Remark
@@ -28,12 +29,31 @@ class Opening(Input, frozen=True):
     """The node is about to ask the forge for a pull request."""
 
     at: datetime
+    title: str = ""
 
 
 class Opened(Input, frozen=True):
     """The node has opened or found the pull request."""
 
     found: PullRequest
+
+
+class Reopened(Input, frozen=True):
+    """The item of a closed pull request is open again, with no news for the agent."""
+
+    found: PullRequest
+
+
+class Titled(Input, frozen=True):
+    """The node has changed the title."""
+
+    title: str
+
+
+class Requested(Input, frozen=True):
+    """The node has requested a review, or needs none any more."""
+
+    request: ReviewRequest | None
 
 
 class Left(Input, frozen=True):

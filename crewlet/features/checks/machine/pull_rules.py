@@ -79,12 +79,22 @@ def passed(row: Landing, given: Passed) -> Landing:
     return judged(row, found.held_by("This commit has failed on the forge." if is_unmended else ""))
 
 
+def described(row: Landing) -> Landing:
+    """Keep the answer of the first claim that passes, because later ones tell only of repairs."""
+    was_opened = pull_of(row).state in ("open", "closed")
+    if row.description or was_opened or not (row.is_claimed and row.answer.strip()):
+        return row
+    return replace(row, description=row.answer, described_in=row.source.origin.turn_id)
+
+
 def _wanting_pull(row: Landing) -> Landing:
     """A closed pull request is opened again, and work after a merge gets a new one."""
     pull = pull_of(row)
     if pull.is_followed:
         return row
-    reopened = Pull(number=pull.number, used_reviews=pull.used_reviews, heard=pull.heard)
+    reopened = Pull(
+        number=pull.number, title=pull.title, used_reviews=pull.used_reviews, heard=pull.heard
+    )
     return replace(row, pull=reopened if pull.state == "closed" else Pull())
 
 
@@ -124,11 +134,33 @@ def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
     _expect(row, "submitted")
     pull = pull_of(row)
     first = pull.first_try or given.at
+    row = with_pull(row, title=given.title)
     return with_pull(row, number=0, tries=pull.tries + 1, first_try=first, last_try=given.at)
 
 
 def _opened(row: Landing, given: pull_inputs.Opened) -> Landing:
     return with_pull(row, state="open", number=given.found.number, url=given.found.url)
+
+
+def _reopened(row: Landing, given: pull_inputs.Reopened) -> Landing:
+    """The claim counts again. A yes has ended with the closing."""
+    _expect(row, "withdrawn")
+    found = given.found
+    if found.state != "open" or not found.head == row.head == pull_of(row).closed_claim:
+        raise Stale("its pull request is not open with the claimed commit")
+    items = tuple(replace(item, claim="done") for item in row.items)
+    row = with_pull(row, state="open", closed_claim="", review_request=None)
+    row = with_head(row, since=None, green_since=None, queued_since=None)
+    return submitted(replace(row, items=items, claim=row.head))
+
+
+def _titled(row: Landing, given: pull_inputs.Titled) -> Landing:
+    return with_pull(row, title=given.title) if row.has_pull else row
+
+
+def _requested(row: Landing, given: pull_inputs.Requested) -> Landing:
+    _expect(row, *JUDGED)
+    return with_pull(row, review_request=given.request)
 
 
 def _left(row: Landing, given: pull_inputs.Left) -> Landing:
@@ -207,7 +239,8 @@ def _not_rebased(row: Landing, *, can_mend: bool) -> Landing:
 def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
     found = given.found
     if found.state == "closed":
-        row = with_pull(row, state="closed")
+        is_done = row.state in ("submitted", "waiting") and "review" not in row.claims.values()
+        row = with_pull(row, state="closed", closed_claim=row.claim if is_done else "")
         return row if row.state in ENDED else withdrawn(row)
     check = row.check
     if check is None or check.head != found.head:
@@ -236,6 +269,9 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     pull_inputs.Filed: _filed,
     pull_inputs.Opening: _opening,
     pull_inputs.Opened: _opened,
+    pull_inputs.Reopened: _reopened,
+    pull_inputs.Titled: _titled,
+    pull_inputs.Requested: _requested,
     pull_inputs.Seen: _seen,
     pull_inputs.Fetched: _fetched,
     pull_inputs.Postponed: _postponed,

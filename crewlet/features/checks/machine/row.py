@@ -190,6 +190,9 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     source: Source = Source()
     answer: str = ""
     """The start of the agent's last answer."""
+    description: str = ""
+    """The answer for the body of its pull request, from the turn `described_in`."""
+    described_in: str = ""
 
     claim: str = ""
     """The commit that the agent has called finished. News for the agent clears it."""
@@ -317,9 +320,24 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.state == "approved"
 
     @property
+    def account(self) -> str:
+        """The agent's words, for the person who decides about the whole change."""
+        if self.description in ("", self.answer):
+            return self.answer
+        return f"{self.description}\n\n{self.answer}".strip()
+
+    @property
+    def reviewers(self) -> tuple[str, ...] | None:
+        """The logins that were asked on the forge to review this commit. None if it needs none."""
+        request = None if self.pull is None else self.pull.review_request
+        return request.asked if request and request.commit == self.head else None
+
+    @property
     def waits_for(self) -> str:
         if self.state == "approved":
             return f"its merge ({self.reason})" if self.reason else "its merge"
+        if self.hold is not None and self.hold.code == "review" and self.reviewers == ():
+            return f"{self.hold.text}; the node could ask no reviewer, so ask a colleague"
         return "" if self.hold is None else self.hold.text
 
 

@@ -85,6 +85,7 @@ def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
     if row.state == "merged":
         row = owing(row, *(Reopen(item.key) for item in given.items))
     if row.state in ENDED:
+        row = replace(row, description="", described_in="")
         ids = {item.id for item in given.items}
         row = replace(row, items=tuple(item for item in row.items if item.id in ids))
     return _with_items(with_new_work(row, work), given.items)
@@ -145,6 +146,8 @@ def _passed(row: Landing, given: inputs.Passed) -> Landing:
         return judged(row, found if given.merge == "off" else found.held_by(sentences.CLOSED))
     if row.state != "approved":
         row = owing(row, CloseQuestion(sentences.no_answer_needed(found)))
+    if given.submits:
+        row = pull_rules.described(row)
     if (unreviewed := reviewer_rules.held_back(row, given)) is not None:
         return unreviewed
     if given.submits:

@@ -33,6 +33,14 @@ STATES: Final = {
     "ask": "The state done then asks a person to merge it, who reads your answer.",
 }
 
+PULL_REQUEST: Final = (
+    "The node opens or updates the pull request. Its title is the subject of your first commit, "
+    "and your commits' text goes into the history, so follow the repository's conventions. Its "
+    "description is your answer when finished work first passes the check: until then, describe "
+    "the whole change in each such answer, in the repository's template if it has one, within "
+    "4,000 characters. Later answers are comments."
+)
+
 FINISH: Final = "workspace_finish"
 WITHOUT_ITEM: Final = (
     f"A push merges nothing. Call `{FINISH}` if the task asks for this change and it is finished: "

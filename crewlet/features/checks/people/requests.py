@@ -43,7 +43,7 @@ async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
     if await host.runs.find(row.seat, row.request) is not None:
         return
     company = host.company()
-    request = replace(_request(row), title=await _title(host, row), agent_said=row.answer)
+    request = replace(_request(row), title=await _title(host, row), agent_said=row.account)
     await _save_origin(host, row)
     await host.runs.ask_person(
         row.seat,

@@ -33,7 +33,7 @@ def view_of(host: Host, row: Landing) -> Work:
         row.work,
         state=row.state,
         base=row.base,
-        answer=row.answer,
+        answer=row.account,
         reason=row.reason,
         waits_for=row.waits_for,
         pull_request=row.pull.url if row.pull else "",

@@ -1,0 +1,47 @@
+"""Goes on with a pull request that a person has closed and reopened, without a turn."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from crewlet.features.checks.keeper import Keepers
+from crewlet.features.checks.machine.inputs import Stale
+from crewlet.features.checks.machine.pull_inputs import Reopened
+from crewlet.features.checks.people.holds import Holds
+from crewlet.features.forge.board import Board
+from crewlet.features.forge.forges import Forges
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.tracker.queries import start_of
+from crewlet.features.tracker.results import Detail
+from crewlet.sources import Notification
+from crewlet.sources.native import POSITION
+from crewlet.turns.pending import PendingTurn
+
+
+async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
+    """Return why the event starts no turn, or ''. Raises CrewletError."""
+    key = str(event.metadata.get("key", ""))
+    seat = work.seat.handle
+    item = await Board(forges.host).item(key)
+    if item is None or not _only_reopens(item, event):
+        return ""
+    keepers = forges.host.find(Keepers)
+    assert keepers is not None
+    keeper = keepers.of(seat, work.partition.fence)
+    for row in await keeper.store.of_item(item.id):
+        if row.pull is None or row.pull.state != "closed" or row.keys != (key,):
+            continue
+        if await Holds(forges.host, seat, exact=True).words(key, row.items[0].read):
+            return ""
+        with suppress(PostFailed, Stale):  # the agent takes it up instead
+            async with forges.of(seat) as forge:
+                await keeper.apply(row, Reopened(await forge.pull(row.pull.number)))
+            return "its pull request goes on unchanged"
+    return ""
+
+
+def _only_reopens(item: Detail, event: Notification) -> bool:
+    position = start_of(str(event.metadata.get(POSITION, "")))
+    changes = (one for one in item.history if start_of(one.position) == position)
+    changed = [(one.field, one.old) for one in changes if one.field != "followers"]
+    return item.state == "todo" and changed == [("state", "dropped")]
