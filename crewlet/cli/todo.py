@@ -264,7 +264,7 @@ def _may_land(work: Row) -> bool:
 
 def _is_on_forge(work: Row) -> bool:
     """Such work takes a yes, which counts once the forge allows the merge."""
-    return bool(work["state"] == "submitted" and (work["check"] or {}).get("verdict") == "passed")
+    return bool(work["state"] == "submitted" and work["check"])
 
 
 def _decide_work(id: str, text: str, data: Path, out: Output, state: str = "") -> bool:

@@ -72,14 +72,13 @@ def test_a_yes_that_cannot_merge_yet_says_why_where_the_person_looks(tmp_path):
     with on_github(tmp_path) as forge, working(forge, **keys) as team:
         key, issue = team.hand_over(*work("echo a > a.txt"))
         pull = team.pull(key)
-        (reply,) = team.wait(lambda: forge.comments(issue))
-        verdict, _, words = reply.partition("The agent `dev` says")
+        words, _, verdict = forge.pull(pull)["body"].partition("The agent `dev` wrote")
         assert "Check passed" in verdict
         assert "Check passed" not in words
         team.ci(key)
-        team.wait(lambda: "is ready" in " ".join(forge.pull(pull)["body"].split()))
-        forge.comment("ada", pull, "yes")
-        team.wait(lambda: "to allow its merge" in forge.pull(pull)["body"])
-        assert "ready" not in forge.pull(pull)["body"]
-        assert "to allow its merge" in team.text("todo")
-        team.wait(lambda: "to allow its merge" in team.log.read_text())
+        team.until_waits(key, "an approving review")
+        team.text("approve", key)
+        team.wait(lambda: team.work(key)["approved"])
+        team.wait(lambda: "Waiting for a review" in forge.standing(issue))
+        assert "an approving review" in " ".join(team.text("todo").split())
+        team.wait(lambda: "an approving review" in team.log.read_text())

@@ -31,8 +31,8 @@ def test_an_issue_survives_red_ci_a_requested_change_and_a_conflict(forge):
         team.ci(key, "failure", "test_add expected two")
         team.ci(key)
         assert "test_add expected two" in team.requests[key][-1]
-        team.until_waits(key, "approval")
-        assert "approval" in team.text("report")
+        team.until_waits(key, "approving review")
+        assert "approving" in team.text("report")
         assert not team.work(key)["mergeable"]
 
         forge.request_changes("ada", pull, "Not yet", [("hello.txt", 1, "Write three")])
@@ -58,7 +58,7 @@ def test_an_issue_survives_red_ci_a_requested_change_and_a_conflict(forge):
         spent = team.call("report")[0]["cost_usd"]
         assert team.item(key)["cost"]["cost_usd"] == pytest.approx(spent, abs=1e-4)
         assert forge.pull(pull)["html_url"] in team.text("work", "show", key)
-        assert "was not given 1 comment" in forge.pull(pull)["body"]
+        team.wait(lambda: "was not given 1 comment" in forge.standing(issue))
 
 
 @pytest.mark.certifies(1046, 1048)
@@ -109,8 +109,11 @@ def test_a_fault_after_each_kind_of_write_doubles_nothing(forge, fault):
         return team.wait(is_found)
 
     with working(forge) as team:
-        key, issue = team.hand_over(*work("echo 1 > a.txt"))
+        key = "ENG-1"
+        team.plans[key] = work("echo 1 > a.txt")
         forge.fault = strike_once
+        issue = forge.open_issue("ada", "Some work")
+        forge.label("ada", issue, "crewlet")
         [pull] = surviving(forge.pulls)
         forge.edit_issue("ada", pull["number"], body="A note of mine")
         surviving(lambda: len(struck) == 3)
@@ -122,8 +125,7 @@ def test_a_fault_after_each_kind_of_write_doubles_nothing(forge, fault):
         assert team.filed() == [key]
         assert forge.writes.count("POST pulls") == 1
         assert forge.writes.count(f"POST issues/{issue}/comments") == 1
-        assert forge.pull(pull["number"])["body"].startswith("A note of mine")
-        assert forge.pull(pull["number"])["body"].count("Check passed") == 1
+        assert forge.pull(pull["number"])["body"] == "A note of mine"
 
 
 @pytest.mark.certifies(1044, 1047)

@@ -81,7 +81,8 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     found = await _work_on(host, args.of)
     work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
     is_stop = verdict.answer != "yes" and work is not None and work.merges and work.is_unmerged
-    if work is None or not (work.mergeable or work.approved or is_stop):
+    is_on_forge = work is not None and work.merges and work.state == "submitted"
+    if work is None or not (work.mergeable or work.approved or is_stop or is_on_forge):
         what = f"{args.commit[:7]!r} of {args.of[:SHOWN]!r}"
         raise Refused("not_so", f"{what} is not ready to be merged; see `crewlet work show`")
     keepers = host.find(Keepers)
