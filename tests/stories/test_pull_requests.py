@@ -33,9 +33,9 @@ def forge(tmp_path, monkeypatch):
 
 
 def stays_open(team, pull):
-    """Whether the node reads the pull request four more times without merging it."""
+    """Whether the node goes on reading the pull request. A visit that merges reads it often."""
     reads, path = team.forge.reads, f"pulls/{pull}/reviews"
-    end = reads[path] + 4
+    end = reads[path] + 8
     team.wait(lambda: reads[path] >= end or team.forge.pull(pull)["merged"])
     return not team.forge.pull(pull)["merged"]
 
@@ -70,10 +70,12 @@ def test_only_a_writers_approval_is_a_yes(forge):
         forge.approve("triage", pull)
         forge.comment("triage", pull, "yes")
         assert stays_open(team, pull)
+        assert not team.work(key)["approved"]
 
         forge.approve("ada", pull)
         team.until_state(key, "done")
         assert team.on_main("a.txt") == "one"
+        assert "Approved-by: ada" in forge.git("git log -1 origin/main")
         assert len(team.requests[key]) == 4
 
 
