@@ -26,10 +26,6 @@ _METHODS: Final = {
     "rebase": "allow_rebase_merge",
 }
 _CLOSING_RULES: Final = ("pull_request", "required_status_checks", "update", "merge_queue")
-_IMPOSSIBLE: Final = {
-    "required_signatures": "signed commits",
-    "update": "a merge by a person who may bypass its rules",
-}
 _DEMANDS: Final = {
     "required_review_thread_resolution": "resolved conversations",
     "require_code_owner_review": "a code owner's approval",
@@ -63,8 +59,8 @@ class GitHub(Forge):
             fields.number(one, "parameters", "required_approving_review_count") for one in rules
         )
         is_closed = any(one.get("type") in _CLOSING_RULES for one in rules)
-        kinds = {fields.text(one, "type") for one in rules}
-        impossible = " and ".join(text for kind, text in _IMPOSSIBLE.items() if kind in kinds)
+        is_signed = any(one.get("type") == "required_signatures" for one in rules)
+        impossible = "signed commits" if is_signed else ""
         return Protection(
             closed_to_pushes=is_closed or bool(is_protected and not rules),
             required_approvals=max(filter(None, counts), default=0),
