@@ -76,13 +76,14 @@ def after_reading(row: Landing, seen: Seen) -> Landing:
 def _not_ready(row: Landing, seen: Seen) -> Landing:
     """The first keeps its place while CI tests its update."""
     head = head_of(row)
-    if head.place is None or pull_of(row).due == "fetch":
+    pull = pull_of(row)
+    if pull.due == "fetch":
         return row
-    is_first = head.place.first_since is not None and not seen.is_behind
+    is_first = bool(head.place and head.place.first_since) and not seen.is_behind
     has_failed = any(job.state == "red" for job in seen.jobs)
-    if is_first and row.is_under_way and not has_failed:
+    if head.place and is_first and row.is_under_way and not has_failed:
         return with_head(row, place=_renewed(head.place, seen.at))
-    if is_first and seen.found.mergeability == "blocked":
+    if (is_first or pull.lacks_approval) and seen.found.mergeability == "blocked":
         # Once the base moves, GitHub says only that the branch is behind.
         setback = Setback("blocked", snapshot.blocked_by(seen), _signs(row, seen))
         row = with_head(row, setback=setback)
@@ -179,4 +180,4 @@ def _signs(row: Landing, seen: Seen) -> str:
     reviews = sorted((one.by, one.id, one.approves) for one in seen.reviews)
     jobs = sorted((one.name, one.state, one.url) for one in seen.jobs)
     yes = row.yes.at.timestamp() if row.yes and row.yes.review is None else 0
-    return digest_of(ascii((reviews, seen.approvals, jobs, yes)).encode())
+    return digest_of(ascii((reviews, seen.approvals, seen.required_approvals, jobs, yes)).encode())
