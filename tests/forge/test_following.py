@@ -12,22 +12,23 @@ from crewlet.features.checks.machine.pull import Comparison, Pull
 from crewlet.features.checks.machine.row import Item, Landing
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.merge import settings_of
+from crewlet.features.checks.store import LandingStore
 from tests.forge.scene import played
 from tests.wakes.scene import seat
 
 
-async def submit(scene, number=1):
+async def submit(scene, number=1, handle="dev"):
     """Store the row that a turn leaves."""
-    await scene.new(by=seat("dev"), assignee="dev", state="review", wait_s=0)
+    await scene.new(by=seat(handle), assignee=handle, state="review", wait_s=0)
     item = await scene.item(f"ENG-{number}")
-    spec = scene.company.workspaces["dev"]
-    branch = f"crewlet/dev/eng-{number}"
+    spec = scene.company.workspaces[handle]
+    branch = f"crewlet/{handle}/eng-{number}"
     tips = {"head": scene.forge.server.git.tip(branch), "base": scene.forge.server.git.tip("main")}
     now = scene.host.clock.now()
     check = Finding(verdict="passed", text="Passed.", settings=settings_of(spec), at=now, **tips)
     row = Landing(
         repo=spec.repo,
-        work=Work(seat="dev", branch=branch, head=check.head, check=check),
+        work=Work(seat=handle, branch=branch, head=check.head, check=check),
         state="submitted",
         base="main",
         items=(Item(item.key, item.id, "done"),),
@@ -35,7 +36,7 @@ async def submit(scene, number=1):
     )
     scene.forge.protect(approvals=1)
     scene.forge.server.run_workflow(check.head, "success")
-    await scene.host.find(Keepers).latest("dev").apply(row, inputs.Adopted(row))
+    await scene.host.find(Keepers).latest(handle).apply(row, inputs.Adopted(row))
 
 
 def rows(scene):
@@ -138,3 +139,32 @@ def test_another_node_adopts_the_pull_request_and_closes_it_with_its_item():
         assert [one["state"] for one in forge.pulls()] == ["closed"]
 
     played(story)
+
+
+OPS = """\
+  - name: Ops
+    workspace: {repo: "https://git.invalid/acme/app.git", token: "${T}", forge: github, check: x}
+"""
+
+
+@pytest.mark.certifies(1400, 1401)
+def test_seats_on_two_nodes_share_one_queue():
+    async def waits(scene):
+        return {row.seat: row.waits_for for row in await LandingStore(scene.host.store).open()}
+
+    async def story(scene, forge):
+        forge.server._merge_state = lambda number: "unknown"
+        for number, handle in enumerate(("dev", "ops"), 1):
+            await submit(scene, number, handle)
+            await sleep(20)
+            forge.approve("reviewer", number)
+        await sleep(100)
+        await scene.start("n2")
+        await sleep(200)
+        assert {scene.host.fleet.owner_of(one) for one in ("dev", "ops")} == {"n1", "n2"}
+        assert (await waits(scene))["ops"] == "its turn in the queue for main"
+        forge.request_changes("reviewer", 1, "No")
+        await sleep(130)
+        assert (await waits(scene))["ops"] == "the forge to test its merge"
+
+    played(story, more=OPS)

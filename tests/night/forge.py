@@ -47,7 +47,7 @@ ISSUES = {
     "ENG-5": ([part(5, more="echo five >> hello.txt")], "done"),
     "ENG-6": ([part(6, "0"), part(6, "1"), part(6, "2")], "CI failed"),
     "ENG-7": ([part(7, more="echo BUG > seven.txt")], "Check failed"),
-    "ENG-8": ([part(8)], "approvals"),
+    "ENG-8": ([part(8)], "an approving review"),
     "ENG-9": ([part(9)], "a stranger's"),
     "ENG-10": ([part(10)], "done"),
 }
@@ -91,7 +91,7 @@ class Colleagues:
         return subprocess.run(command, cwd=self.forge.checkout, capture_output=True, text=True)
 
     def look(self):
-        pulls = {one["title"].partition(":")[0]: one for one in self.forge.pulls()}
+        pulls = {one["head"]["label"].rpartition("/")[2].upper(): one for one in self.forge.pulls()}
         for key, pull in pulls.items():
             head = pull["head"]["sha"]
             if head not in self.results:

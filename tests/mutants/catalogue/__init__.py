@@ -43,6 +43,7 @@ from tests.mutants.catalogue import (
     programs,
     promises,
     protocol,
+    pull_queue,
     queue,
     record,
     repositories,
@@ -129,6 +130,7 @@ TIERS = (
     checks,
     landings,
     forge,
+    pull_queue,
 )
 
 MUTANTS: dict[str, Mutant] = {mutant.name: mutant for tier in TIERS for mutant in tier.TIER.mutants}
