@@ -60,3 +60,23 @@ def test_a_role_can_leave_the_forge(role):
 
 def test_a_seat_pushes_only_its_own_branches_also_without_merge():
     assert company().workspaces["dev"].limits_pushes
+
+
+@pytest.mark.parametrize(
+    ("changes", "key"),
+    [
+        ({"forge": "GitHub"}, "forge"),
+        ({"reviewer": "Reviewer", "merge": "ask"}, "reviewer"),
+        ({"merge": "ask", "check": ""}, "merge"),
+        ({"per": "seat"}, "per"),
+        ({"sandbox": "off", "memory_mb": 512}, "sandbox"),
+        ({"merge": "ask", "push": ["refs/heads/main"]}, "push"),
+    ],
+)
+def test_a_wrong_inherited_value_is_refused_once_at_its_key(changes, key):
+    workspace = {name: value for name, value in (WORKSPACE | changes).items() if value}
+    roles = [{"name": "Dev", "workspace": {"keep_days": 3}}, {"name": "Reviewer"}]
+    file = {"name": "Acme", "project": "ENG", "workspace": workspace, "roles": roles}
+    with pytest.raises(ConfigError) as refused:
+        parse_company(json.dumps(file), env={"T": "t" * 20})
+    assert [one.path for one in refused.value.problems] == [f"workspace.{key}"]
