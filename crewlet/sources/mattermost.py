@@ -119,7 +119,7 @@ def _notification(event: str, reading: PostReading) -> Notification:
         sender=reading.sender,
         addressed=reading.addressed,
         subject=f"{kind if from_human else happened} in {where}" if where else happened,
-        body=_body(reading) or (f"{happened} in {where}" if where else happened),
+        body=mattermost_posts.body_of(reading) or (f"{happened} in {where}" if where else happened),
         occurrence=f"mattermost:{reading.occurrence}" if reading.occurrence else "",
         metadata=facts,
         involved=reading.involved,
@@ -135,19 +135,6 @@ def _verdict(event: str, reading: PostReading, partition: str) -> Verdict:
     if event == mattermost_posts.OUTGOING or reading.addressed:
         return "wake"
     return "follow"
-
-
-def _body(reading: PostReading) -> str:
-    """Return the text, the file names or the number of files, and forwarded posts."""
-    named = reading.facts.get("files", [])
-    count = len(reading.facts.get("file_ids", []))
-    lines = [
-        f"[file] {file.get('name', 'unnamed')} ({file.get('type', 'unknown type')})"
-        for file in named
-    ]
-    if count and not named:
-        lines = [f"[{count} file{'s' if count > 1 else ''}]"]
-    return "\n".join(part for part in (reading.text, *lines, *reading.forwarded) if part.strip())
 
 
 def _refused(event_type: str, detail: str) -> Skip:

@@ -87,7 +87,7 @@ def of_frame(frame: Payload) -> PostReading:
         addressed=_addressed(frame, post, sender) if from_human else (),
         from_human=from_human,
         fault=fault if event == POSTED else "",
-        text=fields.text(post, "message"),
+        text=_text(post),
         facts=facts,
         forwarded=tuple(_forwarded(post)),
         occurrence=place.message if event == POSTED else "",
@@ -108,6 +108,33 @@ def _answer(place: ChatPlace, sender: str, author: str, facts: Payload) -> PostR
         facts=facts,
         occurrence=f"{place.message}:{sender}:{emoji}:{facts.get('timestamp', '')}",
     )
+
+
+def body_of(reading: PostReading) -> str:
+    """Return the text, the file names or the number of files, and forwarded posts."""
+    named = reading.facts.get("files", [])
+    count = len(reading.facts.get("file_ids", []))
+    lines = [
+        f"[file] {file.get('name', 'unnamed')} ({file.get('type', 'unknown type')})"
+        for file in named
+    ]
+    if count and not named:
+        lines = [f"[{count} file{'s' if count > 1 else ''}]"]
+    return "\n".join(part for part in (reading.text, *lines, *reading.forwarded) if part.strip())
+
+
+def of_post(post: Payload) -> PostReading:
+    """Read a post that the server's API has returned."""
+    return of_frame({"event": POSTED, "data": {"post": post}})
+
+
+def _text(post: Payload) -> str:
+    """An integration's post often has only attachments."""
+    attached = (
+        fields.text(entry, "text") or fields.text(entry, "fallback")
+        for entry in fields.items(post, "props", "attachments")
+    )
+    return fields.text(post, "message") or "\n".join(filter(None, attached))
 
 
 def _forwarded(post: Payload) -> Iterator[str]:

@@ -256,10 +256,10 @@ class ChatThread:
         self._vendor = vendor
         self._root = {}
 
-    async def post(self, text):
+    async def post(self, text, **more):
         """The vendor has it, and does not deliver it."""
         await asyncio.sleep(1)
-        sent = {"text": text, "message": text, **self._root}
+        sent = {"text": text, "message": text, **self._root, **more}
         post = self._scene.vendors.add(self._vendor, "C9", sent, "UANN").as_json()
         self._root = self._root or {"thread_ts": post["ts"], "root_id": post["id"]}
         return post
@@ -288,6 +288,27 @@ def test_each_turn_reads_the_posts_that_its_log_lacks_once(model, vendor):
         for text in ("Watch the export", "ALERT: disk full", "What about that?"):
             assert read(model).count(text) == 1
         assert "Understood." not in read(model)
+
+    hooks.play(test, COMPANY)
+
+
+@pytest.mark.certifies(1140)
+@pytest.mark.parametrize(
+    ("vendor", "post", "shown"),
+    [
+        ("slack", {"attachments": [{"text": "disk &gt; 90%"}]}, "disk > 90%"),
+        ("slack", {"files": [{"name": "df.txt"}]}, "[file] df.txt"),
+        ("slack", {"blocks": [{"type": "image"}]}, "a post without text"),
+        ("mattermost", {"props": {"attachments": [{"fallback": "disk full"}]}}, "disk full"),
+        ("mattermost", {"metadata": {"files": [{"name": "df.txt"}]}}, "[file] df.txt"),
+    ],
+)
+def test_a_post_without_text_is_read_by_what_it_carries(model, vendor, post, shown):
+    async def test(scene):
+        thread = ChatThread(scene, vendor)
+        await thread.post("", **post)
+        await thread.say("What about that?")
+        assert is_fenced(model, shown)
 
     hooks.play(test, COMPANY)
 

@@ -16,6 +16,7 @@ from crewlet.redaction import redacted
 from crewlet.turns.contract.turn import Turn
 
 _EVER: Final = datetime.fromtimestamp(0, UTC)
+_NO_TEXT: Final = "[a post without text]"
 
 
 async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None:
@@ -47,7 +48,13 @@ async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None
     if last in ids:  # a later post comes as a message, or with the next turn
         in_order = in_order[: ids.index(last)]
     posts = [
-        Post(_author(host, place.vendor, one), one.at, one.text, one.id, connection.is_own(one))
+        Post(
+            _author(host, place.vendor, one),
+            one.at,
+            one.shown or _NO_TEXT,
+            one.id,
+            connection.is_own(one),
+        )
         for one in in_order
         if one.id not in delivered
     ]

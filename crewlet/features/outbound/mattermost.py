@@ -12,6 +12,7 @@ from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import Comment, moment, parsed
 from crewlet.sources import chat, fields
+from crewlet.sources.mattermost_posts import body_of, of_post
 
 _ID: Final = re.compile(r"[\w-]*", re.ASCII)
 
@@ -79,4 +80,5 @@ def _comment(post: object) -> Comment:
         at=moment(chat.moment(f"{ms / 1000:.3f}")) if isinstance(ms, int) else None,
         marker=fields.text(post, "props", "crewlet_post"),
         text=fields.text(post, "message"),
+        shown=body_of(of_post(fields.obj(post))),
     )

@@ -10,7 +10,7 @@ from crewlet.features.outbound.api import VendorApi
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import MAX_PAGES, PAGE, Comment, moment
-from crewlet.sources import chat, fields
+from crewlet.sources import chat, fields, slack_text
 
 _OUTAGES: Final = frozenset(
     {"ratelimited", "rate_limited", "internal_error", "fatal_error", "request_timeout"}
@@ -98,4 +98,5 @@ def _comment(item: object) -> Comment:
         at=moment(chat.moment(fields.text(item, "ts"))),
         marker=fields.text(item, "metadata", "event_payload", "id"),
         text=fields.text(item, "text"),
+        shown=slack_text.body(fields.obj(item), ""),
     )

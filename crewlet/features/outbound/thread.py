@@ -20,7 +20,8 @@ _MARKER: Final = re.compile(r"<!-- crewlet:([\w-]+) -->\s*\Z")
 class Comment(Struct, frozen=True, kw_only=True):
     """A post at a vendor. `author` has the spellings of its account. `marker` is crewlet's.
 
-    `text` is in the vendor's markup."""
+    `text` is in the vendor's markup. In a chat, `shown` is what an agent reads: that text, with
+    attachments and files."""
 
     id: str
     author: tuple[str, ...] = ()
@@ -28,6 +29,7 @@ class Comment(Struct, frozen=True, kw_only=True):
     marker: str = ""
     url: str = ""
     text: str = ""
+    shown: str = ""
 
 
 class VendorThread(Protocol):
