@@ -28,3 +28,9 @@ def with_work(answer: str, work: str) -> str:
     It is marked as code, so that a file's name in it is no link and no mention."""
     lines = [f"`{line}`" for line in work.replace("`", "'").split("\n") if line]
     return "\n\n".join([*lines, answer])
+
+
+def code_block(text: str) -> str:
+    """A block of Markdown that the text cannot end. The tracker refuses a NUL."""
+    text = text.replace("```", "'''").replace("\x00", "")
+    return f"```\n{text}\n```"

@@ -22,7 +22,7 @@ from crewlet.agents.job import Job
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.errors import CrewletError
-from crewlet.features.checks import upgrade
+from crewlet.features.checks import answers, upgrade
 from crewlet.features.checks.by_hand import MergesByHand
 from crewlet.features.checks.git.trial import Tips
 from crewlet.features.checks.keeper import Keeper
@@ -30,7 +30,6 @@ from crewlet.features.checks.machine import inputs, pull_inputs, retries
 from crewlet.features.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
-from crewlet.features.checks.people import answers
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.turn import reviewer

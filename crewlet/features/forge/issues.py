@@ -8,13 +8,13 @@ from typing import Final
 
 from crewlet.agents.log_store import digest_of
 from crewlet.company import Company
-from crewlet.features.checks.people.items import code_block
 from crewlet.features.forge.markup import as_shown, printable, within
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.inbound.recipients import matches
 from crewlet.redaction import redacted_for_storage
 from crewlet.sources import Notification, fields, registry
 from crewlet.sources.fields import Payload
+from crewlet.wording import code_block
 
 BODY_BYTES: Final = 24_000
 COMMENTS_BYTES: Final = 20_000

@@ -8,10 +8,11 @@ from crewlet.agents.prompt import fenced
 from crewlet.agents.tools.limits import cut
 from crewlet.features.checks.machine.row import Landing, Opinion
 from crewlet.features.checks.machine.verdict import Finding, one_line
-from crewlet.features.checks.people.items import REASON_CHARS, code_block
 from crewlet.features.tracker.reviews import options_for
 from crewlet.turns.runs.request import Verdict
+from crewlet.wording import code_block
 
+REASON_CHARS: Final = 4000
 QUESTION_CHARS: Final = 1500
 """Of the check's output, in the question to a person."""
 

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
 CLOSED: Final = ("done", "dropped")
 TRIES: Final = 5
-REASON_CHARS: Final = 4000
 
 
 def assigner_of(item: Detail) -> str:
@@ -108,12 +107,6 @@ class ItemWriter:
         written = await self._logs.write(command, args, by=self._by, op_id=op_id)
         if written.outcome == "unknown":
             raise StoreUnavailable(f"the broker did not confirm the change of {args.key}")
-
-
-def code_block(text: str) -> str:
-    """A block of Markdown that the text cannot end. The tracker refuses a NUL."""
-    text = text.replace("```", "'''").replace("\x00", "")
-    return f"```\n{text}\n```"
 
 
 def _question(item: Detail, only: str = "", but: str = "") -> int | None:

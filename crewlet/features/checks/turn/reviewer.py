@@ -18,7 +18,6 @@ from crewlet.features.checks.git.trial import workspaces_of
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.row import Landing, Opinion
 from crewlet.features.checks.people.holds import Holds
-from crewlet.features.checks.people.items import REASON_CHARS
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.skipping import skip_message
@@ -107,7 +106,7 @@ def verdict_in(comments: Sequence[CommentView], asked: Opinion) -> Opinion | Non
         said = read_answer(answer.text)
         is_yes = said.answer == "yes" and not said.text
     own = (one for one in replies if one.by == answer.by and one.number <= answer.number)
-    reason = cut("\n\n".join(one.text for one in own), REASON_CHARS)
+    reason = cut("\n\n".join(one.text for one in own), sentences.REASON_CHARS)
     return replace(asked, verdict="yes" if is_yes else "no", by=answer.by, reason=reason)
 
 
