@@ -83,6 +83,19 @@ def test_a_yes_in_a_comment_does_not_wait_for_a_paused_seat():
     in_shop(test)
 
 
+@pytest.mark.certifies(1313)
+@pytest.mark.parametrize(
+    ("by", "then"), [(ADA, "held"), (seat("dev"), "approved")], ids=["person", "notice"]
+)
+def test_only_a_persons_comment_ends_a_yes(by, then):
+    async def test(team):
+        await say(team, await offer(team), "yes")
+        await team.comment("Wait", by=replace(by, turn=""))
+        assert await state(team) == then
+
+    in_shop(test)
+
+
 @pytest.mark.long
 def test_a_merge_that_cannot_be_made_for_an_hour_asks_again():
     async def test(team):

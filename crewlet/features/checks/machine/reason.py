@@ -75,12 +75,12 @@ def outranks(row: Landing, hold: Hold, *, on_forge: bool) -> bool:
 
 
 def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
-    if row.claims and not row.is_claimed:
-        return Offer(f"{facts.doubt} {sentences.NOT_CLAIMED_AGAIN}".strip())
-    if facts.merge != "auto":
-        return Offer(facts.doubt)
-    if why := facts.doubt or row.needs_person:
+    if why := facts.doubt or (row.needs_person if facts.merge == "auto" else ""):
         return Offer(why)
+    if row.claims and not row.is_claimed:
+        return Offer(sentences.NOT_CLAIMED_AGAIN)
+    if facts.merge != "auto":
+        return Offer()
     if not row.is_claimed:
         return Offer(sentences.NOT_CLAIMED, is_lasting=False)
     if "review" in row.claims.values():

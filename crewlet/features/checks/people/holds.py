@@ -15,6 +15,7 @@ from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.row import Hold, Item, Landing
 from crewlet.features.checks.machine.yes import Remark
 from crewlet.features.checks.people.items import CLOSED, closer_of, is_work_of
+from crewlet.features.domains.seats import is_agent
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of, note_id, read_item
 from crewlet.features.tracker.queries import ItemHistory, Show, start_of
@@ -123,7 +124,7 @@ class Holds:
         """Return what people have written on the row's items."""
         found = []
         for key in row.keys:
-            changes = [one for one in await self._changes(key, after) if _is_remark(one)]
+            changes = [one for one in await self._changes(key, after) if self._is_remark(one)]
             comments = (await self.thread(key)).comments if changes else ()
             yeses = {str(one.number) for one in comments if read_answer(one.text).answer == "yes"}
             found += [
@@ -136,6 +137,12 @@ class Holds:
                 for one in changes
             ]
         return found
+
+    def _is_remark(self, change: Entry) -> bool:
+        """The node posts a request and its reminders in the seat's name, outside any turn."""
+        if change.turn or change.by == NODE or is_agent(self._host.company(), change.by):
+            return False
+        return change.field in (*_TASK, "comment")
 
     async def since_yes(self, row: Landing) -> tuple[Remark, ...]:
         """Return the remarks that end the yes. Only its follower can date a pull request's."""
@@ -222,10 +229,6 @@ def _open_on(item: Detail, seat: str) -> Iterator[Hold]:
             yield Hold("question", f"an answer from {question.ask} on {item.key}")
     if item.waits_for:
         yield Hold("blocked", ", ".join(item.waits_for))
-
-
-def _is_remark(change: Entry) -> bool:
-    return change.field in (*_TASK, "comment") and not change.turn and change.by != NODE
 
 
 def _is_for_another(comment: CommentView, comments: Sequence[CommentView], seat: str) -> bool:
