@@ -19,6 +19,7 @@ from tests.checks.exploration import HOLD, ITEM, START, answered, finding, work
 
 ACTS = {
     "commit claim": 5,
+    "commit claim pause": 1,
     "commit": 2,
     "commit bug claim": 1,
     "commit doubtful claim": 1,
@@ -121,6 +122,7 @@ class Play:
         self.history += ["turn", *words]
         self._give(inputs.Read(ITEM.key, len(self.remarks), self.read < len(self.remarks)))
         self.read = len(self.remarks)
+        self.is_paused = "pause" in words  # during the check
         if "commit" in words:
             self.commit = words
             self.ci = "running"

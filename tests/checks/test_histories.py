@@ -91,7 +91,8 @@ def played(seed, merge, has_forge):
             assert not oracle.must_merge, story
         elif word == "merged":
             assert oracle.may_merge, story
-            return oracle.reason
+            was_paused = oracle.reason == "claim" and oracle.stands("pause", "claim")
+            return "claim before a pause" if was_paused else oracle.reason
     return ""
 
 
@@ -103,7 +104,7 @@ def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
     expected = [
         "",
         "yes",
-        *["claim"] * (merge == "auto"),
+        *["claim", "claim before a pause"] * (merge == "auto"),
         *["review", "review and claim"] * has_forge,
     ]
     assert all(reasons[one] for one in expected), reasons

@@ -88,7 +88,9 @@ def test_an_ignored_file_makes_nothing_pass_and_an_agent_may_give_up(shop):
 
 
 @pytest.mark.certifies(841)
-@pytest.mark.parametrize(("then", "state"), [([PUSH, "Now."], "done"), (["It is."], "todo")])
+@pytest.mark.parametrize(
+    ("then", "state"), [([PUSH, claim(), "Now."], "done"), (["It is."], "todo")]
+)
 def test_unpushed_work_goes_back_once(shop, then, state):
     key = shop.file("checked", run("echo d > d.txt"), claim(), "Pushed.", *then)
     item = shop.after(key)

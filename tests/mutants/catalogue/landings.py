@@ -271,7 +271,11 @@ def a_review_outlasts_a_refusal(patch: Patches) -> None:
 def the_condition_of_an_approval_is_ignored(patch: Patches) -> None:
     """The work is merged whatever the agent makes of the review's words."""
     yes_of = approvals._yes_of
-    patch.set(approvals, "_yes_of", lambda *facts: replace(yes_of(*facts), has_words=False))
+    patch.set(
+        approvals,
+        "_yes_of",
+        lambda review, row, seen: replace(yes_of(review, row, seen), has_words=False),
+    )
 
 
 @TIER.fault(f"{HISTORY}[auto-push]", f"{HISTORY}[auto-forge]", lines=(1316,))
@@ -286,4 +290,8 @@ def auto_merges_during_a_pause(patch: Patches) -> None:
 )
 def a_row_lacks_the_flags(patch: Patches) -> None:
     """A node of the last release takes a lapsed claim for one that stands."""
-    patch.set(stored, "encode", msgspec.json.encode)
+
+    def encode(row):
+        return msgspec.json.encode(row)
+
+    patch.set(stored, "encode", encode)
