@@ -39,7 +39,8 @@ PULL_REQUEST: Final = (
     "and your commits' text goes into the history, so follow the repository's conventions. Its "
     "description is your answer when finished work first passes the check: until then, describe "
     "the whole change in each such answer, in the repository's template if it has one, within "
-    "4,000 characters. Later answers are comments."
+    "4,000 characters. Later answers are comments. To change the title, reword that commit and "
+    "force the push."
 )
 
 FINISH: Final = "workspace_finish"
