@@ -4,6 +4,7 @@ from asyncio import sleep
 
 import httpx
 import pytest
+from msgspec.structs import replace
 
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from tests.forge.scene import played
@@ -94,7 +95,7 @@ def test_free_words_answer_a_question_with_options():
     async def story(scene, forge):
         issue = await scene.labelled()
         question = AddComment(key="ENG-1", text="Which?", ask="ada", options=("red", "blue"))
-        await scene.host.state_logs.write(ADD_COMMENT, question, by=seat("dev"))
+        await scene.host.state_logs.write(ADD_COMMENT, question, by=replace(seat("dev"), turn="t"))
         await scene.polled()
         shown = forge.comments(issue)[-1]
         forge.comment("ada", issue, "Take the second, please")

@@ -49,7 +49,7 @@ def of_open(wait: str, row: Landing | None) -> str:
         return "**Not merged:** it has no yes. An approving review merges it."
     if row.state == "failed" and row.mender == "person" and wait == "question":
         return "**Waiting for a person:** the work does not pass. A comment reaches the agent."
-    if row.has_pull and wait in ("forge", "review", "run"):
+    if row.has_pull and (wait in ("forge", "review") or row.state == "waiting"):
         return _of_pull(row)
     return _WAITS.get(wait, _OPERATOR)
 
