@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from statistics import median
 from typing import Final
 
 from benchmarks import turns
@@ -78,16 +79,18 @@ async def beside_send(report: Report, rounds: int, burst: int) -> None:
     async with _caller() as sending, _caller() as requesting:
         callers = {SEND: sending, REQUEST: requesting}
 
-        async def measure(metric: str, how: Measure, calls: int, rounds: int) -> None:
+        async def measure(metric: str, how: Measure, calls: int) -> float:
             measured = defaultdict(list)
             for subject in in_turns(list(callers), rounds):
                 measured[subject].append(await how(callers[subject], subject, calls))
             compare(report, measured, SEND, metric, "ms/call")
+            return median(measured[REQUEST])
 
-        await measure("cpu of a new node", Caller.cpu_ms, burst // 5, rounds)
-        await measure(f"{burst:,} at once", Caller.at_once_ms, burst, rounds)
-        await measure(f"{10 * burst:,} at once", Caller.at_once_ms, 10 * burst, 1)
-        await measure("cpu after those turns", Caller.cpu_ms, burst // 5, rounds)
+        await measure("cpu of a new node", Caller.cpu_ms, burst // 5)
+        small = await measure(f"{burst:,} at once", Caller.at_once_ms, burst)
+        large = await requesting.at_once_ms(REQUEST, 10 * burst)
+        report.add(REQUEST, f"{10 * burst:,} at once, to {burst}", "ms/call", large, large / small)
+        await measure("cpu after those turns", Caller.cpu_ms, burst // 5)
 
 
 @asynccontextmanager

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Final
 
 from actors.ports import Clock
 from crewlet.broker.coordination.upgrade import FleetUpgrade
@@ -14,6 +15,9 @@ from crewlet.broker.queue import Publisher
 from crewlet.company import Company, NodeSettings
 from crewlet.node.current_company import CurrentCompany
 from crewlet.turns.running import TurnRegistry
+
+SENDS_AT_ONCE: Final = 64
+"""The renewal of the node's session shares their connection, and must not wait behind a burst."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False, repr=False)
@@ -31,6 +35,7 @@ class NodeCore:
     stopping: asyncio.Event
     broker: CompanyBroker
     queue: Publisher
+    sending: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(SENDS_AT_ONCE))
 
     @property
     def node_id(self) -> str:

@@ -74,20 +74,23 @@ def _is_id(id: object) -> bool:
 
 async def store_task(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:
     """Return once the task is stored, now or by an earlier call. `Node.send` lists the errors."""
-    if not is_named(task.id):
-        return await _publish(core, handle, task, within_s)
-    rows = TaskRows(core.broker.store)
+    publish = _publish_once if is_named(task.id) else _publish
     try:
-        async with asyncio.timeout(within_s):
-            if row := await _until_answered(lambda: rows.get(task.id)):
-                return Published(task.stamped(core.node_id), Receipt(row.position, duplicate=True))
-            sent = await _publish(core, handle, task, within_s)
-            # The row comes second: without a task it would turn every repeat away, while a second
-            # copy of a task is skipped.
-            await _until_answered(lambda: rows.add(task.id, TaskRow(handle, sent.receipt.position)))
-            return sent
+        async with asyncio.timeout(within_s), core.sending:
+            return await publish(core, handle, task, within_s)
     except TimeoutError:
         raise PublishUnknown(task.id, topics.inbox(handle), within_s) from None
+
+
+async def _publish_once(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:
+    rows = TaskRows(core.broker.store)
+    if row := await _until_answered(lambda: rows.get(task.id)):
+        return Published(task.stamped(core.node_id), Receipt(row.position, duplicate=True))
+    sent = await _publish(core, handle, task, within_s)
+    # The row comes second: without a task it would turn every repeat away, while a second copy of
+    # a task is skipped.
+    await _until_answered(lambda: rows.add(task.id, TaskRow(handle, sent.receipt.position)))
+    return sent
 
 
 async def _publish(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:

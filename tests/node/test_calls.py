@@ -205,3 +205,26 @@ def test_long_waits_share_their_reads_and_leave_none_behind():
         assert reads.count("crewlet.events.agent_turn_completed") == 2
 
     on_nodes(test)
+
+
+def test_a_burst_reaches_the_broker_in_order_and_64_at_a_time():
+    async def test(one):
+        await one.ask("seat.pause", handle="dev")
+        publish = one.node.queue.publish
+        begun = []
+
+        async def slowly(topic, event, **options):
+            begun.append(event.value("text", str, ""))
+            await asyncio.sleep(1)
+            return await publish(topic, event, **options)
+
+        await one.node.queue.flush(5)
+        one.node.queue.publish = slowly
+        texts = [str(number) for number in range(100)]
+        sends = asyncio.gather(*(one.node.send("dev", text) for text in texts))
+        await asyncio.sleep(0.5)
+        assert begun == texts[:64]
+        await sends
+        assert begun == texts
+
+    on_nodes(test)

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -34,7 +35,12 @@ class RepeatingSite(CompanySite):
         clock = LoopClock(self.fleet.world)
         queue = Publisher(self._outside, node_id="host", clock=clock)
         self.core = SimpleNamespace(
-            broker=self._outside, queue=queue, clock=clock, node_id="host", trouble=lambda: None
+            broker=self._outside,
+            queue=queue,
+            clock=clock,
+            node_id="host",
+            trouble=lambda: None,
+            sending=nullcontext(),
         )
         self.answers = Answers(self.core, Ledger(self._outside.store))
         self.callers = []
