@@ -97,7 +97,7 @@ class EmbeddedBroker(JetStreamBroker):
         """Delay events while space is scarce. The history of a turn can be larger than its
         message, so a long backlog would otherwise use up the reserve."""
         if topic.startswith(_EVENTS):
-            if self._server.space.scarce:
+            if self._server.recent_space.scarce:
                 self._connection.check_live()
                 self._delayed.add(topic, body, message_id)
                 return Receipt(position=0, duplicate=False)

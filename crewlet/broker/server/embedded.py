@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import secrets
 import signal
@@ -35,6 +36,9 @@ from crewlet.broker.server.space import Space, out_of_space, space_of
 from crewlet.broker.server.store_lock import StoreLock
 from crewlet.broker.settings import ClusterMember, LeafLink, Sync, link_files
 from crewlet.errors import BrokerRefused
+
+FRESH_S: Final = 0.05
+"""How long events rely on one measurement of the free space."""
 
 log = structlog.get_logger(__name__)
 
@@ -101,6 +105,8 @@ class EmbeddedServer:
         self._booting: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
         self._stores = sync is not None and leaf is None
+        self._space = Space(0, 0)
+        self._measured_at = -math.inf
         self._failures = 0
         self._error = ""
         self._full = self._was_low = False
@@ -137,7 +143,15 @@ class EmbeddedServer:
     @property
     def space(self) -> Space:
         """The space on the store's disk now. A server without a store never lacks any."""
-        return space_of(self._folder) if self._stores else Space(0, 0)
+        self._space = space_of(self._folder) if self._stores else Space(0, 0)
+        self._measured_at = time.monotonic()
+        return self._space
+
+    @property
+    def recent_space(self) -> Space:
+        """`space` for each event. It reuses a fresh measurement that left the reserve untouched."""
+        is_fresh = time.monotonic() - self._measured_at < FRESH_S
+        return self._space if is_fresh and not self._space.low else self.space
 
     def trouble(self) -> Trouble | None:
         """Return why the server cannot take new messages now."""
