@@ -19,7 +19,7 @@ from crewlet.events import Event, decode
 from crewlet.events.ids import is_named
 from crewlet.node.core import NodeCore
 from crewlet.node.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.turns.ledger import Ledger
 
 REREAD_S: Final = 10.0
@@ -43,6 +43,8 @@ class Waiter:
         """The task's id, and those of its suspended turns."""
         self.reads = reads
         """Reads of stored events up to this number began too early for it."""
+        self.task: TaskRow | None = None
+        """The row of a named task, as last read."""
         self.is_late = False
         """It began to listen after the send."""
 
@@ -118,7 +120,7 @@ class Answers:
                 await self._catch_up(waiter, deadline - now(), with_events=True)
                 continue
             if row is not None and row.final and named:
-                row = await self._confirmed(waiter.event_id, row)
+                row = await self._confirmed(waiter, row)
             if row is not None:
                 yield row
                 if row.final:
@@ -175,6 +177,7 @@ class Answers:
     async def _read_rows(self, waiter: Waiter) -> None:
         if (task := await self._tasks.get(waiter.event_id)) is None:
             return
+        waiter.task = task
         worked = await self._ledger.with_result(task.handle, waiter.event_id)
         if row := final_row(task, worked):
             waiter.rows.put_nowait(row)
@@ -183,12 +186,15 @@ class Answers:
             self._index(waiter, worked.turn_id)
             await self._read_events(waiter)
 
-    async def _confirmed(self, event_id: str, heard: Progress) -> Progress | None:
+    async def _confirmed(self, waiter: Waiter, heard: Progress) -> Progress | None:
         """The recorded end outranks an event, which may be of a second turn or an old failure."""
+        task = waiter.task
         try:
-            if (task := await self._tasks.get(event_id)) is None:
+            if task is None or heard.outcome == "dead_letter":
+                task = await self._tasks.get(waiter.event_id)
+            if task is None:
                 return heard
-            worked = await self._ledger.with_result(task.handle, event_id)
+            worked = await self._ledger.with_result(task.handle, waiter.event_id)
         except StoreUnavailable:  # the next round reads the rows again
             return None
         is_outdated = task.replayed and heard.outcome == "dead_letter"
