@@ -1,5 +1,7 @@
 """Many pull requests for one base, on the real Gitea and on GitHub's double."""
 
+import time
+
 import pytest
 
 from tests.checks.shop import PUSH, Shop, call, claim, run, work
@@ -11,6 +13,8 @@ from tests.real.test_forge_calls import Client
 
 STRICT = {"approvals": 1, "statuses": ["ci/test"], "strict": True}
 SLOW_READS = {"FORGE_READ_S": "4"}
+POLL_S = 2
+"""Gitea runs git for each pull request that it lists."""
 
 
 class Counts:
@@ -27,6 +31,7 @@ class Counts:
 
     def run_ci(self):
         """Return the pull requests."""
+        time.sleep(POLL_S)
         pulls = self._forge.pulls()
         for head in (one["head"]["sha"] for one in pulls):
             if head not in self.runs:
