@@ -33,8 +33,10 @@ def test_the_unit_stops_the_node_first_and_waits_out_the_drain() -> None:
     assert unit["StateDirectoryMode"] == "0700" and unit["NoNewPrivileges"] == "yes"
     words = unit["ExecStart"].split()
     assert words[1] == "up" and f"/var/lib/{unit['StateDirectory']}" in words
-    # Unix sockets for the operator's commands, the others for the web edge and the broker.
-    assert set(unit["RestrictAddressFamilies"].split()) == {"AF_INET", "AF_INET6", "AF_UNIX"}
+    # Unix sockets for the operator's commands, IP for the web edge and the broker, and netlink for
+    # the loopback of a closed sandbox.
+    families = {"AF_INET", "AF_INET6", "AF_UNIX", "AF_NETLINK"}
+    assert set(unit["RestrictAddressFamilies"].split()) == families
 
 
 @pytest.mark.field("C44")

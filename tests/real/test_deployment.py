@@ -43,7 +43,7 @@ def test_systemd_accepts_the_unit(tmp_path):
     assert done.returncode == 0 and UNIT.name not in done.stderr, done.stderr
 
 
-@pytest.mark.parametrize("worker", ["agent", "claude", "codex", "gemini"])
+@pytest.mark.parametrize("worker", ["agent", "closed", "claude", "codex", "gemini"])
 def test_under_the_units_restrictions_a_seat_works_in_its_sandbox(worker, origin, tmp_path):
     """The node file is the image's, so this also opens the dashboard as a container would."""
     installed("systemd-analyze")
@@ -51,7 +51,9 @@ def test_under_the_units_restrictions_a_seat_works_in_its_sandbox(worker, origin
     with VendorServer().serving() as model:
         main = {"anthropic": "claude-sonnet-5-5", "key": "${DEV_KEY}", "base_url": model.url}
         dev = {"name": "Dev", "workspace": {"repo": str(origin), "sandbox": "required"}}
-        if worker == "agent":
+        if worker == "closed":  # as `init` writes it
+            dev["workspace"]["network"] = ["registries"]
+        if worker in ("agent", "closed"):
             dev["handler"] = {"agent": {"models": ["main"]}}
             model.script = [call("workspace_run", command=line), "done"]
         else:
