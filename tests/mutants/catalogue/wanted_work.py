@@ -12,14 +12,10 @@ TIER = Tier("wanted_work")
 STORIES = "tests/stories/test_wanted_work.py"
 
 
-async def _nothing(*_) -> bool:
-    return False
-
-
 @TIER.fault("tests/checks/test_undoing.py::test_a_slip_is_found[ours]", lines=(1340,))
 def only_whole_files_are_undone(patch: Patches) -> None:
     """`git checkout --ours` takes back a person's line, and no person is asked."""
-    patch.set(undoing, "takes_back", lambda *_: False)
+    patch.set(undoing, "takes_back", lambda work, backwards, earlier_text, written: False)
 
 
 @TIER.fault(
@@ -29,7 +25,7 @@ def only_whole_files_are_undone(patch: Patches) -> None:
 )
 def parts_outlive_their_goal(patch: Patches) -> None:
     """The parts of a dropped goal are built and merged."""
-    patch.set(standing, "_dropped_goal", lambda *_: None)
+    patch.set(standing, "_dropped_goal", lambda tables, part, goal: None)
 
 
 @TIER.fault(
@@ -37,7 +33,11 @@ def parts_outlive_their_goal(patch: Patches) -> None:
 )
 def a_new_item_sheds_the_strangers_mark(patch: Patches) -> None:
     """A stranger's issue has the agent file an item, which is merged without a yes."""
-    patch.set(lineage, "_is_on_marked_item", _nothing)
+
+    async def unmarked(access, turn):
+        return False
+
+    patch.set(lineage, "_is_on_marked_item", unmarked)
 
 
 @TIER.fault(f"{STORIES}::test_work_whose_branch_is_deleted_during_its_check_asks", lines=(1342,))
@@ -55,4 +55,8 @@ def another_spelling_is_another_repository(patch: Patches) -> None:
 @TIER.fault(f"{STORIES}::test_the_node_notices_a_merge_by_hand[no-ff]", lines=(1345,))
 def a_merge_by_hand_goes_unseen(patch: Patches) -> None:
     """The item still asks after a person has merged its branch."""
-    patch.set(by_hand, "_merged", _nothing)
+
+    async def unseen(repository, row, base):
+        return None
+
+    patch.set(by_hand, "_merged", unseen)
