@@ -26,7 +26,7 @@ def company(*workspaces):
 @pytest.mark.parametrize(
     ("keys", "problem"),
     [
-        ({"check": " "}, "check"),
+        ({"check": " "}, "needs `check`"),
         ({"per": "seat"}, "remove `per: seat`"),
         ({"check_retries": 11}, "10"),
         ({"push": ["*"]}, "push main without the check"),
@@ -36,7 +36,8 @@ def company(*workspaces):
     ],
 )
 def test_a_file_that_would_get_round_the_check_is_refused(keys, problem):
-    assert problem in check_text(company(MERGING | keys))[0].message
+    errors = [one for one in check_text(company(MERGING | keys)) if one.severity == "error"]
+    assert any(problem in one.message for one in errors)
 
 
 @pytest.mark.certifies(847)
