@@ -10,6 +10,7 @@ from tests.checks.history import ACTS, ON_FORGE, Play
 pytestmark = pytest.mark.quick
 
 HISTORIES = 300
+ALWAYS = ("commit claim", "commit claim pause", "resume", "base-green", "ci-green", "rest")
 COMMENTS = ("comment", "issue-comment", "wordy-review")
 
 
@@ -78,8 +79,12 @@ class Oracle:
 def played(seed, merge, has_forge):
     """Return the reason of the history's merge, or ''."""
     acts = ACTS | (ON_FORGE if has_forge else {})
+    random = Random(seed)
+    # With all kinds of act in each history, few would stay undisturbed until their merge.
+    share = random.random()
+    acts = {act: acts[act] for act in acts if act in ALWAYS or random.random() < share}
     play = Play(merge, has_forge=has_forge)
-    for act in [*Random(seed).choices(list(acts), list(acts.values()), k=40), "rest"]:
+    for act in [*random.choices(list(acts), list(acts.values()), k=40), "rest"]:
         if "merged" not in play.history:
             play.do(act)
     for at, word in enumerate(play.history):
