@@ -182,9 +182,14 @@ def test_the_guides_long_run_starts_one_build_and_ends_with_its_result(tmp_path,
     script(tmp_path / "crewlet", '#!/bin/sh\necho "$@" > told.new; mv told.new told\n')
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     call = handler("./work.sh", folder=tmp_path)
-    assert asyncio.run(call(a_turn())) == Suspend("t-1")
+    turn = with_event(type="task_assigned")
+    run_id = asyncio.run(call(turn)).run_id
     asyncio.run(until((tmp_path / "told").exists))
-    assert (tmp_path / "told").read_text() == "run complete dev t-1 built\n"
+    assert (tmp_path / "told").read_text() == f"run complete dev {run_id} built\n"
+    (tmp_path / "told").unlink()
+    assert asyncio.run(call(msgspec.structs.replace(turn, turn_id="t-2"))) == Suspend(run_id)
+    asyncio.run(handler("./build.sh", "dev", run_id, folder=tmp_path)(turn))
+    assert not (tmp_path / "told").exists()
     for end in ("sandbox_run_completed", "sandbox_run_failed"):
         assert asyncio.run(call(with_event(type=end, body="so"))) == Ack(f"{end}: so")
 
