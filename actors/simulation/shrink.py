@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -27,6 +28,7 @@ def shrink(
         if runs[0] <= 0:
             return False
         runs[0] -= 1
+        gc.collect()  # a run leaves large cycles of too few objects to start a collection
         return fails(plan.only(decisions))
 
     decisions = list(plan.decisions)
