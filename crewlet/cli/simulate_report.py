@@ -93,11 +93,14 @@ def again(task: Task) -> str:
     return f"crewlet simulate --seed {task.seed}{profile}{minutes}"
 
 
-def fewest(decisions: Decisions) -> str:
+def fewest(decisions: Decisions, task: Task | None = None) -> str:
     """Format the shrunk decisions, indented below their violation."""
     from actors.simulation.fault_plan import format_decisions
+    from crewlet.testing.simulated.campaign import drill_faults
 
-    return "".join(f"  {line}\n" for line in format_decisions(decisions))
+    drills = drill_faults(task) if task and not decisions else []
+    lines = [*format_decisions(decisions, drilled=bool(drills)), *drills]
+    return "".join(f"  {line}\n" for line in lines)
 
 
 def totals(summary: Summary) -> str:

@@ -30,6 +30,7 @@ from actors.simulation.fleet import Fleet
 from actors.simulation.history import Record, format_record
 from actors.simulation.run import Outcome, run
 from actors.simulation.shrink import shrink
+from actors.simulation.timeline import Timeline
 from crewlet.commit import commit
 from crewlet.company import Company, load_company, parse_company
 from crewlet.errors import ConfigError
@@ -66,14 +67,21 @@ SHOWN: Final = 20
 class Promise(AssertionError):
     """A promise or an invariant was broken.
 
-    The message names the seed, the invariant, the time, the fewest faults that break it, and why
-    turns failed. `outcome` is the run, and `plan` the smallest plan found that breaks it.
+    The message names the seed, the invariant, the time, the faults, the turns that were cut or
+    repeated, and why turns failed. `plan` is the smallest plan found that breaks it, and `outcome`
+    is the run of that plan.
     """
 
-    def __init__(self, outcome: Outcome, smallest: Plan, about: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        outcome: Outcome,
+        smallest: Plan,
+        about: Sequence[str] = (),
+        timeline: Timeline | None = None,
+    ) -> None:
         self.outcome = outcome
         self.plan = smallest
-        super().__init__(_failure_text(outcome, smallest, about))
+        super().__init__(_failure_text(outcome, smallest, about, timeline or Timeline()))
 
 
 class Different(AssertionError):
@@ -95,8 +103,10 @@ class Report(Struct, frozen=True):
 
 
 class _Played(Struct, frozen=True):
+    plan: Plan
     outcome: Outcome
     failures: Failures
+    timeline: Timeline
     records: tuple[Record, ...] = ()
     cpu_s: float = 0.0
 
@@ -113,6 +123,7 @@ class _Play(Struct, frozen=True):
         """Run one plan. With `keep`, also return all its records."""
         (handler, named) = self.make()
         failures = Failures()
+        timeline = Timeline()
         invariants = Invariants(named)
         records: list[Record] = []
         linger_s = this.knobs.linger_s
@@ -126,6 +137,7 @@ class _Play(Struct, frozen=True):
         def site(fleet: Fleet) -> CompanySite:
             if keep:
                 fleet.history.hear_all(records.append)
+            timeline.listen(fleet.history)
             invariants.listen(fleet)
             return CompanySite(fleet, self.company, handler, self.texts, failures)
 
@@ -134,7 +146,8 @@ class _Play(Struct, frozen=True):
             outcome = run(this, site, rules=rules, faults_s=self.minutes * 60.0)
         if invariants.error is not None:
             raise invariants.error
-        return _Played(outcome, failures, tuple(records), time.process_time() - begun)
+        cpu_s = time.process_time() - begun
+        return _Played(this, outcome, failures, timeline, tuple(records), cpu_s)
 
 
 def simulate(
@@ -178,9 +191,9 @@ def simulate(
         first = seed == numbers[0]
         one = this.run(whole, keep=first)
         if one.outcome.violations:
-            smallest = _smallest(whole, one.outcome, this) if shrinking else whole
+            one = _smallest(one, this) if shrinking else one
             again = _rerun_hint(whole, minutes, "handler" if make is None else "make=make")
-            raise Promise(one.outcome, smallest, [*one.failures.lines, again])
+            raise Promise(one.outcome, one.plan, [*one.failures.lines, again], one.timeline)
         if first:
             _compare(seed, one, this.run(whole, keep=True))
             set_order_checked = _compare_processes(
@@ -360,13 +373,21 @@ def _fitted(made: Plan, company: Company) -> Plan:
     return replace(made, knobs=knobs)
 
 
-def _smallest(whole: Plan, outcome: Outcome, this: _Play) -> Plan:
-    broken = outcome.violations[0].invariant
+def _smallest(failed: _Played, this: _Play) -> _Played:
+    """The run of the smallest plan that first breaks the same invariant."""
+    broken = failed.outcome.violations[0].invariant
 
     def fails(smaller: Plan) -> bool:
-        return any(one.invariant == broken for one in this.run(smaller).outcome.violations)
+        nonlocal failed
+        played = this.run(smaller)
+        violations = played.outcome.violations
+        if not violations or violations[0].invariant != broken:
+            return False
+        failed = played
+        return True
 
-    return shrink(whole, fails, most_runs=60)
+    shrink(failed.plan, fails, most_runs=60)
+    return failed
 
 
 def _rerun_hint(this: Plan, minutes: float, handler: str) -> str:
@@ -374,14 +395,26 @@ def _rerun_hint(this: Plan, minutes: float, handler: str) -> str:
     return f"again: simulate(company, {handler}, {arguments})"
 
 
-def _failure_text(outcome: Outcome, smallest: Plan, about: Sequence[str]) -> str:
+def _last_records(outcome: Outcome, named: set[str]) -> list[Record]:
+    """The records before the violation. At the end of a run they tell only of the last drill."""
+    if any(record.kind == "over" for record in outcome.last):
+        return []
+    return [record for record in outcome.last if not named or record.msg in named][-SHOWN:]
+
+
+def _failure_text(
+    outcome: Outcome, smallest: Plan, about: Sequence[str], timeline: Timeline
+) -> str:
     first = outcome.violations[0]
+    named = timeline.named_in(first.text)
+    records = _last_records(outcome, named)
     return "\n".join(
         [
             f"seed {outcome.seed}, profile {outcome.profile}, crewlet {commit()}: "
             f"{first.invariant} at {first.t:.3f} s, step {first.step}: {first.text}",
-            *(format_record(record) for record in outcome.last[-SHOWN:]),
-            *faults.format_decisions(smallest.decisions),
+            *timeline.lines(named),
+            *(["the last records:", *map(format_record, records)] if records else []),
+            *faults.format_decisions(smallest.decisions, drilled=bool(timeline.faults.lines)),
             *about,
         ]
     )
