@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager
@@ -15,12 +16,14 @@ from msgspec import Struct
 from actors.admin import Caller
 from actors.system import LoopClock, SystemClock
 from actors.system.virtual import VirtualTime
+from actors.tasks import cancel_and_wait
 from crewlet import topics
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import Company
 from crewlet.events import Event, types
 from crewlet.events.bodies import AgentTurnCompleted
+from crewlet.events.ids import named_id
 from crewlet.features.feature import Parts
 from crewlet.features.wakes.singleton import WakeSingleton
 from crewlet.node import Node
@@ -33,6 +36,9 @@ from crewlet.turns.contract.work_client import WorkClient
 from crewlet.turns.runs.state_machine import RunState
 
 POLL_S: Final = 0.01
+
+MOST_RAISES: Final = 3
+"""A handler that raises this often for one request has a bug. A test may plan a retry or two."""
 
 _TESTER: Final = Caller(0, "test", role="admin")
 _HELD: Final = ("budget", "paused", "held", "quiesced", "run")
@@ -71,7 +77,6 @@ class LocalCompany:
     def __init__(self, node: Node, model: ScriptedModel) -> None:
         self.node = node
         self.model = model
-        self.request = node.request
         self.send = node.send
         self.work = WorkClient[AsyncReply](self._call_domain)
         self.pages = PageClient[AsyncReply](self._call_domain)
@@ -79,6 +84,7 @@ class LocalCompany:
         self._operations = operations_of(node.parts)
         self._events = 0
         self._checked = 0
+        self._requests = itertools.count(1)
         node.queue.add_listener(self._on_event)
 
     @property
@@ -92,6 +98,40 @@ class LocalCompany:
             for run in sorted(runs, key=lambda run: run.opened_at)
             if run.state is RunState.ASKING and (asked := run.request) and asked.kind == "approval"
         ]
+
+    async def request(
+        self,
+        handle: str,
+        text: str,
+        *,
+        conversation: str = "",
+        sender: str = "",
+        timeout_s: float = 600.0,
+        id: str | None = None,
+        failures: bool = False,
+    ) -> str:
+        """Send a task and return its answer, as `Node.request` does.
+
+        Raises AssertionError with the traceback once the handler has raised three times for the
+        task, unless `failures` are expected.
+        """
+        id = f"co.request {next(self._requests)}" if id is None else id
+        answer = asyncio.create_task(
+            self.node.request(
+                handle, text, conversation=conversation, sender=sender, timeout_s=timeout_s, id=id
+            )
+        )
+        try:
+            while True:
+                await asyncio.wait([answer], timeout=10 * POLL_S)
+                if failures or answer.done():
+                    return await answer
+                task = named_id(handle, id)
+                raised = [one for one in self.turns if one.traceback and task in one.triggers]
+                if len(raised) >= MOST_RAISES:
+                    raise AssertionError(f"a turn of {handle} failed: {raised[-1].traceback}")
+        finally:
+            await cancel_and_wait(answer)
 
     async def approve(self, approval: Approval) -> None:
         """Release the call."""

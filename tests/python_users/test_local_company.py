@@ -117,6 +117,26 @@ def test_idle_raises_the_traceback_of_a_failed_turn(play):
     play(test)
 
 
+def test_a_request_raises_the_traceback_of_a_handler_that_keeps_raising(play):
+    async def test(co):
+        with pytest.raises(AssertionError, match=r"(?s)turn of broken failed.*in broken.*churn"):
+            await co.request("broken", "hello", timeout_s=10)
+        with pytest.raises(TimeoutError):
+            await co.request("broken", "hello", timeout_s=60, failures=True)
+
+    play(test)
+
+
+def test_a_request_gets_the_answer_of_a_retry():
+    async def main():
+        role = f"{{name: A, handler: {{python: '{__name__}:moody'}}}}"
+        async with testing.company(parse_company(f"name: S\nroles: [{role}]")) as co:
+            asked = (co.request("a", "retry") for _ in range(4))
+            assert await asyncio.gather(*asked) == ["RETRY"] * 4
+
+    run_virtual(main)
+
+
 def test_a_request_beyond_the_script_fails_the_test(play):
     with pytest.raises(AssertionError, match="no step left for a request of support"):
         play(lambda co: co.request("support", "hello"))
