@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextvars import Context
 from typing import Final
 
 from msgspec.structs import replace
@@ -84,7 +85,8 @@ class SeatRuntime:
     """All actors of one node, in one Thespian actor system on the running loop.
 
     `on_failure(reason)` is called if the actor tree fails; the next owner then gets the messages
-    that were in flight. `fallen` is its released name.
+    that were in flight. `fallen` is its released name. Each handler call gets a copy of
+    `context`, which is empty by default.
     """
 
     def __init__(
@@ -95,9 +97,12 @@ class SeatRuntime:
         seed: int = 0,
         on_failure: Callable[[str], None] | None = None,
         fallen: Callable[[str], None] = lambda reason: None,
+        context: Context | None = None,
     ) -> None:
         on_failure = on_failure or fallen
         self._base = AsyncioSystemBase(clock=clock, seed=seed, mailbox_bound=MAILBOX_BOUND)
+        if context is not None:
+            self._base.context = context.copy()
         # The same actors, for code that uses Thespian's API.
         self.system = _thespian(self._base)
         self._base.bind(self.system)

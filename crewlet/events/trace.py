@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextvars import Context, copy_context
 
 from msgspec import Struct
+from opentelemetry import context as otel_context
 from opentelemetry import trace as otel
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
@@ -78,3 +80,10 @@ class Trace(Struct, frozen=True):
     @property
     def traceparent(self) -> str:
         return f"00-{self.trace_id}-{self.span_id}-{'01' if self.sampled else '00'}"
+
+
+def context_without_span() -> Context:
+    """A copy of the caller's context variables, for work that outlives the caller's span."""
+    context = copy_context()
+    context.run(otel_context.attach, otel.set_span_in_context(otel.INVALID_SPAN))
+    return context
