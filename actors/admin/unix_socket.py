@@ -14,6 +14,7 @@ from typing import Final
 
 from actors import syscalls
 from actors.admin.protocol import Caller
+from actors.forks import drop_at_fork
 
 MAX_PATH_BYTES: Final = 100
 """The limit is 107 on Linux and 103 on BSD and macOS."""
@@ -43,6 +44,7 @@ def bind(path: Path) -> socket.socket:
         bound.close()
         raise
     bound.setblocking(False)
+    drop_at_fork(bound)
     return bound
 
 

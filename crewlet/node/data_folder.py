@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import IO
 
 from actors import syscalls
+from actors.forks import drop_at_fork
 from crewlet.errors import NodeRefused
 
 LOCK = "node.lock"
@@ -45,6 +46,7 @@ class DataFolder:
         with contextlib.suppress(OSError):  # a full disk; the pid only improves an error
             os.ftruncate(lock.fileno(), 0)
             os.pwrite(lock.fileno(), str(os.getpid()).encode(), 0)
+        drop_at_fork(lock)
         self._lock = lock
 
     def _open(self) -> IO[str]:

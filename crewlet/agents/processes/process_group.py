@@ -10,6 +10,8 @@ from typing import Final
 
 import psutil
 
+from actors.forks import drop_at_fork
+
 IDLE_GRACE_S: Final = 0.5
 """Seconds that any process gets to leave the group after the command has exited."""
 
@@ -42,6 +44,8 @@ class GroupGuard:
                 cwd="/",
                 start_new_session=True,
             )
+            assert self._shell.stdin is not None
+            drop_at_fork(self._shell.stdin)
 
     def watch(self, group: int) -> None:
         if self._shell is not None and self._shell.stdin is not None:

@@ -265,6 +265,7 @@ class EmbeddedServer:
         )
         self._cut_lifeline()
         stdin, self._lifeline = os.pipe() if syscalls.MACOS else (asyncio.subprocess.DEVNULL, None)
+        lock = os.dup(self._lock.fd)  # the lock's own descriptor is dropped at a fork
         try:
             return await asyncio.create_subprocess_exec(
                 *(server_files.find_python(), "-I", "-S", launch.__file__, str(os.getpid())),
@@ -276,9 +277,10 @@ class EmbeddedServer:
                 stdout=output,
                 stderr=output,
                 start_new_session=True,
-                pass_fds=(self._lock.fd,),
+                pass_fds=(lock,),
             )
         finally:
+            os.close(lock)
             os.close(output)
             if syscalls.MACOS:
                 os.close(stdin)

@@ -11,9 +11,11 @@ import contextlib
 import fcntl
 import os
 import time
+from io import FileIO
 from pathlib import Path
 from typing import Final
 
+from actors.forks import drop_at_fork
 from crewlet.errors import NodeRefused
 
 NAME: Final = "lock"
@@ -26,16 +28,16 @@ class StoreLock:
 
     def __init__(self, folder: Path) -> None:
         self._path = folder / NAME
-        self._fd: int | None = None
+        self._file: FileIO | None = None
 
     @property
     def fd(self) -> int:
-        assert self._fd is not None, "the lock is acquired before the server starts"
-        return self._fd
+        assert self._file is not None, "the lock is acquired before the server starts"
+        return self._file.fileno()
 
     @property
     def held(self) -> bool:
-        return self._fd is not None
+        return self._file is not None
 
     async def take(self) -> None:
         """Acquire the lock, or raise NodeRefused naming the process that has it. If that process is
@@ -49,7 +51,8 @@ class StoreLock:
         except BaseException:
             os.close(fd)
             raise
-        self._fd = fd
+        self._file = FileIO(fd, "r+")
+        drop_at_fork(self._file)
 
     async def _lock(self, fd: int) -> None:
         deadline = time.monotonic() + PATIENCE_S
@@ -64,9 +67,9 @@ class StoreLock:
 
     def free(self) -> None:
         """Release the lock. Idempotent. The file stays, or two processes could lock two files."""
-        if self._fd is not None:
-            os.close(self._fd)
-            self._fd = None
+        if self._file is not None:
+            self._file.close()
+            self._file = None
 
 
 def _locked(fd: int) -> bool:
