@@ -75,6 +75,7 @@ def test_markdown_mentions_no_person_closes_no_issue_and_loads_nothing(text):
 @pytest.mark.certifies(1372)
 def test_ordinary_markdown_stays_as_written():
     assert as_markdown(ORDINARY) == ORDINARY
+    assert "\n@cache\n" in as_markdown(f"It costs $5.\n\n{ORDINARY}")
     assert as_markdown("https://a.example/@types/node") == "https://a.example/%40types/node"
 
 
@@ -83,6 +84,8 @@ def test_ordinary_markdown_stays_as_written():
     ("subject", "title"),
     [
         ("fix(cli): pass it on", "fix(cli): pass it on"),
+        ("Add `x @property`", "Add `x @property`"),
+        (f"Fixes{' ' * 30}#3", "Fixes issue #3"),
         ("WIP: [wip] Draft: add it", "add it"),
         ("fix: #2 and @types/node", "fix: issue #2 and `@types/node`"),
     ],

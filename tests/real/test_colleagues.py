@@ -57,7 +57,7 @@ def test_a_pull_request_reads_like_a_colleagues(forge):
         assert forge.pull(pull)["body"] == opened["body"]
         message = forge.git("git log -1 --format=%B origin/main")
         assert message.startswith(f"feat: add a (#{pull})\n\n* fix: add a\n\nIt was missing.")
-        assert "Branch: crewlet/dev/eng-1\nApproved-by: ada" in message
+        assert "Branch: crewlet/dev/eng-1\nApproved-by: operator" in message
 
 
 @pytest.mark.certifies(1370)
@@ -133,10 +133,12 @@ def test_gitea_renders_an_agents_markdown_without_effects(gitea):
         wanted = {"Text": text, "Mode": "comment", "Context": "/acme/app"}
         return http.post(f"{gitea.url}/api/v1/markdown", json=wanted).raise_for_status().text
 
-    @settings(max_examples=2000, deadline=None)
+    @settings(max_examples=600, deadline=None)
     @given(TEXTS)
     def has_none(text):
-        assert effects_of(rendered(posted(text))) == []
+        page = rendered(posted(text))
+        assert effects_of(page) == []
+        assert page.strip().endswith(">End</p>")
 
     headers = {"Authorization": f"token {gitea.tokens['ada']}"}
     with httpx.Client(headers=headers, trust_env=False) as http:

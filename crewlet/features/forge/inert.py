@@ -21,14 +21,18 @@ _ACTIVE: Final = re.compile(
     r"|<(?=[a-z/!?])(?!https?://[^\s<>`]{1,999}>)"
     r"|[!\[](?=\\?\[)"  # an image, which Gitea also makes of [[a.png]]
     r"|&(?=#?\w+;)(?!(?:lt|gt|amp|quot);)"  # an entity can spell a mention
+    r"|\$(?=\$)"  # a block of mathematics may take in the node's lines
     r"|^/(?=[a-z-]+(?:\s|$))",  # a command for a bot
     re.IGNORECASE | re.MULTILINE,
 )
 _IN_ADDRESS: Final = re.compile(r"https?://[\w./%-]+\Z")
 _DRAWING: Final = re.compile(r"(?i)(?<=```|~~~)[^\S\n]*(?=mermaid|geojson|topojson|stl|math)")
 _NUMBER: Final = re.compile(r"(?i)[#!](?=\S)|GH(?=\\?-)|/(?=issues|pull)")
+_FOREIGN_BLOCK: Final = re.compile(r"^\s*(?:\\\[|\[\^|:\s)", re.MULTILINE)
+"""Mathematics, a footnote or a definition, in which a forge may read a fence differently."""
+
 _DISPUTED: Final = re.compile(
-    r"[`$]|\\[(\[]|\[\^|^\s*:\s"  # a stray backtick, mathematics, a footnote, a definition
+    r"[`$]|\\[(\[]|\[\^"  # a stray backtick, mathematics, a footnote
     r"|(?://|www\.|@|\]\()\S{0,999}\x00|\S{999}",  # an address may swallow the start of code
     re.IGNORECASE | re.MULTILINE,
 )
@@ -43,7 +47,7 @@ def as_markdown(text: str) -> str:
     numbered = _ACTIVE.sub(lambda found: f"{found[0]}{BREAK}{found.start()}{BREAK}", text)
     tokens = parser(html=False).parse(numbered)
     is_too_deep = any(token.level >= MAX_DEPTH - 1 for token in tokens)
-    code = "" if is_too_deep or any(map(_is_disputed, tokens)) else "\n".join(_code(tokens))
+    code = "" if is_too_deep or any(map(_is_foreign, tokens)) else "\n".join(_code(tokens))
     exact = set(map(int, re.findall(rf"{BREAK}(\d+){BREAK}", code)))
     text = _ACTIVE.sub(lambda found: found[0] if found.start() in exact else _broken(found), text)
     if is_too_deep or _closes(parser(html=False).parse(text)):
@@ -64,13 +68,18 @@ def _spans(tokens: Sequence[Token]) -> list[Token]:
 
 def _code(tokens: Sequence[Token]) -> Iterator[str]:
     yield from (token.content for token in tokens if token.type == "fence")
-    yield from (span.content for span in _spans(tokens) if span.type == "code_inline")
+    if not any(_is_disputed(token) for token in tokens if token.type == "inline"):
+        yield from (span.content for span in _spans(tokens) if span.type == "code_inline")
+
+
+def _is_foreign(token: Token) -> bool:
+    if token.type == "inline":
+        return bool(_FOREIGN_BLOCK.search(token.content))
+    return token.type == "definition"
 
 
 def _is_disputed(token: Token) -> bool:
     """Code that spans lines, or cells of a possible table, keeps its backticks in `prose`."""
-    if token.type != "inline":
-        return token.type == "definition"
     prose = token.content
     for span in _spans([token]):
         if span.type == "code_inline" and not ("|" in span.content and "\n" in prose):

@@ -10,7 +10,7 @@ from typing import Final
 from crewlet.redaction import redacted
 
 _CLOSING: Final = re.compile(
-    r"\b((?:close[sd]?|fix(?:e[sd])?|resolve[sd]?|reopen(?:s|ed)?):?)\s{0,20}"
+    r"\b((?:close[sd]?|fix(?:e[sd])?|resolve[sd]?|reopen(?:s|ed)?):?)\s*+"
     r"((?:[\w.-]{1,100}/[\w.-]{1,100})?[#!]\d+|GH-\d+|https?://\S{1,300}/(?:issues|pulls?)/\d+)",
     re.IGNORECASE,
 )
@@ -24,6 +24,7 @@ _HIDDEN: Final = re.compile(
     re.IGNORECASE | re.DOTALL | re.MULTILINE,
 )
 _DRAFT: Final = re.compile(r"^(?:\s*(?:(?:wip|draft):|\[(?:wip|draft)\]))+", re.IGNORECASE)
+_MENTION: Final = re.compile(r"(?P<code>`[^`]+`)|(?<!\w)@[\w/-]+")
 _COLOURS: Final = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 _LOG_TIMES: Final = re.compile(r"^\ufeff?\d{4}-\d\d-\d\dT[\d:.]+Z ", re.MULTILINE)
 
@@ -36,7 +37,7 @@ def closed_by(text: str) -> list[str]:
 def as_title(text: str) -> str:
     """Return a line that makes no draft, mentions no person and closes no issue."""
     line = _DRAFT.sub("", closing_nothing(text)).strip()
-    return re.sub(r"(?<![\w`])@[\w/-]+", r"`\g<0>`", line)
+    return _MENTION.sub(lambda found: found["code"] or f"`{found[0]}`", line)
 
 
 def closing_nothing(text: str, but: Collection[int] = ()) -> str:
