@@ -22,17 +22,18 @@ _ACTIVE: Final = re.compile(
     r"|[!\[](?=\\?\[)"  # an image, which Gitea also makes of [[a.png]]
     r"|&(?=#?\w+;)(?!(?:lt|gt|amp|quot);)"  # an entity can spell a mention
     r"|\$(?=\$)"  # a block of mathematics may take in the node's lines
+    r"|\[(?=\^)"  # a footnote would stand below them
     r"|^/(?=[a-z-]+(?:\s|$))",  # a command for a bot
     re.IGNORECASE | re.MULTILINE,
 )
 _IN_ADDRESS: Final = re.compile(r"https?://[\w./%-]+\Z")
 _DRAWING: Final = re.compile(r"(?i)(?<=```|~~~)[^\S\n]*(?=mermaid|geojson|topojson|stl|math)")
 _NUMBER: Final = re.compile(r"(?i)[#!](?=\S)|GH(?=\\?-)|/(?=issues|pull)")
-_FOREIGN_BLOCK: Final = re.compile(r"^\s*(?:\\\[|\[\^|:\s)", re.MULTILINE)
-"""Mathematics, a footnote or a definition, in which a forge may read a fence differently."""
+_FOREIGN_BLOCK: Final = re.compile(r"^\s*(?:\\\[|:\s)", re.MULTILINE)
+"""Mathematics or a definition, in which a forge may read a fence differently."""
 
 _DISPUTED: Final = re.compile(
-    r"[`$]|\\[(\[]|\[\^"  # a stray backtick, mathematics, a footnote
+    r"[`$]|\\[(\[]"  # a stray backtick, mathematics
     r"|(?://|www\.|@|\]\()\S{0,999}\x00|\S{999}",  # an address may swallow the start of code
     re.IGNORECASE | re.MULTILINE,
 )
