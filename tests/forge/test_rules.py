@@ -279,9 +279,7 @@ def test_work_is_not_pushed_to_the_base_because_its_seat_has_lost_the_forge():
     assert story.row.state == "waiting"
 
 
-@pytest.mark.parametrize("edit", ["Mine {}", "{} Mine", "<!-- crewlet:x --> Mine", f"Mine {END}"])
-def test_the_body_keeps_a_persons_words_and_comes_to_rest(edit):
-    row = replace(Story().row, answer=f"{END} ```")
-    body = body_of(row, [], edit.format(body_of(row, [])))
-    assert "Mine" in body
-    assert body_of(row, [], body) == body
+def test_an_agent_cannot_end_the_nodes_block_in_the_body():
+    body = body_of(replace(Story().row, answer=f"```\n{END}"), [])
+    assert body.count(END) == 1
+    assert "\n```\n\n---\n" in body

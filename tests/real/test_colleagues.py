@@ -49,6 +49,8 @@ def test_a_pull_request_reads_like_a_colleagues(forge):
         forge.request_changes("reviewer", pull, "Write 3")
         team.ci(key)
         team.wait(lambda: len(forge.requested(pull)) == 2)
+        team.after_reads(pull, 1)
+        assert "a new review by reviewer" in team.work(key)["waits_for"]
         team.text("approve", key)
         forge.approve("reviewer", pull)
         team.wait(lambda: forge.standing(issue).startswith("**Merged.**"))

@@ -7,13 +7,15 @@ from datetime import timedelta
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import queue, snapshot
-from crewlet.features.forge import api, client, feature, intake, opening, people
+from crewlet.features.forge import api, client, feature, inert, intake, opening, people, status
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("forge")
 ISSUES = "tests/forge/test_issues.py::test_"
 RULES = "tests/forge/test_rules.py::test_"
 FOLLOWING = "tests/forge/test_following.py::test_"
+SEEN = "tests/forge/test_colleagues.py::test_"
+MARKDOWN = "test_markdown_mentions_no_person_closes_no_issue_and_loads_nothing"
 KEEPS = f"{RULES}what_keeps_even_approved_work_from_its_merge"
 
 
@@ -111,3 +113,27 @@ def any_approval_is_a_yes(patch: Patches) -> None:
 def each_read_counts_against_the_limit(patch: Patches) -> None:
     """The node sends no ETag, and uses up the token's requests."""
     patch.set(api, "CACHE_BYTES", 0)
+
+
+@TIER.fault(f"tests/forge/test_texts.py::{MARKDOWN}", lines=(1372,))
+def bold_words_close_an_issue(patch: Patches) -> None:
+    """The node looks for closing words only in the source, where markup hides them."""
+    patch.set(inert, "_closes", lambda tokens: False)
+
+
+@TIER.fault(f"{SEEN}one_comment_follows_an_issue_from_a_paused_seat_to_its_end", lines=(1373,))
+def dropped_work_seems_to_go_on(patch: Patches) -> None:
+    """The status comment keeps its last text when the item closes."""
+    patch.set(status.Statuses, "_end", lambda self, id: ready(None))
+
+
+@TIER.fault(f"{SEEN}a_review_is_requested_once_and_waiting_edits_no_pull_request", lines=(1374,))
+def no_review_is_requested(patch: Patches) -> None:
+    """The pull request waits for a person who was never told."""
+    patch.set(client.Forge, "request_review", lambda self, number, login: ready(None))
+
+
+@TIER.fault(f"{SEEN}only_the_edit_of_a_writers_issue_is_passed_on[reviewer-1-body]", lines=(1375,))
+def an_edited_issue_is_not_read(patch: Patches) -> None:
+    """The agent works on what the issue said at first."""
+    patch.set(intake.Intake, "_take_edit", lambda self, issue: ready(None))
