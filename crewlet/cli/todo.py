@@ -268,13 +268,18 @@ def _is_on_forge(work: Row) -> bool:
 
 
 def _decide_work(id: str, text: str, data: Path, out: Output, state: str = "") -> bool:
-    """False if `id` names no such work in this state. Only a yes needs work that has passed."""
-    for work in _unasked_work(id, data):
-        takes_it = text != "yes" or work["mergeable"] or work["approved"] or _is_on_forge(work)
-        if takes_it and state in ("", work["state"]):
-            out.rows(ask(data, "workspace.decide", _decision(id, work, text)), _SETTLED)
-            return True
-    return False
+    """False if `id` names no such work in this state. A yes is for one branch, a no for all."""
+    found = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
+    if text == "yes":
+        found = [one for one in found if one["mergeable"] or one["approved"] or _is_on_forge(one)][
+            :1
+        ]
+    elif found:
+        found += [one for one in branches_of(data, id) if one["request"]]
+    decisions = [_decision(id, work, text) for work in found]
+    if rows := [row for one in decisions for row in ask(data, "workspace.decide", one)]:
+        out.rows(rows, _SETTLED)
+    return bool(found)
 
 
 def _stop_merge(id: str, data: Path) -> bool:
