@@ -13,6 +13,7 @@ from crewlet.features.approvals.feature import verdict_of_approver
 from crewlet.features.approvals.wording import effect
 from crewlet.features.checks.git.diff import Diff, diff_of
 from crewlet.features.checks.keeper import Keepers
+from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.inputs import Decided, Stale
 from crewlet.features.checks.people.views import as_reported, view_of, work_of
@@ -98,6 +99,8 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     except Stale as error:
         raise Refused("not_so", str(error)) from None
     note = effect(Request(kind="approval", tool=MERGE), verdict)
+    if verdict.answer != "yes" and (warning := sentences.still_queued(row)):
+        note = f"refused. {warning}"
     yield Done(target=args.handle, node=host.node_id, changed=True, note=note)
 
 

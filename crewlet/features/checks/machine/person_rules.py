@@ -65,6 +65,8 @@ def _refused(row: Landing, verdict: Verdict) -> Landing:
     if row.state in ENDED:
         raise Stale(f"the work is {row.state}")
     row = replace(row, yes=None, refused_at=verdict.at)
+    if warning := sentences.still_queued(row):
+        row = posted(row, warning)
     if verdict.text:
         return _sent_back(row, verdict)
     if row.work.verdict == "passed" and row.state != "pushed":

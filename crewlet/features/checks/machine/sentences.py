@@ -166,6 +166,14 @@ def declined(row: Landing, verdict: Verdict) -> str:
     return f"Not merged: {why}. The work stays on {row.branch}."
 
 
+def still_queued(row: Landing) -> str:
+    """The node cannot take a pull request out of the forge's own queue."""
+    pull = row.pull
+    if pull is None or pull.head.commit != row.head or pull.head.queued_since is None:
+        return ""
+    return f"It is in the forge's merge queue, and is merged unless you take it out at {pull.url}"
+
+
 def progress(row: Landing, doing: str) -> str:
     name = ", ".join(row.keys) or row.branch
     if doing:
