@@ -37,7 +37,8 @@ ACTS = {
 }
 ON_FORGE = {
     "review": 4,
-    "wordy-review": 2,
+    "wordy-review": 1,
+    "wordy-review, claim": 2,
     "dismiss": 1,
     "issue-comment": 2,
     "ci-green": 6,

@@ -85,8 +85,9 @@ def played(seed, merge, has_forge):
     acts = {act: acts[act] for act in acts if act in ALWAYS or random.random() < share}
     play = Play(merge, has_forge=has_forge)
     for act in [*random.choices(list(acts), list(acts.values()), k=40), "rest"]:
-        if "merged" not in play.history:
-            play.do(act)
+        for part in act.split(", "):
+            if "merged" not in play.history:
+                play.do(part)
     for at, word in enumerate(play.history):
         oracle = Oracle(play.history[:at], merge, has_forge=has_forge)
         story = f"seed {seed}: {' '.join(oracle.history)} -> {word}"
