@@ -170,3 +170,34 @@ def test_work_can_be_merged_after_its_turn_was_stopped_in_the_queue():
         second.unlink()
         shop.text("approve", key)
         shop.reaches(key, "done")
+
+
+@pytest.mark.certifies(1312)
+@pytest.mark.parametrize("then", [[claim("doing")("ENG-1")], []], ids=["taken back", "only read"])
+def test_a_message_during_a_pause_is_read_before_a_chats_item_is_merged(shop, then):
+    shop.write("work.new", title="Some work")
+    task = shop.task(run(A), PUSH, claim()("ENG-1"), "Done.", *then, "I will not.")
+    with shop.holding():
+        shop.call("send", handle="dev", text=task, conversation="prices")
+        shop.wait(shop.trials)
+        shop.call("seat.pause", handle="dev")
+    shop.landing("ENG-1", "held")
+    shop.call("send", handle="dev", text="Do not merge it", conversation="prices")
+    shop.call("seat.resume", handle="dev")
+    shop.wait(lambda: shop.branch("ENG-1")["state"] in ("waiting", "merged"))
+    assert not shop.has("dev", "a.txt")
+
+
+@pytest.mark.certifies(1313)
+def test_a_refusal_counts_for_each_branch_of_its_item():
+    with embedded({"dev": AUTO, "ops": AUTO | {"repo": "dev"}}) as shop:
+        key = shop.file("dev", *work(A, "review"))
+        shop.after(key)
+        shop.call("seat.pause", handle="dev")
+        shop.plans[key] = unclaimed("touch aside")
+        shop.write("work.comment", key=key, text="@ops try another way")
+        shop.after(key, 2)
+        shop.text("refuse", key)
+        assert [one["state"] for one in shop.call("workspace.branches", key=key)] == [
+            "declined"
+        ] * 2

@@ -173,7 +173,7 @@ class Lander:
         if row.hold is not None and row.hold.code == PAUSED:
             if await self._host.is_paused(self._seat):
                 return False
-            if row.claims:  # words on an item would be a hold; those of a chat are only mail
+            if row.needs_claim:  # words on an item would be a hold; those of a chat are only mail
                 return True
         if self._now() - since < QUIET_S:
             return False

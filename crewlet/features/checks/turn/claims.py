@@ -12,7 +12,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.git.trial import named
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.verdict import CheckNote
+from crewlet.features.checks.machine.verdict import NO_ITEM, CheckNote
 from crewlet.features.checks.people.items import CLOSED, assigner_of, is_work_of, may_reopen
 from crewlet.features.checks.people.views import work_of
 from crewlet.features.checks.store import LandingStore
@@ -106,6 +106,7 @@ async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> Non
     else:
         note.claims[key] = state
         note.heard[key] = await heard_by(host, turn, log, key)
+        note.taken_back.discard(NO_ITEM)
         note.is_answered = False
     await log.write(note.row())
 
