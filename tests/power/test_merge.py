@@ -58,7 +58,7 @@ def shop_on(machine, branch="main"):
 
 def agent(key, *first):
     """It starts over when it is told of the cut, and only then."""
-    plans = {False: list(first) or work(EDIT), True: work(EDIT)}
+    plans = {False: list(first) or work(EDIT), True: [*work(EDIT), claim(), "Done."]}
 
     def answer(asked):
         plan = plans[any(TOLD in one["text"] for one in asked.messages)]
@@ -167,6 +167,25 @@ def test_an_answer_from_before_the_cut_does_not_merge_the_draft(machine, tmp_pat
         shop.start()
         shop.reaches("ENG-1", "done")
         assert_merged_once(shop)
+
+
+@pytest.mark.certifies(1362)
+@pytest.mark.parametrize("step", ["claimed", "in-the-trial"])
+def test_a_claim_from_before_the_cut_merges_nothing(machine, tmp_path, step):
+    """In the trial, the answer is stored too, and the model's loop does not run by itself."""
+    half = run("echo half > hello.txt; git commit -qam Half; git push -q")
+    rest = [run(EDIT), claim()] if step == "claimed" else [claim(), "Done."]
+    with shop_on(machine) as shop:
+        start_until(shop, step, tmp_path)
+        key = shop.file("dev", half, *rest, *["It is NOT finished."] * 4)
+        wait_until_stopped(shop)
+        kill_with_children(shop.process)
+        machine.cut(names=True)
+        shop.start()
+        shop.after(key)
+        assert shop.git("app", "git show main:hello.txt") == "hello"
+        assert TOLD in shop.requests[key][-1]
+        shop.wait(lambda: shop.waiting(key))
 
 
 @pytest.mark.certifies(1361)

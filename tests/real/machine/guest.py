@@ -56,7 +56,7 @@ def next_call(messages):
     if not (items := re.findall(r"(ENG-\d+)[^\n]*?(job-[a-z]+)", "\n".join(texts))):
         return None
     key, job = max(items)
-    start = max((at for at, text in enumerate(texts) if TOLD in text), default=0)
+    start = min((at for at, text in enumerate(texts) if TOLD in text), default=0)
     done = sum(one["role"] == "tool" for one in messages[start:])
     print(f"the model reads: {texts[-1][-300:]!r}")
     if (job, done, start) == ("job-power", 1, 0):
@@ -67,6 +67,8 @@ def next_call(messages):
         ("workspace_push", {"message": f"Add {job}"}),
         ("work_update", {"key": key, "state": "done"}),
     ]
+    if "no longer counts" in texts[-1]:
+        return calls[-1]
     return calls[done] if done < len(calls) else None
 
 

@@ -92,6 +92,8 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
     is_answered: bool = False
     """An answer has followed the last claim, so that claim is for no later commit."""
     reminded: bool = False
+    loss: str = ""
+    """The loss of edits for which the turn's claims have been ended."""
     needs_person: str = ""
     has_row: bool = False
 

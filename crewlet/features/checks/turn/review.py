@@ -28,6 +28,7 @@ from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.checks.turn.reading import began, heard_by, item_for
+from crewlet.features.coding.loss import loss_in
 from crewlet.features.tracker.lookup import item_of
 from crewlet.redaction import redacted_for_storage
 from crewlet.turns.context import confirm, node_context
@@ -36,6 +37,10 @@ from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.wording import CHECK_FAILED, argument
 
 ANSWER_CHARS: Final = 4000
+CLAIM_AFTER_LOSS: Final = (
+    "If the pushed branch has all of the work by now, repeat the call with which you called it "
+    "finished; the earlier one no longer counts. Then answer again."
+)
 
 
 class AnswerReview:
@@ -78,6 +83,9 @@ class AnswerReview:
             return await self._accept(row.check)
         if not is_rerun and not self._is_due():
             return ""
+        has_passed = is_rerun and row.state not in ("pushed", "failed")
+        if not has_passed and (objection := await self._end_claims_after_loss()):
+            return objection
         told = self._note.found or (None if is_rerun else row.check)
         await self._merger.apply(await self._answered(tips))
         self._note.is_answered = True
@@ -102,6 +110,18 @@ class AnswerReview:
         return bool(row.head) and is_unjudged
 
     # -- the claims ---------------------------------------------------------------------
+
+    async def _end_claims_after_loss(self) -> str:
+        """A claim may be for edits that a power cut has taken. So may one that was made after the
+        boot, from a logged answer. Return the request for a new claim, once for each loss."""
+        note = self._note
+        loss = loss_in(self._turn, self._log)
+        if loss in ("", note.loss) or not note.claims or not self._can_mend:
+            return ""
+        note.loss = loss
+        note.heard = dict.fromkeys(note.claims, ())
+        await self._log.stage(note.row())
+        return f"{sentences.NOT_POSTED} {loss} {CLAIM_AFTER_LOSS}"
 
     async def _answered(self, tips: Tips) -> inputs.Answered:
         turn = self._turn
