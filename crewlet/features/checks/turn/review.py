@@ -156,6 +156,8 @@ class AnswerReview:
         note = self._note
         if not self._can_mend and not self._merger.trials.spec.merges:
             return "new"
+        if ({NO_ITEM, *row.claims} & note.taken_back) - note.claims.keys():
+            return "lapsed"
         for key, heard in note.heard.items():
             if heard != await heard_by(self._host, self._turn, self._log, key):
                 return "lapsed"
@@ -165,8 +167,7 @@ class AnswerReview:
             is_new_task = not row.claims and row.check is None
             return "new" if row.claim or is_new_task else "kept"
         # Outside an item, each further message is news.
-        has_lapsed = not row.claims and (row.is_claimed or NO_ITEM in note.taken_back)
-        return "lapsed" if has_lapsed else "kept"
+        return "lapsed" if row.is_claimed and not item_of(self._turn) else "kept"
 
     async def _needs_person(self, tips: Tips) -> str:
         if not self._row.work.files or self._row.state == "merged":
