@@ -280,7 +280,9 @@ class Node(FeatureAttributes):
     async def drain(self, bound_s: float | None = None) -> NodeDrained:
         """Start no new turns. Cancel those that still run after `bound_s` and requeue their
         messages."""
-        return self._drained or await self._on_own_loop(self._drain(bound_s))
+        if self._drained is not None:
+            return self._drained
+        return await self._on_own_loop(self._drain(bound_s))
 
     async def _drain(self, bound_s: float | None) -> NodeDrained:
         if self._drained is None:

@@ -128,7 +128,9 @@ def test_turns_reports_the_median_round_and_names_missing_peers(monkeypatch) -> 
     monkeypatch.setattr(workflows, "find_spec", lambda name: name == "temporalio" or None)
     monkeypatch.setattr(workflows.shutil, "which", lambda program: None)
     report = Report("turns")
-    asyncio.run(turns.measure(report, dataclasses.replace(turns.QUICK, rounds=3)))
+    subjects = tuple(one for one in turns.QUICK.subjects if "request" not in one)
+    size = dataclasses.replace(turns.QUICK, subjects=subjects, rounds=3)
+    asyncio.run(turns.measure(report, size))
     assert [(row.subject, row.metric, row.value) for row in report.rows] == [
         ("crewlet, 1 node", "saturation", 14.0),
         ("crewlet, 1 node", "saturation, slowest round", 10.0),

@@ -73,8 +73,10 @@ def acknowledged_without_its_row(patch: Patches) -> None:
     """A turn is acked although its ledger row could not be written."""
     complete = TurnSettler._complete
 
-    async def careless(run: TurnSettler, attempt: Any, outcome: Ack, shown: Any = ()) -> Any:
-        found = await complete(run, attempt, outcome, shown)
+    async def careless(
+        run: TurnSettler, attempt: Any, outcome: Ack, shown: Any = (), *, stopped: bool = False
+    ) -> Any:
+        found = await complete(run, attempt, outcome, shown, stopped=stopped)
         return outcome if isinstance(found, Defer) else found
 
     patch.set(TurnSettler, "_complete", careless)

@@ -28,8 +28,18 @@ def m1_completion_without_fence(patch: Patches) -> None:
     """The client writes the ledger rows of a finished turn without the fence."""
     record = Ledger.record
 
-    async def unfenced(*args: Any, fence: Fence | None = None, **fields: Any) -> None:
-        await record(*args, **fields)
+    async def unfenced(
+        ledger: Ledger,
+        seat: str,
+        event_ids: Any,
+        *,
+        turn_id: str,
+        node: str,
+        at: Any,
+        fence: Fence | None = None,
+        result: Any = None,
+    ) -> None:
+        await record(ledger, seat, event_ids, turn_id=turn_id, node=node, at=at, result=result)
 
     patch.set(Ledger, "record", unfenced)
 
