@@ -46,7 +46,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.events import types
 from crewlet.sources.native import TRACKER
-from crewlet.turns.context import adopted_by, conversation_in
+from crewlet.turns.context import adopted_by, conversation_in, runs_model
 from crewlet.turns.contract.branch import Branch
 from crewlet.turns.contract.turn import SeatView, Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
@@ -486,7 +486,8 @@ class Workspaces:
         seat = turn.seat
         conversation = "" if spec.per == "seat" else conversation_of(turn)
         origin = origin_for(turn, self.url_of(spec.repo), branch_of(seat.handle, conversation))
-        if spec.pushes is None and folder_of(origin.url):
+        has_gateway = spec.pushes is not None and not runs_model(turn)
+        if folder_of(origin.url) and not has_gateway:
             origin = structs.replace(origin, is_direct=True)
         return Record(
             seat=seat.handle,
