@@ -9,13 +9,14 @@ from actors.system import LoopClock, run_virtual
 from crewlet.company.sections.forge import address_of
 from crewlet.features.checks.machine.pull import Job
 from crewlet.features.checks.machine.row import Ask, Wake
+from crewlet.features.forge import results
 from crewlet.features.forge.api import Memory
 from crewlet.features.forge.connection import connect
 from tests.forge.actions import ALLOWED, NO_MINUTES, Event, Workflow
 from tests.forge.github import TOKENS
 from tests.forge.scene import VirtualRig, played
 from tests.forge.test_following import rows, submit
-from tests.forge.test_rules import Story
+from tests.forge.test_rules import APPROVAL, CANCELLED, Story
 
 
 def with_client(act, vendor="github"):
@@ -92,6 +93,35 @@ def test_a_red_check_that_github_does_not_enforce_can_be_waived(facts, named):
     story.answer()
     assert story.read(**facts) == "merge"
     assert (story.count(Ask), story.count(Wake)) == (1, 0)
+
+
+@pytest.mark.certifies(1403)
+def test_a_run_that_was_cancelled_before_it_had_jobs_is_not_replaced():
+    async def act(rig, client):
+        for jobs in ({"test": "cancelled"}, {"gate": "success", "test": "skipped"}):
+            rig.server.actions.start(Workflow(lambda _, jobs=jobs: jobs), Event("edited", 1, "a"))
+        rig.server.actions.finish_due()
+        rig.server.jobs[rig.server.runs["a"][0]["id"]] = []
+        assert [job.state for job in await client.jobs("a")] == ["green", "cancelled"]
+
+    with_client(act)
+
+
+@pytest.mark.certifies(1403)
+def test_a_skipped_job_of_gitea_does_not_end_another_run():
+    posts = enumerate([("pending", "/1"), ("pending", "/2"), ("skipped", "/2")])
+    statuses = [{"id": id, "status": state, "target_url": run} for id, (state, run) in posts]
+    assert results.before_skip(statuses[2], statuses) == statuses[0]
+    assert results.before_skip(statuses[2], statuses[1:]) == statuses[2]
+
+
+def test_an_approval_after_an_expired_request_asks_about_ci_once_more():
+    story = Story()
+    story.read(jobs=(CANCELLED,))
+    for _ in range(2):
+        story.answer("expired")
+        story.read(jobs=(CANCELLED,), reviews=(APPROVAL,))
+        assert story.count(Ask) == 2
 
 
 def test_a_slow_merge_is_waited_for():

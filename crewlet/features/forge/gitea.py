@@ -49,14 +49,13 @@ class Gitea(Forge):
         ]
 
     async def _statuses(self, commit: str) -> list[Payload]:
-        """A skipped job is the latest status too, so the last one that ended counts instead."""
+        """A skipped job is the latest status too, so an earlier one counts instead."""
         latest = await super()._statuses(commit)
         if not any(map(results.is_skipped, latest)):
             return latest
-        earlier = results.newest_first(await self._all(f"/commits/{commit}/statuses"))
-        ended = {one.get("context"): one for one in earlier[::-1] if one.get("status") != "pending"}
+        every = await self._all(f"/commits/{commit}/statuses")
         return [
-            ended.get(one.get("context"), one) if results.is_skipped(one) else one for one in latest
+            results.before_skip(one, every) if results.is_skipped(one) else one for one in latest
         ]
 
     async def is_rebased(self, base: str) -> bool:

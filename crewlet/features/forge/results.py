@@ -62,6 +62,16 @@ def newest_first(results: Iterable[Payload]) -> list[Payload]:
     return [one for one in ordered if not is_skipped(one)] or ordered[:1]
 
 
+def before_skip(skipped: Payload, statuses: Sequence[Payload]) -> Payload:
+    """Return the newest status of that job from a run that has not skipped it, if there is one."""
+    of_job = [one for one in statuses if one.get("context") == skipped.get("context")]
+    idle_runs = [one.get("target_url") for one in of_job if is_skipped(one)]
+    for one in newest_first(of_job):
+        if one.get("status") != "pending" or one.get("target_url") not in idle_runs:
+            return one
+    return skipped
+
+
 def of_check(found: Payload) -> Job:
     """`found` is a check, a run or a job of a run. Any other conclusion needs a person."""
     ended = _CONCLUSIONS.get(fields.text(found, "conclusion"), "cancelled")
@@ -85,7 +95,7 @@ class Workflow:
         whole = of_check(run)
         parts = [_part_of(whole, one) for one in jobs if not is_skipped(one)]
         troubles = [one for one in parts if one.state != "green" and one.name not in self._tested]
-        stands_alone = not self.results or whole.state == "running"
+        stands_alone = not self.results or (not jobs and whole.state != "green")
         self.results += troubles or ([whole] if stands_alone else [])
         tested = [one.name for one in parts if one.state != "cancelled"]
         self._tested.update(tested)

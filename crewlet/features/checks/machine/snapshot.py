@@ -43,7 +43,10 @@ _HIDDEN: Final = "hidden"
 
 
 def after_reading(row: Landing, seen: Seen) -> Landing:
+    used = pull_of(row).used_reviews
     row = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
+    if row.state == "declined" and row.approved_by and pull_of(row).used_reviews != used:
+        row = submitted(row)  # so that a trouble with CI leads to a new request
     row = with_pull(row, due="", lacks_approval=False, is_rebased=seen.is_rebased)
     if head_of(row).queued_since is None:
         row = replace(row, reason="")
