@@ -120,7 +120,8 @@ def test_green_ci_does_not_merge_work_that_fails_on_the_newer_base(forge):
 
 
 @pytest.mark.certifies(1046, 1048)
-def test_a_comment_that_no_poll_has_seen_is_read_before_the_merge(forge):
+@pytest.mark.parametrize("thread", ["issue", "pull"])
+def test_a_comment_that_no_poll_has_seen_is_read_before_the_merge(forge, thread):
     def hide_from_polls(request, send):
         is_poll = request.url.path.endswith("/issues")
         return httpx.Response(200, json=[]) if is_poll else send(request)
@@ -130,7 +131,7 @@ def test_a_comment_that_no_poll_has_seen_is_read_before_the_merge(forge):
         pull = team.pull(key)
         forge.fault = hide_from_polls
         head = team.ci(key, "pending")
-        forge.comment("ada", issue, "The price is 12")
+        forge.comment("ada", issue if thread == "issue" else pull, "The price is 12")
         forge.status(head, "success")
         team.wait(lambda: len(team.requests[key]) > 4 or forge.pull(pull)["merged"])
         assert team.on_main("a.txt") == ""
