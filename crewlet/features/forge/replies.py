@@ -17,14 +17,16 @@ from crewlet.features.forge.links import Link, place_of
 from crewlet.features.forge.markup import within
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.tracker.items import OPEN_STATES
-from crewlet.features.tracker.queries import Changes, Show, start_of
+from crewlet.features.tracker.queries import Changes, Show
 from crewlet.features.tracker.questions import CHANGES, SHOW
 from crewlet.features.tracker.results import CommentView, Detail, Entry
+from crewlet.sources.native import NODE
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected
 
 POST_BYTES: Final = 30_000
 _ANSWERS_START: Final = 100
+_LOOK_BACK: Final = 10
 
 log = structlog.get_logger(__name__)
 
@@ -48,7 +50,7 @@ async def post_replies(forges: Forges, forge: Forge) -> None:
 
 
 async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -> None:
-    wanted = Show(key=change.key, comments=1, comments_before=int(change.new or 0) + 1)
+    wanted = Show(key=change.key, comments=_LOOK_BACK, comments_before=int(change.new or 0) + 1)
     try:
         shown = await forges.host.state_logs.read(SHOW, wanted, surface="rest", freshness=known)
     except Rejected:  # purged
@@ -57,7 +59,7 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
     link = await forges.links.of_item(item.id)
     if link.place != place_of(forge.address) or change.by != item.assignee:
         return
-    [comment] = item.comments
+    comment = item.comments[-1]
     rows = await LandingStore(forges.host.store).of_item(item.id)
     verdict, words = _verdict_and_words(comment, rows)
     is_private = not (link.replies_to or verdict)  # the item's talk has been only in the tracker
@@ -77,10 +79,8 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
 
 def _thread_for(change: Entry, item: Detail, link: Link, rows: Sequence[Landing]) -> int:
     """A writer is answered where they spoke. All else goes to the pull request, if there is one."""
-    spoken = link.copies[-1].position if link.copies else 0
-    own = (one for one in item.history if one.field == "comment" and one.by == change.by)
-    replying_turn = next((one.turn for one in own if start_of(one.position) > spoken), "")
-    if spoken and link.replies_to and replying_turn == change.turn:
+    earlier = [one for one in item.comments if one.turn != change.turn and one.by != NODE]
+    if link.replies_to and earlier and not earlier[-1].turn:
         return link.replies_to
     is_open = any(row.pull is not None and row.pull.state == "open" for row in rows)
     if is_open or item.state not in OPEN_STATES:
