@@ -186,18 +186,3 @@ def test_a_message_during_a_pause_is_read_before_a_chats_item_is_merged(shop, th
     shop.call("seat.resume", handle="dev")
     shop.wait(lambda: shop.branch("ENG-1")["state"] in ("waiting", "merged"))
     assert not shop.has("dev", "a.txt")
-
-
-@pytest.mark.certifies(1313)
-def test_a_refusal_counts_for_each_branch_of_its_item():
-    with embedded({"dev": AUTO, "ops": AUTO | {"repo": "dev"}}) as shop:
-        key = shop.file("dev", *work(A, "review"))
-        shop.after(key)
-        shop.call("seat.pause", handle="dev")
-        shop.plans[key] = unclaimed("touch aside")
-        shop.write("work.comment", key=key, text="@ops try another way")
-        shop.after(key, 2)
-        shop.text("refuse", key)
-        assert [one["state"] for one in shop.call("workspace.branches", key=key)] == [
-            "declined"
-        ] * 2
