@@ -18,16 +18,18 @@ from crewlet.wording import CHECK_FAILED
 class Judge:
     """Methods raise as those of `Trials`. `on_ran` gets each run of the check on the branch.
 
-    `start` is the commit of the base at which the work began."""
+    `start` is the commit of the base at which the work began. `base` is unused, and accepted
+    for released callers."""
 
     def __init__(
         self,
         trials: Trials,
         spec: WorkspaceSpec,
-        start: str,
+        base: object,
         on_ran: Callable[[Ran], Awaitable[None]],
         *,
         is_approved: bool = False,
+        start: str = "",
     ) -> None:
         self._trials = trials
         self._spec = spec
