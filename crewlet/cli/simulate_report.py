@@ -96,7 +96,7 @@ def again(task: Task) -> str:
 def fewest(decisions: Decisions, task: Task | None = None) -> str:
     """Format the shrunk decisions, indented below their violation."""
     from actors.simulation.fault_plan import format_decisions
-    from crewlet.testing.simulated.campaign import drill_faults
+    from crewlet.testing.simulated.drill_faults import drill_faults
 
     drills = drill_faults(task) if task and not decisions else []
     lines = [*format_decisions(decisions, drilled=bool(drills)), *drills]
