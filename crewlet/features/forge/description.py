@@ -39,7 +39,13 @@ def marker_of(row: Landing) -> str:
     return f"{START}{row.id}-{int(first.timestamp()) if first else 0} -->"
 
 
-def title_of(row: Landing) -> str:
+def title_of(subjects: Sequence[Subject]) -> str:
+    """Return the first item's title, for a pull request whose commit gives none."""
+    titles = (as_title(one.item.title) for one in subjects)
+    return next(filter(None, titles), "")[:MAX_TITLE]
+
+
+def commit_title(row: Landing) -> str:
     """Return '' if the row does not have the first commit."""
     commits = row.work.commits
     if not commits or row.work.commit_count > len(commits):
@@ -47,13 +53,13 @@ def title_of(row: Landing) -> str:
     return as_title(commits[0].subject)[:MAX_TITLE].strip()
 
 
-def body_of(row: Landing, subjects: Sequence[Subject]) -> str:
-    """The node's lines come last, where the agent cannot write."""
+def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
+    """A person's `body` stays on top. The node's lines come last, where the agent cannot write."""
     closes = [f"Closes #{one.link.issue}" for one in subjects if one.link.issue]
     source = f"The agent `{row.seat}` wrote this for {', '.join(row.keys)}."
     verdict = verdict_of(row.check.text) if row.check else ""
     words = as_markdown(row.description or row.answer)
-    parts = [marker_of(row), words, "---", marker_of(row), *closes, source, verdict, END]
+    parts = [body, marker_of(row), words, "---", marker_of(row), *closes, source, verdict, END]
     return "\n\n".join(filter(None, parts))
 
 

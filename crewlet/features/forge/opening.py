@@ -17,7 +17,7 @@ from crewlet.features.checks.machine.row import ENDED, Item
 from crewlet.features.forge import description, times
 from crewlet.features.forge.client import unless_refused
 from crewlet.features.forge.links import Link, place_of
-from crewlet.features.forge.markup import as_title, printable
+from crewlet.features.forge.markup import printable
 from crewlet.features.forge.visit import Visit
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.tracker.arguments import ListEdit
@@ -87,8 +87,8 @@ async def _reopen(visit: Visit) -> PullRequest | None:
 
 async def _open(visit: Visit) -> PullRequest:
     subjects = await visit.subjects(exact=True)
-    titles = (description.title_of(visit.row), *(as_title(one.item.title) for one in subjects))
-    title = next(filter(None, titles), visit.row.branch)[:MAX_TITLE]
+    title = description.commit_title(visit.row) or description.title_of(subjects)
+    title = title or visit.row.branch[:MAX_TITLE]
     await visit.apply(pull_inputs.Opening(visit.host.clock.now(), title))
     row = visit.row
     return await visit.forge.open_pull(
@@ -99,8 +99,8 @@ async def _open(visit: Visit) -> PullRequest:
 async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
     """A pull request that a person has opened gets the node's block below their words, once."""
     if found.state == "open" and description.START not in found.body:
-        body = f"{found.body}\n\n{description.body_of(visit.row, await visit.subjects())}"
-        await unless_refused(visit.forge.edit_pull(found.number, body=body.lstrip()))
+        body = description.body_of(visit.row, await visit.subjects(), found.body)
+        await unless_refused(visit.forge.edit_pull(found.number, body=body))
 
 
 async def _link(visit: Visit, found: PullRequest) -> None:

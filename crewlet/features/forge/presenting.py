@@ -26,7 +26,7 @@ LEFT: Final = (
 
 async def follow_title(visit: Visit, found: PullRequest) -> None:
     """A title that is not the node's last one is a person's, and stays."""
-    title = description.title_of(visit.row)
+    title = description.commit_title(visit.row)
     last = visit.pull.title
     if not (last and title) or title == last or found.title not in (last, title):
         return
