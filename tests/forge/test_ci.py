@@ -1,6 +1,6 @@
 """Which results of CI count, and what a wait names, on GitHub's double in virtual time."""
 
-from asyncio import get_running_loop, sleep
+from asyncio import gather, get_running_loop, sleep
 
 import httpx
 import pytest
@@ -122,6 +122,20 @@ def test_an_approval_after_an_expired_request_asks_about_ci_once_more():
         story.answer("expired")
         story.read(jobs=(CANCELLED,), reviews=(APPROVAL,))
         assert story.count(Ask) == 2
+
+
+@pytest.mark.certifies(1049)
+def test_twenty_reads_of_the_base_at_once_count_as_one():
+    async def act(rig, client):
+        async def slowly(request):
+            await sleep(0.1)
+            return rig.send(request)
+
+        rig.transport.handler = slowly
+        await gather(*(client.tip("main") for _ in range(20)))
+        assert rig.server.counted["fixer"] == 1
+
+    with_client(act)
 
 
 def test_a_slow_merge_is_waited_for():

@@ -7,6 +7,7 @@ import re
 from collections import OrderedDict
 from datetime import datetime, timedelta
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 import httpx
 
@@ -49,6 +50,7 @@ class Memory:
         self.denied_until: dict[str, datetime] = {}
         self._reads: OrderedDict[str, tuple[str, bytes]] = OrderedDict()
         self._bytes = 0
+        self.reading = WeakValueDictionary[str, asyncio.Lock]()
 
     def recall(self, url: str) -> tuple[str, bytes]:
         """Return the ETag and the body of the last read, or empty ones."""
@@ -101,6 +103,15 @@ class ForgeApi(VendorApi):
         return PostFailed("setup", f"{self.url} {what}", fix=fix)
 
     async def _exchange(self, request: httpx.Request, writes: bool) -> tuple[httpx.Response, bytes]:
+        """Reads of one URL take turns, or each pull request would pay for a move of the base."""
+        if writes or self.vendor != "github":
+            return await self._conditional(request, writes)
+        async with self.memory.reading.setdefault(str(request.url), asyncio.Lock()):
+            return await self._conditional(request, writes)
+
+    async def _conditional(
+        self, request: httpx.Request, writes: bool
+    ) -> tuple[httpx.Response, bytes]:
         """GitHub does not count a 304 against the rate limit."""
         if (until := self.memory.limited_until) and self.now() < until:
             raise self._limited(until)
