@@ -132,6 +132,19 @@ def test_a_protection_that_the_node_cannot_read_costs_no_update_before_the_appro
     assert on_new_base(story, "n", found={"mergeability": "behind"}, approvals=1) == "check"
 
 
+def test_the_wait_for_an_approval_says_why_a_person_decides():
+    story = Story()
+    story.read(required_approvals=1, doubt="It is a stranger's.")
+    assert story.row.waits_for == "an approving review. It is a stranger's."
+
+
+def test_an_approval_stays_wanted_while_a_new_base_is_fetched():
+    story = Story()
+    story.read(required_approvals=1)
+    assert story.read(base="n", required_approvals=1) == "fetch"
+    assert story.row.pull.lacks_approval
+
+
 def test_blocked_work_stays_so_while_github_works_out_its_verdict():
     story = Story("ask")
     story.read(found={"mergeability": "blocked"})

@@ -1,6 +1,7 @@
 """Many pull requests for one base, on the real Gitea and on GitHub's double."""
 
 import time
+from collections import Counter
 
 import pytest
 
@@ -103,7 +104,7 @@ def test_twenty_that_wait_for_a_review_cost_nothing_as_the_base_moves(github, tw
     with working(github, protection=STRICT, **counts.keys) as team:
         keys = opened(team, counts, 20)
         numbers = [one["number"] for one in github.pulls()]
-        github.server.counted.clear()
+        start = len(github.server.exchanges)
         for name in "abc":
             commit = github.push(name, f"echo 1 > {name}.txt")
             github.server.git.squash("main", commit, name)
@@ -112,10 +113,15 @@ def test_twenty_that_wait_for_a_review_cost_nothing_as_the_base_moves(github, tw
             }
             team.wait(lambda ends=ends: all(github.reads[path] >= ends[path] for path in ends))
         counts.run_ci()
-        print(f"{github.server.counted['fixer']} counted requests in three moves")
+        counted = Counter(
+            path.partition("{repo}/")[2] for path, *_ in github.server.exchanges[start:]
+        )
+        print(f"counted requests in three moves: {counted}")
         assert (counts.checks, len(counts.runs)) == (20, 20)
         assert [len(team.requests[key]) for key in keys] == [4] * 20
-        assert github.server.counted["fixer"] < 100
+        assert counted["branches/{branch}"] == 3
+        assert github.writes.count(f"POST pulls/{numbers[0]}/requested_reviewers") == 1
+        assert counted.total() < 500
 
 
 @pytest.mark.certifies(1407)
@@ -127,7 +133,7 @@ def test_a_conflict_is_rebased_where_the_forge_merges_so(forge):
     with working(forge) as team:
         mends = (merge, PUSH, claim(), "Merged.", rebase, force, claim(), "Rebased.")
         key, _ = team.hand_over(*work("echo one > hello.txt"), *mends)
-        team.pull(key)
+        team.until_waits(key, "CI to start")
         team.stop()
         team.merge_other("echo theirs > hello.txt")
         if forge.vendor == "gitea":

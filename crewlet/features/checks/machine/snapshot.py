@@ -47,7 +47,10 @@ def after_reading(row: Landing, seen: Seen) -> Landing:
     row = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
     if row.state == "declined" and row.approved_by and pull_of(row).used_reviews != used:
         row = submitted(row)  # so that a trouble with CI leads to a new request
-    row = with_pull(row, due="", lacks_approval=False, is_rebased=seen.is_rebased)
+    # Or each move of the base would request the review anew.
+    has_base_moved = seen.found.head == row.head and seen.base != pull_of(row).compared.base
+    lacks_approval = pull_of(row).lacks_approval and has_base_moved and not seen.found.is_draft
+    row = with_pull(row, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
     if head_of(row).queued_since is None:
         row = replace(row, reason="")
     for line in LINES:
@@ -216,7 +219,10 @@ def _new_settings(row: Landing, seen: Seen) -> Landing | None:
 def _protected(row: Landing, seen: Seen) -> Landing | None:
     """The node asks for no yes while the forge would refuse the merge."""
     if seen.lacks_approval:
-        return with_pull(for_person(submitted(row), "an approving review"), lacks_approval=True)
+        facts = facts_of(row, seen)
+        doubt = facts.doubt or facts.found.doubt  # that review is a yes, so no request will say it
+        what = f"an approving review. {doubt}" if doubt else "an approving review"
+        return with_pull(for_person(submitted(row), what), lacks_approval=True)
     # After each move of the base, GitHub needs a moment to repeat its verdict.
     verdict = seen.found.mergeability
     if verdict != "blocked" and not (verdict == "unknown" and head_of(row).was_blocked):
