@@ -24,8 +24,6 @@ from crewlet.features.forge.description import Subject
 from crewlet.features.forge.links import Links
 from crewlet.features.forge.markup import end_of_log
 from crewlet.features.forge.people import People
-from crewlet.features.tracker.queries import start_of
-from crewlet.sources.native import NODE
 
 MAX_LOGS: Final = 3
 LOG_CHARS: Final = 4000
@@ -66,7 +64,7 @@ async def read(
     doubt = _doubt(subjects) or await holds.doubt(row)
     hold = await holds.on_items(row)
     may_have_yes = row.yes is not None or any(one.approves for one in reviews)
-    remarks = await holds.remarks(row) if may_have_yes else []
+    remarks = await holds.remarks(row)
     if (spec := host.company().workspaces.get(row.seat)) is None:
         raise Stale("the seat's `workspace` was changed")
     now = host.clock.now()
@@ -83,9 +81,9 @@ async def read(
         reviews=reviews,
         is_checked=bool(is_checked),
         hold=hold,
-        remarks=tuple(remarks),
+        remarks=tuple(remarks) if may_have_yes else (),
         is_paused=is_paused,
-        spoken=_spoken(subjects, row.seat),
+        spoken=max((one.position for one in remarks), default=0),
         doubt=doubt,
         retries=spec.check_retries if can_mend(host.company(), row.seat) else 0,
         has_new_settings=row.check is not None and row.check.settings != settings_of(spec),
@@ -128,15 +126,6 @@ async def _left_queue(forge: Forge, row: Landing, found: PullRequest) -> str:
 async def _log(forge: Forge, job: Job, commit: str) -> str:
     text = await forge.log(job, commit) or f"{job.description}\n{job.url}"
     return f"{end_of_log(job.name, 200)}:\n{end_of_log(text, LOG_CHARS)}"
-
-
-def _spoken(subjects: Sequence[Subject], seat: str) -> int:
-    """Return the position of a person's latest comment."""
-    changes = (change for one in subjects for change in one.item.history)
-    comments = (one for one in changes if one.field == "comment" and not one.turn)
-    return max(
-        (start_of(one.position) for one in comments if one.by not in (NODE, seat)), default=0
-    )
 
 
 def _doubt(subjects: Sequence[Subject]) -> str:
