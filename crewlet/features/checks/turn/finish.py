@@ -35,7 +35,9 @@ class Finishing:
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         spec = spec_of(turn)
-        if spec is None or spec.merge != "auto" or item_of(turn):
+        if spec is None or spec.merge != "auto":
+            return ()
+        if turn.events and item_of(turn):  # `tools ls` asks with a turn that has no events
             return ()
         company = self._host.company()
         handle = turn.seat.handle
