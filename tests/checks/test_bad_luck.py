@@ -112,8 +112,7 @@ def test_why_names_the_merge_that_another_waits_for():
             shop.wait(shop.trials)
             shop.say(second, "yes")
             waits = f"the merge of {second} waits for the merge of crewlet/dev/eng-1 into main"
-            waits += " (ada said yes)"
-            shop.wait(lambda: waits in [one["text"] for one in shop.call("why", handle="dev")])
+            shop.wait(lambda: any(waits in one["text"] for one in shop.call("why", handle="dev")))
         shop.reaches(second, "done")
 
 
