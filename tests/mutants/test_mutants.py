@@ -47,6 +47,7 @@ def test_the_required_mutants_exist() -> None:
     assert len(MUTANTS) == sum(len(tier.TIER.mutants) for tier in TIERS), "a name is used twice"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS.values(), ids=MUTANTS)
 def test_a_mutant_is_described_and_finds_its_target(mutant: Mutant) -> None:
     assert mutant.cases and mutant.lines and mutant.imitates.endswith(".")

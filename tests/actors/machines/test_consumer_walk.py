@@ -172,5 +172,6 @@ Walk.TestCase.settings = settings(
 
 
 @pytest.mark.certifies(34, 35, 65, 66, 67, 68, 79, 80, 83, 84)
+@pytest.mark.slow
 class TestWalk(Walk.TestCase):
     pass
