@@ -217,3 +217,22 @@ def test_the_report_asks_for_the_repair_of_a_damaged_repository(machine):
         report = shop.text("report")
         assert "is damaged" in report
         assert "Needs you  nothing" not in report
+
+
+@pytest.mark.certifies(872)
+@pytest.mark.timeout(600)
+def test_the_cost_of_an_attempt_that_the_cut_ended_reaches_its_item(machine, tmp_path):
+    """The sweep for such costs runs once a minute, so the item shows less at first."""
+    with shop_on(machine) as shop:
+        start_until(shop, "checked", tmp_path)
+        shop.plans["ENG-1"] = agent("ENG-1")
+        shop.write("work.new", title="Set the price", assignee="dev")
+        wait_until_stopped(shop)
+        kill_with_children(shop.process)
+        machine.cut(names=True)
+        shop.start()
+        shop.reaches("ENG-1", "done")
+        shop.after("ENG-1")
+        spent = shop.cli("report")["cost_usd"]
+        assert spent > 0
+        shop.wait(lambda: shop.item("ENG-1")["cost"]["cost_usd"] == pytest.approx(spent), 300)
