@@ -4,7 +4,8 @@ import pytest
 
 from crewlet.agents.models.scripted import Step
 from crewlet.storage.statelog.envelope import SEAT, SYSTEM, Author
-from tests.board.team import in_team
+from crewlet.turns.contract.tool import Tool
+from tests.board.team import ANY, Team, in_team
 from tests.wakes.scene import ADA
 
 FILE = Step("work_create", {"title": "More", "assignee": "ada"})
@@ -26,6 +27,28 @@ def test_only_a_turn_that_an_outsider_woke_marks_its_new_item(outsider):
         await team.comment("@dev Go on", by=chase, wait_s=20)
         assert await is_marked(team, "ENG-2") is outsider
 
+    in_team(test, lambda *_: steps.pop(0) if steps else "Done.")
+
+
+@pytest.mark.certifies(1342)
+@pytest.mark.parametrize("assignee", ["dev", "ops"])
+def test_an_inherited_mark_takes_no_tools(monkeypatch, assignee):
+    steps = [Step("work_create", {"title": "Part", "assignee": assignee, "parent": "ENG-1"})]
+
+    async def tools(team, turn):
+        return [Tool(name="write", description="Write.", parameters=ANY, insiders=True)]
+
+    async def test(team):
+        for_outsider = Author(name="lead", role=SEAT, seat="lead", turn="t", outsider=True)
+        await team.new(assignee="dev", by=for_outsider, wait_s=4000)
+        assert await is_marked(team, "ENG-2")
+        on_part = [
+            one for one in team.asked(assignee) if "ENG-2: Part" in one.messages[1]["content"]
+        ]
+        assert on_part
+        assert all("write" in one.tools for one in on_part)
+
+    monkeypatch.setattr(Team, "tools", tools)
     in_team(test, lambda *_: steps.pop(0) if steps else "Done.")
 
 
