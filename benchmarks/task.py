@@ -22,7 +22,7 @@ from benchmarks.agent_loops import LocalTool
 from benchmarks.agent_servers import LOCAL
 from benchmarks.report import Report
 from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
-from benchmarks.task_counts import count_checks, measure_nights, started
+from benchmarks.task_counts import count_checks, measure_flushes, measure_nights, started
 from benchmarks.task_projects import Project, Registry, projects, serving, sh
 from crewlet import Node
 from crewlet.agents.models.scripted import Step
@@ -161,6 +161,7 @@ def run(*, quick: bool) -> Report:
                 asyncio.run(_measure(report, name, project, registry, Path(folder), items))
     with TemporaryDirectory() as folder:
         asyncio.run(count_checks(report, Path(folder, "ask")))
+        asyncio.run(measure_flushes(report, Path(folder, "flushes"), pairs=1 if quick else 40))
         nights, items = (2, 1) if quick else (10, 30)
         asyncio.run(measure_nights(report, Path(folder, "auto"), nights, items))
     return report

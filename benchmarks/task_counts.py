@@ -5,18 +5,23 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
+from statistics import median
 from typing import Any, Final
 from unittest.mock import patch
 
 from benchmarks.report import Report
 from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
 from benchmarks.task_projects import sh
+from crewlet import disk
 from crewlet.agents.models.scripted import Step
 from crewlet.agents.processes.process import ChildProcess
+from crewlet.agents.workspaces import durable
 from crewlet.features.checks import closed
+from crewlet.features.checks.git import own_checkout
 from crewlet.testing.local_company import LocalCompany
 
 NAME: Final = "an empty check"
@@ -64,6 +69,36 @@ async def count_checks(report: Report, folder: Path) -> None:
             await _item(company, plan, 1)
     runs = sum(CHECK in " ".join(argv) for argv in commands if argv[0] != "git")
     report.add(NAME, "checks of an approved item", "runs", runs)
+
+
+@contextmanager
+def _without_flushes() -> Iterator[None]:
+    """Neither git nor the node flushes a file. The broker still syncs its records."""
+    with (
+        patch.object(disk, "flush"),
+        patch.object(disk, "flush_named"),
+        patch.object(disk, "flush_everything"),
+        patch.object(durable, "_flush"),
+        patch.object(durable, "flush_settings", tuple),
+        patch.object(own_checkout, "flush_settings", tuple),
+    ):
+        yield
+
+
+async def measure_flushes(report: Report, folder: Path, pairs: int) -> None:
+    """The two items of a pair take turns to go first. The very first item is not timed."""
+    took_s: dict[bool, list[float]] = {True: [], False: []}
+    order = [(True, False, False, True)[at % 4] for at in range(2 * pairs)]
+    async with running(folder, _workspace(folder, "auto")) as (company, plan):
+        await _item(company, plan, 1)
+        for number, flushes in enumerate(order, 2):
+            with nullcontext() if flushes else _without_flushes():
+                began = time.perf_counter()
+                await _item(company, plan, number)
+                took_s[flushes].append(time.perf_counter() - began)
+    ratio = median(one / other for one, other in zip(took_s[True], took_s[False], strict=True))
+    report.add(NAME, "to merged, without flushes", "s", median(took_s[False]))
+    report.add(NAME, "with them", "s", median(took_s[True]), ratio)
 
 
 async def measure_nights(report: Report, folder: Path, nights: int, items: int) -> None:

@@ -7,7 +7,9 @@ import pytest
 
 from benchmarks import replay
 from benchmarks.report import Report
-from benchmarks.task_counts import count_checks
+from benchmarks.task_counts import count_checks, measure_flushes
+from crewlet import disk
+from crewlet.agents.workspaces import durable
 from tests.checks.shop import make_repository
 from tests.workspaces.conftest import needs_bwrap, sh
 
@@ -28,3 +30,13 @@ def test_an_approved_item_is_checked_once(tmp_path):
     report = Report("task")
     asyncio.run(count_checks(report, tmp_path / "a"))
     assert [row.value for row in report.rows] == [1]
+
+
+def test_the_items_without_flushes_make_none(tmp_path, monkeypatch):
+    flushed = []
+    monkeypatch.setattr(disk, "flush_to_disk", lambda _: flushed.append(durable.flush_settings()))
+    report = Report("task")
+    asyncio.run(measure_flushes(report, tmp_path / "a", pairs=1))
+    assert flushed
+    assert all(flushed)
+    assert [row.metric for row in report.rows] == ["to merged, without flushes", "with them"]
