@@ -17,6 +17,7 @@ from itertools import count
 
 import httpx
 
+from tests.forge import graphql
 from tests.forge.actions import Actions
 
 REPO = "acme/app"
@@ -77,7 +78,7 @@ class GitHub:
         self.runs, self.jobs, self.checks = (defaultdict(list) for _ in range(3))
         self.statuses = defaultdict(dict)
         self.counted = defaultdict(int)
-        self.exchanges = []
+        self.exchanges, self.edited = [], {}
         self._ids = count(1000)
         self.actions = Actions(self, self._ids)
         self.method, self.queue_failure, self.open_threads = "squash", "", set()
@@ -101,6 +102,8 @@ class GitHub:
     def _dispatch(self, request, path, by):
         if not by:
             raise Refusal(401, "Bad credentials")
+        if (request.method, request.url.path) == ("POST", "/api/graphql"):
+            return graphql.answer(self, by, json.loads(request.content))
         for method, pattern, described, permission, handler in ROUTES:
             if method != request.method or not (found := pattern.fullmatch(path)):
                 continue
@@ -218,6 +221,11 @@ class GitHub:
     def edit_issue(self, call, number):
         issue = self.issues[number]
         self._set_state(call.by, number, call.body.get("state", issue["state"]))
+        if call.body.get("title", issue["title"]) != issue["title"]:
+            rename = {"from": issue["title"], "to": call.body["title"]}
+            self._event(call.by, number, "renamed", rename=rename)
+        if call.body.get("body", issue["body"]) != issue["body"]:
+            self.edited[number] = self._time()
         issue |= {key: call.body[key] for key in ("title", "body") if key in call.body}
         issue["updated_at"] = self._time()
         if "assignees" in call.body:

@@ -8,6 +8,7 @@ from tests.checks.shop import call, claim, mend, run, work
 from tests.forge.team import working
 from tests.forge.test_texts import ACTIVE, TEXTS, effects_of, posted
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
+from tests.stories.test_latest_word import next_second
 
 # ruff: noqa: F811
 
@@ -156,3 +157,31 @@ def test_gitea_renders_an_agents_markdown_without_effects(gitea):
         )
     events = gitea.api("ada", "GET", "issues/1/timeline")
     assert [one["ref_issue"]["number"] for one in events if one["ref_action"] == "closes"] == [3]
+
+
+@pytest.mark.certifies(1375)
+@pytest.mark.parametrize("part", ["title", "body"])
+def test_a_strangers_edit_before_the_first_read_needs_a_new_hand_over(forge, part):
+    def hide_from_polls(request, send):
+        is_poll = request.url.path.endswith("/issues")
+        return httpx.Response(200, json=[]) if is_poll else send(request)
+
+    with working(forge) as team:
+        team.plans["ENG-1"] = ["I look at it."]
+        forge.fault = hide_from_polls
+        issue = forge.open_issue("triage", "Add it", "Please")
+        forge.label("ada", issue, "crewlet")
+        if part == "body":  # Gitea does not show an edit of the text in the label's second
+            next_second(team)
+        forge.edit_issue("triage", issue, **{part: "In blue"})
+        forge.fault = None
+        team.wait(lambda: forge.comments(issue))
+        assert team.filed() == []
+        assert "has not taken this issue" in forge.comments(issue)[0]
+
+        next_second(team)
+        forge.label("ada", issue)
+        forge.label("ada", issue, "crewlet")
+        team.wait(lambda: forge.standing(issue))
+        assert "In blue" in str(team.item("ENG-1"))
+        assert str(forge.comments(issue)).count("has not taken this issue") == 1

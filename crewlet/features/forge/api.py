@@ -15,6 +15,7 @@ from actors.ports import Clock
 from crewlet.company.sections.forge import Address
 from crewlet.features.outbound.api import MAX_BYTES, REQUEST_S, VendorApi, open_client
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.sources import fields
 
 CACHE_BYTES: Final = 16 * 1024 * 1024
 LOG_END_BYTES: Final = 64 * 1024
@@ -84,6 +85,15 @@ class ForgeApi(VendorApi):
 
     async def write(self, method: str, path: str, body: object) -> Any:
         return await self._request(method, self.url + path, {}, body, writes=True)
+
+    async def graphql(self, query: str, **variables: str | int) -> Any:
+        """Return the `data` of GitHub's answer. A refusal has the status 200 too."""
+        url = self.url.removesuffix("/v3") + "/graphql"  # Enterprise Server has /api/graphql
+        body = {"query": query, "variables": variables}
+        answer = await self._request("POST", url, {}, body, writes=True)
+        if errors := fields.items(answer, "errors"):
+            raise PostFailed("refused", f"github refused: {fields.short(errors[0], 'message')}")
+        return fields.obj(answer, "data")
 
     async def end_of_log(self, path: str) -> str:
         """Return '' if the forge does not give the log. GitHub's is on another server."""

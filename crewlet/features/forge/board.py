@@ -68,7 +68,11 @@ class Board:
     async def file(self, new: CreateItem, by: Author, op_id: str) -> Detail | None:
         """File an item that has a reference. Return it, unless it is purged already."""
         await self.write(CREATE, new, by, op_id)
-        return await self.item(await self._newest_with(new.references[0]))
+        return await self.with_reference(new.references[0])
+
+    async def with_reference(self, reference: str) -> Detail | None:
+        """Return the newest item that has it."""
+        return await self.item(await self._newest_with(reference))
 
     async def tell_person(
         self, seat: str, reference: str, title: str, why: str, remedy: str

@@ -28,6 +28,7 @@ MAX_ENTRIES: Final = 10_000
 PAGE: Final = 100
 
 _VERDICTS: Final = ("APPROVED", "CHANGES_REQUESTED", "REQUEST_CHANGES", "DISMISSED")
+_RENAMINGS: Final = ("renamed", "change_title")
 
 log = structlog.get_logger(__name__)
 
@@ -119,6 +120,24 @@ class Forge(ABC):
             if failure.kind != "permanent":
                 raise
             return {}
+
+    async def may_be_edited(self, issue: Payload, since: float) -> bool:
+        """Whether the issue's text may have changed since that time of the forge.
+
+        An edit has no event, and a later comment hides its time, so each change counts."""
+        return not 0 < seconds(issue, "updated_at") <= since
+
+    async def renamers(self, number: int, since: float) -> list[str]:
+        """Return who has changed the issue's title in or after that second."""
+        return [
+            fields.name(one, "actor", "login") or fields.name(one, "user", "login")
+            for one in await self._timeline(number)
+            if (one.get("event") or one.get("type")) in _RENAMINGS
+            and seconds(one, "created_at") >= since
+        ]
+
+    async def _timeline(self, number: int) -> Sequence[Payload]:
+        return await self._all(f"/issues/{number}/timeline")
 
     async def is_own(self, post: Payload) -> bool:
         """Whether the node wrote it. A person may share the account, or copy a marker."""

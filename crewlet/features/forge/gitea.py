@@ -34,6 +34,14 @@ class Gitea(Forge):
         members = await if_allowed(self._get("/assignees")) or ()
         return None if any(fields.text(one, "login") == login for one in members) else False
 
+    async def may_be_edited(self, issue: Payload, since: float) -> bool:
+        """Versions after 1.25 count the edits of the text."""
+        return issue.get("content_version") != 0 and await super().may_be_edited(issue, since)
+
+    async def _timeline(self, number: int) -> Sequence[Payload]:
+        """Gitea filters a page after it has cut it, so the list is read without pages."""
+        return list(await self._get(f"/issues/{number}/timeline"))
+
     async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
         """The list has no filter by branch. Only `label` keeps the name of a deleted one."""
         found = await self._all("/pulls", state="open", sort="oldest")

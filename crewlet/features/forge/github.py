@@ -8,6 +8,8 @@ from datetime import datetime, timedelta
 from typing import Final
 from urllib.parse import quote
 
+import structlog
+
 from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest
 from crewlet.features.forge import results
 from crewlet.features.forge.client import Forge, if_allowed
@@ -44,6 +46,12 @@ _OBSTACLES: Final = {
     "unstable": "a check has not passed",
     "dirty": "it has a conflict",
 }
+_OF_NUMBER: Final = (
+    "query($owner: String!, $name: String!, $number: Int!) "
+    "{ repository(owner: $owner, name: $name) { %s(number: $number) { %s } } }"
+)
+
+log = structlog.get_logger(__name__)
 
 
 class GitHub(Forge):
@@ -70,6 +78,27 @@ class GitHub(Forge):
 
     async def is_rebased(self, base: str) -> bool:
         return await self._method(await self._rules(base)) == "rebase"
+
+    async def may_be_edited(self, issue: Payload, since: float) -> bool:
+        """Only GraphQL has the time of the last edit."""
+        try:
+            found = await self._look_up(
+                "issue", fields.number(issue, "number") or 0, "lastEditedAt"
+            )
+        except PostFailed as failure:
+            if failure.kind == "outage":
+                raise
+            log.warning("edit_time_not_read", reason=str(failure))
+            found = {}
+        if "lastEditedAt" not in found:
+            return await super().may_be_edited(issue, since)
+        return found["lastEditedAt"] is not None and not 0 < seconds(found, "lastEditedAt") < since
+
+    async def _look_up(self, kind: str, number: int, wanted: str) -> Payload:
+        owner, _, name = self.address.name.partition("/")
+        query = _OF_NUMBER % (kind, wanted)
+        found = await self.api.graphql(query, owner=owner, name=name, number=number)
+        return fields.obj(found, "repository", kind)
 
     async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
         owner = self.address.name.partition("/")[0]
@@ -132,7 +161,7 @@ class GitHub(Forge):
         result = await if_allowed(self._get(path)) if request else None
         if fields.text(result, "status") == "failed":
             return f"the merge queue has refused it: {fields.short(result, 'details', 'message')}"
-        timeline = await self._all(f"/issues/{number}/timeline")
+        timeline = await self._timeline(number)
         last = next((one for one in timeline[::-1] if one.get("event") in _QUEUE_EVENTS), None)
         if last is None or last["event"] != "removed_from_merge_queue":
             return ""

@@ -55,10 +55,12 @@ async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address:
     assignees = [str(one).casefold() for one in facts.get("assignees", ())]
     is_assigned = seat.account(f"{found.source}_login").casefold() in assignees
     is_handed_over = found.event_type in _TAKEN or (
-        is_assigned and found.event_type == "issues.opened"
+        is_assigned and found.event_type in ("issues.opened", "issues.edited")
     )
     is_own_branch = str(facts.get("head", "")).startswith(f"crewlet/{seat.handle}/")
     item = await Board(forges.host).item(await forges.links.key_of(address, number), stale=True)
     if is_handed_over or is_own_branch or (item is not None and item.assignee == seat.handle):
         return "the node takes this event to its item"
+    if item is None and await forges.links.was_withheld(address, number):
+        return "the issue may have been edited, and must be handed over again"
     return ""

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from crewlet.agents.log_store import digest_of
 from crewlet.features.approvals.wording import read_answer
 from crewlet.features.checks.turn.claims import can_mend
-from crewlet.features.forge import issues
+from crewlet.features.forge import hand_over, issues
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, if_allowed, unless_refused
 from crewlet.features.forge.forges import Forges, seats_by_place
@@ -120,6 +120,8 @@ class Intake:
         issue = one.payload["issue"]
         author = _author(issue)
         is_strangers = await self._people.standing(author) != "writer"
+        if is_strangers and not (issue := await self._as_handed_over(one, seat)):
+            return
         comments, omitted = await self._of_writers(await self._posts(_number(one), before=one))
         new = CreateItem(
             title=issues.title_of(issue, is_strangers=is_strangers),
@@ -132,8 +134,37 @@ class Intake:
         logins = [author, _sender(one), *map(_author, comments)]
         by = max(map(self._people.author, logins), key=lambda person: person.guest)
         by = replace(by, outsider=is_strangers)  # items that are filed for it inherit this
-        if (item := await self._board.file(new, by, self._op_id(one))) is None:
-            return
+        if item := await self._board.file(new, by, self._op_id(one)):
+            await self._link(one, item, issue, is_strangers=is_strangers)
+
+    async def _as_handed_over(self, one: Delivery, seat: str) -> Payload:
+        """Return a stranger's issue, or nothing if no writer may have seen its present words."""
+        issue = await self._forge.issue(_number(one))  # the list may be older than the event
+        if not issue:
+            return {}
+        latest = await self._latest_hand_over(one, issue)
+        if await hand_over.is_unchanged(self._forge, self._people, issue, latest.at):
+            return issue
+        filed = await self._board.with_reference(fields.text(issue, "html_url"))
+        if filed and filed.state in OPEN_STATES and filed.body.startswith(issues.source_of(issue)):
+            await self._link(one, filed, issue, is_strangers=True)  # an earlier try has filed it
+        else:
+            await self._links.withhold(self._address, _number(one))
+            await hand_over.ask_again(self._forge, self._board, seat, latest)
+        return {}
+
+    async def _latest_hand_over(self, first: Delivery, issue: Payload) -> Delivery:
+        for one in reversed(await self._poller.history(issue)):
+            if one.at < first.at or one.payload["action"] not in ("labeled", "assigned"):
+                continue
+            is_for_seat = self._seat_for({**one.payload, "repository": first.payload["repository"]})
+            if is_for_seat and await self._people.standing(_sender(one)) == "writer":
+                return one
+        return first
+
+    async def _link(
+        self, one: Delivery, item: Detail, issue: Payload, *, is_strangers: bool
+    ) -> None:
         number = _number(one)
         facts = {"place": place_of(self._address), "issue": number, "replies_to": number}
         facts |= {"handed_by": _sender(one), "wording": issues.wording_of(issue)}

@@ -87,6 +87,13 @@ class Links:
     async def attach(self, address: Address, number: int, key: str) -> None:
         await self._put(f"thread.{place_of(address)}.{number}", key)
 
+    async def withhold(self, address: Address, number: int) -> None:
+        """Note that an issue was handed over, and got no item because of an edit."""
+        await self._put(f"withheld.{place_of(address)}.{number}", "edited")
+
+    async def was_withheld(self, address: Address, number: int) -> bool:
+        return bool(await self._text(f"withheld.{place_of(address)}.{number}"))
+
     async def posted(self, address: Address) -> str:
         """Return the position of the tracker up to which agents' comments are posted."""
         return await self._text(f"posted.{place_of(address)}")

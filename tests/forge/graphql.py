@@ -1,0 +1,41 @@
+"""The part of GitHub's GraphQL API that the node uses, after `@octokit/graphql-schema` 16.0.0.
+
+It knows each operation by its text, so a changed one must be compared with the schema again. As on
+GitHub, a refusal has the status 200 and `errors`.
+"""
+
+import httpx
+
+OF_NUMBER = (
+    "query($owner: String!, $name: String!, $number: Int!) "
+    "{ repository(owner: $owner, name: $name) { %s(number: $number) { %s } } }"
+)
+
+
+class Refused(Exception):
+    pass
+
+
+def answer(server, by, body):
+    try:
+        if (operation := OPERATIONS.get(body["query"])) is None:
+            raise Refused("", "The double does not know this operation")
+        return httpx.Response(200, json={"data": operation(server, by, **body["variables"])})
+    except Refused as refused:
+        kind, message = refused.args
+        return httpx.Response(200, json={"errors": [{"type": kind, "message": message}]})
+
+
+def need(server, permission):
+    if permission in server.lacks:
+        raise Refused("FORBIDDEN", "Resource not accessible by personal access token")
+
+
+def last_edit(server, by, owner, name, number):
+    need(server, "Issues")
+    if (owner, name) != ("acme", "app") or number not in server.issues.keys() - server.pulls.keys():
+        raise Refused("NOT_FOUND", f"Could not resolve to an Issue with the number of {number}.")
+    return {"repository": {"issue": {"lastEditedAt": server.edited.get(number)}}}
+
+
+OPERATIONS = {OF_NUMBER % ("issue", "lastEditedAt"): last_edit}
