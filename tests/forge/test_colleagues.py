@@ -6,6 +6,7 @@ import httpx
 import pytest
 from msgspec.structs import replace
 
+from crewlet.agents.models.scripted import Step
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from tests.forge.scene import played
 from tests.forge.test_following import rows, submit
@@ -103,6 +104,26 @@ def test_free_words_answer_a_question_with_options():
         assert (await scene.item()).questions == []
         assert "Take the second" in scene.asked()[-1].text
         assert shown.startswith("The agent `dev` asks @ada:\n\nWhich?\n\n- red\n- blue")
+
+    played(story)
+
+
+def test_a_question_of_ask_person_is_posted_and_answered_on_the_issue():
+    def asks(team, request):
+        question = Step("ask_person", {"question": "MIT or GPL?"})
+        return "Done." if "Take MIT" in request.text else question
+
+    async def story(scene, forge):
+        scene.script = asks
+        issue = await scene.labelled()
+        await scene.polled()
+        assert forge.comments(issue)[-1].startswith("The agent `dev` asks @ada:\n\nMIT or GPL?")
+        assert forge.standing(issue).startswith("**Waiting for an answer** to a question.")
+        assert "MIT" not in forge.standing(issue)
+        forge.comment("ada", issue, "Take MIT")
+        await scene.polled()
+        assert (await scene.item()).questions == []
+        assert "Take MIT" in scene.asked()[-1].text
 
     played(story)
 
