@@ -7,7 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.agents.models.scripted import Step
+from crewlet.features.checks.machine.row import Source
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.sources.native import TRACKER
+from crewlet.turns.runs.state_machine import Origin
+from tests.forge.github import PERMISSIONS
 from tests.forge.scene import played
 from tests.forge.test_following import rows, submit
 from tests.wakes.scene import seat
@@ -137,4 +141,49 @@ def test_a_yes_that_does_not_count_costs_no_turn():
         assert scene.asked() == []
         assert "approve the pull request in a review" in forge.comments(1)[-1]
 
+    played(story)
+
+
+@pytest.mark.certifies(1314)
+@pytest.mark.parametrize(("is_told", "approved_by"), [(True, ""), (False, "ada")])
+def test_an_approval_ends_when_a_person_with_a_role_may_not_push(is_told, approved_by, monkeypatch):
+    def keep_secret(request, send):
+        if request.url.path.endswith("/permission"):
+            return httpx.Response(403, json={"message": "Must have admin rights"})
+        return send(request)
+
+    async def story(scene, forge):
+        await submit(scene)
+        forge.status(rows(scene)[0].head, "pending")
+        await sleep(30)
+        forge.approve("ada", 1)
+        await sleep(130)
+        assert rows(scene)[0].approved_by == "ada"
+        forge.fault = None if is_told else keep_secret
+        monkeypatch.setitem(PERMISSIONS, "ada", "read")
+        await sleep(130)
+        assert rows(scene)[0].approved_by == approved_by
+
+    played(story)
+
+
+@pytest.mark.certifies(1314)
+def test_an_approver_who_may_not_push_is_told_once_and_says_yes_in_a_comment(monkeypatch):
+    async def story(scene, forge):
+        item = f"{TRACKER}:ENG-1"
+        origin = Origin(turn_id="t", partition_key=item, conversation_identity=item)
+        await submit(scene, source=Source(origin=origin, conversation=item))
+        forge.protect()
+        await sleep(130)
+        for _ in range(2):
+            forge.approve("ada", 1)
+            await scene.polled()
+        assert (rows(scene)[0].state, forge.server.queue) == ("waiting", [])
+        assert str(forge.comments(1)).count("may not push") == 1
+        forge.server.rules = [{"type": "merge_queue"}]
+        forge.comment("ada", 1, "yes")
+        await sleep(130)
+        assert forge.server.queue
+
+    monkeypatch.setitem(PERMISSIONS, "ada", "read")
     played(story)

@@ -17,7 +17,7 @@ from tests.forge.scene import played
 from tests.wakes.scene import seat
 
 
-async def submit(scene, number=1, handle="dev"):
+async def submit(scene, number=1, handle="dev", **more):
     """Store the row that a turn leaves."""
     await scene.new(by=seat(handle), assignee=handle, state="review", wait_s=0)
     item = await scene.item(f"ENG-{number}")
@@ -33,6 +33,7 @@ async def submit(scene, number=1, handle="dev"):
         base="main",
         items=(Item(item.key, item.id, "done"),),
         pull=Pull(merge="auto", compared=Comparison(**tips)),
+        **more,
     )
     scene.forge.protect(approvals=1)
     scene.forge.server.run_workflow(check.head, "success")

@@ -15,6 +15,7 @@ from crewlet.features.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed
 from tests.end_to_end.harness import until
 from tests.forge import description
+from tests.forge.github import PERMISSIONS
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
 
 # ruff: noqa: F811
@@ -56,6 +57,15 @@ def test_who_may_push(forge):
     found = [Client(forge, "ada").may_push(one) for one in ("ada", "reviewer", "triage", "ghost")]
     assert found == [True, True, False, False]
     assert Client(forge).may_push("reviewer") is {"github": True, "gitea": None}[forge.vendor]
+
+
+def test_each_token_learns_that_a_colleague_may_no_longer_push(forge, monkeypatch):
+    if forge.vendor == "gitea":
+        forge.api("ada", "PUT", "collaborators/reviewer", {"permission": "read"})
+    else:
+        monkeypatch.setitem(PERMISSIONS, "reviewer", "read")
+    assert [Client(forge, by).may_push("reviewer") for by in ("ada", "fixer")] == [False, False]
+    assert Client(forge).may_push("ada") is not False
 
 
 def test_a_missing_right_is_named(forge):

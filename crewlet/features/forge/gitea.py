@@ -31,7 +31,8 @@ class Gitea(Forge):
         """Only admins may ask. Any token can see who is not even a possible assignee."""
         if (told := await super().may_push(login)) is not None:
             return told
-        members = await if_allowed(self._get("/assignees")) or ()
+        if (members := await if_allowed(self._get("/assignees"))) is None:
+            return None
         return None if any(fields.text(one, "login") == login for one in members) else False
 
     async def may_be_edited(self, issue: Payload, since: float) -> bool:

@@ -46,6 +46,10 @@ ONLY_A_REVIEW: Final = (
     "A `yes` in a comment of `{login}` merges nothing. To say yes, approve the pull request in a "
     "review."
 )
+NO_REVIEW: Final = (
+    "An approving review of `{login}` merges nothing, because that account may not push. An "
+    "approver can comment `yes` when crewlet asks, or run `crewlet approve`."
+)
 ENDINGS: Final = ("unlabeled", "unassigned", "closed")
 
 log = structlog.get_logger(__name__)
@@ -269,6 +273,8 @@ class Intake:
         if not await self._is_writers(one):
             await self._links.change(item.id, lambda link: _counting(link, one.id))
             return
+        if post.get("state") == "approved" and await self._people.has_only_a_role(_sender(one)):
+            await self._explain(one, NO_REVIEW, f"{item.id}-review")
         if post.get("state") == "approved" and not can_mend(self._company, item.assignee or ""):
             post = {**post, "body": ""}  # code cannot read it, so a person is asked
         if not (text := issues.words_of(post, *await self._forge.comments_in(number, post))):
@@ -279,7 +285,7 @@ class Intake:
         is_approver = by.name in self._company.approvers_of(item.assignee or "")
         is_void_yes = read_answer(text).answer == "yes" and not is_approver and not item.questions
         if is_void_yes and (await self._links.of_item(item.id)).pull:
-            await self._explain_yes(one, item)
+            await self._explain(one, ONLY_A_REVIEW, item.id)
             if not await self._board.ends_with_question(item):
                 return
         await self._links.change(item.id, lambda link: _hearing(link, number, by.guest))
@@ -287,9 +293,10 @@ class Intake:
             copy = Copy(position, datetime.fromtimestamp(one.at, UTC), _review(one))
             await self._links.change(item.id, lambda link: _with_copy(link, copy))
 
-    async def _explain_yes(self, one: Delivery, item: Detail) -> None:
-        text = ONLY_A_REVIEW.format(login=_sender(one))
-        marker = f"{item.id}-{digest_of(_sender(one).encode())[:8]}"
+    async def _explain(self, one: Delivery, template: str, topic: str) -> None:
+        """Post it once for each topic and sender."""
+        text = template.format(login=_sender(one))
+        marker = f"{topic}-{digest_of(_sender(one).encode())[:8]}"
         await unless_refused(self._forge.comment_once(_number(one), text, marker))
 
     async def _is_writers(self, one: Delivery) -> bool:

@@ -38,6 +38,11 @@ class People:
             return "unknown"
         return "writer" if may_push else "stranger"
 
+    async def has_only_a_role(self, login: str) -> bool:
+        """Whether the forge says that a person with a role may not push. Raises PostFailed."""
+        seat = self.seat(login)
+        return bool(seat and not seat.is_agent) and await self._forge.may_push(login) is False
+
     def author(self, login: str) -> Author:
         """A person without a role is a guest, whose words answer no request for an approval."""
         seat = self.seat(login)

@@ -99,9 +99,11 @@ async def read(
 
 
 async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, ...]:
-    """Of a person who may be a writer, only a request for changes counts."""
+    """Of a person who may be a writer, or may not push, only a request for changes counts."""
     counting = []
     for one in reviews:
+        if one.approves and await people.has_only_a_role(one.by):
+            continue
         standing = await people.standing(one.by)
         if standing in ("writer", "agent") or (standing == "unknown" and not one.approves):
             text = end_of_log(one.text, LOG_CHARS)
