@@ -38,4 +38,28 @@ def last_edit(server, by, owner, name, number):
     return {"repository": {"issue": {"lastEditedAt": server.edited.get(number)}}}
 
 
-OPERATIONS = {OF_NUMBER % ("issue", "lastEditedAt"): last_edit}
+def place_in_queue(server, by, owner, name, number):
+    need(server, "Pull requests")
+    if (owner, name) != ("acme", "app") or number not in server.pulls:
+        raise Refused("NOT_FOUND", f"Could not resolve to a PullRequest with the number {number}.")
+    state = "MERGED" if server.pulls[number]["merge"] else server.issues[number]["state"].upper()
+    found = {"id": f"PR_{number}", "state": state, "isInMergeQueue": number in dict(server.queue)}
+    return {"repository": {"pullRequest": found}}
+
+
+def dequeue(server, by, id):
+    """`id` is that of the pull request, and neither its number nor that of its entry."""
+    need(server, "Contents")
+    if (number := {f"PR_{one}": one for one in server.pulls}.get(id)) is None:
+        raise Refused("NOT_FOUND", f"Could not resolve to a node with the global id of '{id}'")
+    if number not in dict(server.queue):
+        raise Refused("UNPROCESSABLE", "The pull request is not in the merge queue")
+    server.dequeue(number)
+    return {"dequeuePullRequest": {"clientMutationId": None}}
+
+
+OPERATIONS = {
+    OF_NUMBER % ("issue", "lastEditedAt"): last_edit,
+    OF_NUMBER % ("pullRequest", "id state isInMergeQueue"): place_in_queue,
+    "mutation($id: ID!) { dequeuePullRequest(input: {id: $id}) { clientMutationId } }": dequeue,
+}

@@ -155,11 +155,13 @@ def test_the_log_of_a_workflow_is_fetched_without_the_token(github):
     assert client.log(job, head) == "x" * (65_536 - 8) + "1 failed"
 
 
-def test_a_merge_queue_is_entered(github):
+def test_a_merge_queue_is_entered_and_left(github):
     pull = opened(github)
     github.server.rules = [{"type": "merge_queue"}]
     assert Client(github, "ada").merge(pull, "Title", "Text").outcome == "queued"
     assert github.server.queue == [(pull.number, pull.head)]
+    assert [Client(github).leave_queue(pull.number, "1") for _ in range(2)] == [True, True]
+    assert github.server.queue == []
 
 
 @pytest.mark.parametrize("answer", [{"permision": "write"}, {"permission": 1}])

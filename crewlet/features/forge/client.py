@@ -238,6 +238,10 @@ class Forge(ABC):
         """Say why a pull request is not in the merge queue that it was to enter, or return ''."""
         return ""
 
+    async def leave_queue(self, number: int, request: str) -> bool:
+        """Take a pull request out of the merge queue, if it is there. False if it was merged."""
+        return True
+
     def _pull_of(self, found: Payload) -> PullRequest:
         number = fields.number(found, "number")
         if number is None or found.get("state") not in ("open", "closed"):

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.features.checks.lander import check_again, job_for
-from crewlet.features.checks.machine import pull_inputs
+from crewlet.features.checks.machine import pull_inputs, queue
 from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import Due, PullRequest
 from crewlet.features.checks.machine.pull_rules import JUDGED
@@ -59,8 +59,12 @@ class Following:
         await visit.apply()
         if visit.pull.state != "open":
             return ""
+        must_leave = visit.is_in_turn or queue.must_leave(visit.row)
+        if must_leave:  # before the reads, which may fail
+            await queueing.leave_forges_queue(visit)
         found = await self._forge.pull(visit.pull.number)
         if found.state == "open" and await self._is_dropped():
+            await queueing.leave_forges_queue(visit)  # it may stay open
             await presenting.give_up(visit, found, self._merger)
             await visit.apply(pull_inputs.Ended(replace(found, state="closed")))
             return ""
@@ -72,6 +76,9 @@ class Following:
         if is_judged:
             subjects = await visit.subjects()
             seen = await self._judge(found, exact=False)
+            has_lost_reason = not must_leave and queue.must_leave(visit.row, seen)
+            if has_lost_reason and await queueing.leave_forges_queue(visit):
+                seen = await self._judge(found, exact=False)
             await reviewers.request_review(visit, seen, subjects)
         return visit.pull.due if is_judged else ""
 

@@ -50,6 +50,7 @@ _OF_NUMBER: Final = (
     "query($owner: String!, $name: String!, $number: Int!) "
     "{ repository(owner: $owner, name: $name) { %s(number: $number) { %s } } }"
 )
+_DEQUEUE: Final = "mutation($id: ID!) { dequeuePullRequest(input: {id: $id}) { clientMutationId } }"
 
 log = structlog.get_logger(__name__)
 
@@ -157,8 +158,7 @@ class GitHub(Forge):
 
     async def left_queue(self, number: int, request: str, since: datetime) -> str:
         """The request ends once it is enqueued, so only the timeline tells of a removal."""
-        path = f"/pulls/{number}/merge-async/{quote(request, safe='')}"
-        result = await if_allowed(self._get(path)) if request else None
+        result = await self._result_of(number, request)
         if fields.text(result, "status") == "failed":
             return f"the merge queue has refused it: {fields.short(result, 'details', 'message')}"
         timeline = await self._timeline(number)
@@ -167,6 +167,20 @@ class GitHub(Forge):
             return ""
         is_new = seconds(last, "created_at") >= (since + self.api.skew).timestamp() - _ROUNDING_S
         return "it was removed from the merge queue" if is_new else ""
+
+    async def leave_queue(self, number: int, request: str) -> bool:
+        """Only GraphQL has this call. A pending request cannot be withdrawn."""
+        is_pending = fields.text(await self._result_of(number, request), "status") == "pending"
+        found = await self._look_up("pullRequest", number, "id state isInMergeQueue")
+        if found.get("isInMergeQueue"):
+            await self.api.graphql(_DEQUEUE, id=fields.text(found, "id"))
+        elif not found or (is_pending and found.get("state") == "OPEN"):
+            raise PostFailed("outage", "github does not yet show it in the queue")
+        return found.get("state") != "MERGED"
+
+    async def _result_of(self, number: int, request: str) -> Payload:
+        path = f"/pulls/{number}/merge-async/{quote(request, safe='')}"
+        return fields.obj(await if_allowed(self._get(path)) if request else None)
 
     async def _method(self, rules: Sequence[Payload]) -> str:
         repository = await self._get("")

@@ -1,16 +1,26 @@
-"""Reads where a pull request stands in the queue for its base, among all seats and nodes."""
+"""Reads where a pull request stands in the queue for its base, among all seats and nodes.
+
+It also takes a pull request out of the forge's own merge queue.
+"""
 
 from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
 
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import queue
-from crewlet.features.checks.machine.pull_inputs import Seen
+from crewlet.features.checks.machine.pull_inputs import Dequeued, Seen
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.forge.forges import seats_by_place
 from crewlet.features.forge.links import place_of
 from crewlet.features.forge.visit import Visit
+from crewlet.features.outbound.failure import PostFailed
+
+FAILURE_CHARS: Final = 300
 
 
 async def placed(visit: Visit, seen: Seen) -> Seen:
@@ -25,6 +35,25 @@ async def placed(visit: Visit, seen: Seen) -> Seen:
 async def is_overtaken(visit: Visit) -> bool:
     """Two rows may both have found the queue empty. Once both are stored, the earlier counts."""
     return _is_in_queue(visit.row) and await _is_behind(visit)
+
+
+async def leave_forges_queue(visit: Visit) -> bool:
+    """Return whether it has left now. If that fails, people are told and the visit goes on."""
+    head = head_of(visit.row)
+    if head.queued_since is None:
+        return False
+    number = visit.pull.number
+    try:
+        has_left = await visit.forge.leave_queue(number, head.queue_request)
+    except PostFailed as failure:
+        await visit.apply(Dequeued(one_line(str(failure), FAILURE_CHARS)))
+        marker = f"queued-{head.queued_since.timestamp():.0f}"
+        with suppress(PostFailed):  # the item says it too
+            await visit.forge.comment_once(number, queue.still_in_queue(visit.row), marker)
+        return False
+    if has_left:
+        await visit.apply(Dequeued())
+    return has_left
 
 
 def _is_in_queue(row: Landing) -> bool:

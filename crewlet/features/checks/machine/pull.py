@@ -140,6 +140,8 @@ class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
     queued_since: datetime | None = None
     """When it entered the forge's own merge queue, by `queue_request`."""
     queue_request: str = ""
+    is_stuck: bool = False
+    """The node has said that it could not take it out of that queue."""
     is_foreign: bool = False
     """No turn has pushed it."""
     was_returned: bool = False

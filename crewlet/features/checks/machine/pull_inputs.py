@@ -126,3 +126,9 @@ class Postponed(Input, frozen=True):
     at: datetime
     result: MergeResult
     seen: Seen | None = None
+
+
+class Dequeued(Input, frozen=True):
+    """The node has taken it out of the forge's own merge queue, unless there is a `failure`."""
+
+    failure: str = ""

@@ -275,6 +275,7 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     pull_inputs.Seen: _seen,
     pull_inputs.Fetched: _fetched,
     pull_inputs.Postponed: _postponed,
+    pull_inputs.Dequeued: queue.after_dequeuing,
     pull_inputs.Ended: _ended,
     pull_inputs.Unreachable: _unreachable,
     pull_inputs.Left: _left,

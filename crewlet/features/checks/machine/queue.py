@@ -15,8 +15,9 @@ from msgspec.structs import replace
 from crewlet.agents.log_store import digest_of
 from crewlet.features.checks.machine import snapshot
 from crewlet.features.checks.machine.pull import Place, Setback, SetbackKind
-from crewlet.features.checks.machine.pull_inputs import Postponed, Seen
-from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.pull_inputs import Dequeued, Postponed, Seen
+from crewlet.features.checks.machine.reason import Merge, ruling
+from crewlet.features.checks.machine.row import Comment, Landing
 from crewlet.features.checks.machine.snapshot import (
     for_forge,
     for_person,
@@ -25,6 +26,7 @@ from crewlet.features.checks.machine.snapshot import (
     with_head,
     with_pull,
 )
+from crewlet.features.checks.machine.transitions import owing
 
 MAX_TRIES: Final = 3
 """On how many commits of the base the first is checked or updated."""
@@ -128,6 +130,7 @@ def after_postponing(row: Landing, given: Postponed) -> Landing:
     match result.outcome:
         case "queued":
             row = with_head(row, queued_since=given.at, queue_request=result.request)
+            row = with_head(row, is_stuck=False)
             return for_forge(with_head(row, place=None, setback=None), "the merge queue")
         case "refused":
             why = f"the forge to allow its merge: {result.reason}"
@@ -148,6 +151,39 @@ def _undecided(row: Landing, now: datetime, seen: Seen | None) -> Landing:
         return _set_back(row, "blocked", "the forge, which cannot tell whether it can merge", seen)
     row = with_head(row, place=replace(place, undecided_since=since))
     return for_forge(row, "the forge to test its merge")
+
+
+# -- the forge's own merge queue -------------------------------------------------------
+
+
+def must_leave(row: Landing, seen: Seen | None = None) -> bool:
+    """Whether the forge's queue would make a merge that has lost its reason."""
+    if head_of(row).queued_since is None:
+        return False
+    if row.state != "submitted" or row.check is None:
+        return True
+    if seen is None:
+        return False
+    has_veto = any(not one.approves and not one.is_agents for one in seen.reviews)
+    return has_veto or not isinstance(ruling(row, snapshot.facts_of(row, seen)), Merge)
+
+
+def after_dequeuing(row: Landing, given: Dequeued) -> Landing:
+    head = head_of(row)
+    if head.queued_since is None or (given.failure and head.is_stuck):
+        return row
+    if given.failure:
+        text = f"{still_in_queue(row)} ({given.failure})"
+        return owing(with_head(row, is_stuck=True), *(Comment(key, text) for key in row.keys))
+    row = with_head(row, queued_since=None, queue_request="", is_stuck=False)
+    return for_forge(_idle(row), "its pull request")
+
+
+def still_in_queue(row: Landing) -> str:
+    return (
+        "crewlet could not take the pull request out of the merge queue. It is merged unless you "
+        f"take it out at {pull_of(row).url}"
+    )
 
 
 # -- setbacks --------------------------------------------------------------------------

@@ -167,11 +167,14 @@ def declined(row: Landing, verdict: Verdict) -> str:
 
 
 def still_queued(row: Landing) -> str:
-    """The node cannot take a pull request out of the forge's own queue."""
+    """Only the follower can take a pull request out of the forge's own queue."""
     pull = row.pull
     if pull is None or pull.head.commit != row.head or pull.head.queued_since is None:
         return ""
-    return f"It is in the forge's merge queue, and is merged unless you take it out at {pull.url}"
+    return (
+        "It is still in the forge's merge queue. The node now takes it out, and says so on the "
+        f"item if it cannot: {pull.url}"
+    )
 
 
 def progress(row: Landing, doing: str) -> str:
