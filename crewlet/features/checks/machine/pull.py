@@ -148,7 +148,7 @@ class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
     was_blocked: bool = False
     """By GitHub's last verdict, although CI was green."""
     waiver: str = ""
-    """The trouble with CI about which a person was asked, and which their yes waives."""
+    """The troubles with CI about which a person was asked, and which their yes waives."""
     earlier: tuple[str, ...] = ()
     """The heads with the same change, before the node merged the base into them."""
     update: str = ""

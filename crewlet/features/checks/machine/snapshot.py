@@ -6,7 +6,7 @@ A merge then still waits for its turn and for a check on the current base: see q
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable
 from datetime import timedelta
 from typing import Any, Final
 
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from crewlet.features.checks.machine import bots
 from crewlet.features.checks.machine.approvals import with_reviews
-from crewlet.features.checks.machine.pull import Due, Head, Job, JobState, Pull
+from crewlet.features.checks.machine.pull import Due, Head, Pull
 from crewlet.features.checks.machine.pull_inputs import Seen
 from crewlet.features.checks.machine.reason import Facts, Keep, Merge, Offer, outranks, ruling
 from crewlet.features.checks.machine.row import AskForHelp, Hold, Landing, SetState, Wake
@@ -27,7 +27,16 @@ from crewlet.features.checks.machine.transitions import (
     posted,
     submitted,
 )
-from crewlet.features.checks.machine.verdict import Finding, one_line
+from crewlet.features.checks.machine.troubles import (
+    HIDDEN,
+    SILENT,
+    Trouble,
+    covers,
+    named,
+    troubles_of,
+    waiver_of,
+)
+from crewlet.features.checks.machine.verdict import Finding
 from crewlet.turns.contract.branch import listed
 from crewlet.wording import with_work
 
@@ -36,10 +45,6 @@ GREEN_FOR: Final = timedelta(seconds=30)
 
 SILENT_AFTER: Final = timedelta(minutes=15)
 SLOW_AFTER: Final = timedelta(hours=2)
-NAME_CHARS: Final = 80
-
-_HIDDEN: Final = "hidden"
-"""The trouble with a check that the token cannot read."""
 
 
 def after_reading(row: Landing, seen: Seen) -> Landing:
@@ -138,11 +143,11 @@ def _unchecked(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _red_ci(row: Landing, seen: Seen) -> Landing | None:
-    red = _named(seen.jobs, "red")
-    if not red or _named(seen.jobs, "running"):
+    red = named(seen.jobs, "red")
+    if not red or named(seen.jobs, "running"):
         return None
-    if set(red) <= set(_named(seen.base_jobs, "red")):
-        return _unless_waived(row, "base", f"CI fails on {row.base} too: {listed(red)}")
+    if set(red) <= set(named(seen.base_jobs, "red")):
+        return _unless_waived(row, *troubles_of(seen.jobs, row.base))
     return _returned(row, seen, f"CI failed on {_place(row)}: {listed(red)}.", seen.logs)
 
 
@@ -159,21 +164,13 @@ def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
         if seen.at - head.green_since >= GREEN_FOR:
             return None
         return for_forge(row, "a second look, in case a job of CI starts late")
-    if running := _named(seen.jobs, "running"):
-        if waited < SLOW_AFTER:
-            return for_forge(row, "CI")
-        red = _named(seen.jobs, "red")
-        slow = f"CI has not finished in two hours: {listed(running)}"
-        if red:
-            return _unless_waived(row, "slow and red", f"{slow}; and {listed(red)} failed")
-        return _unless_waived(row, "slow", slow)
-    if _named(seen.jobs, "red"):  # and waived
-        return None
-    if troubles := _unmendable(seen.jobs):
-        return _unless_waived(row, " and ".join(troubles), "; ".join(troubles.values()))
+    if named(seen.jobs, "running") and waited < SLOW_AFTER:
+        return for_forge(row, "CI")
+    if troubles := list(troubles_of(seen.jobs, row.base)):
+        return _unless_waived(row, *troubles)
     if waited < SILENT_AFTER:
         return for_forge(row, "CI to start")
-    return _unless_waived(row, "silent", "CI has reported nothing for 15 minutes")
+    return _unless_waived(row, SILENT)
 
 
 def _hidden_check(row: Landing, seen: Seen) -> Landing | None:
@@ -183,14 +180,14 @@ def _hidden_check(row: Landing, seen: Seen) -> Landing | None:
         return None
     if seen.at - (head.since or seen.at) < SILENT_AFTER:
         return for_forge(row, "a check that the token cannot read")
-    return _unless_waived(row, _HIDDEN, "A check that the token cannot read has not passed")
+    return _unless_waived(row, HIDDEN)
 
 
 def _needless_waiver(row: Landing, seen: Seen) -> Landing | None:
     head = head_of(row)
     if not head.waiver or head.green_since is None:
         return None
-    if head.waiver == _HIDDEN and seen.found.mergeability not in ("clean", "has_hooks"):
+    if head.waiver == HIDDEN.kind and seen.found.mergeability not in ("clean", "has_hooks"):
         return None
     return _doing(with_head(row, waiver=""), "check", "its check")
 
@@ -274,24 +271,8 @@ def blocked_by(seen: Seen) -> str:
     return f"the forge to allow its merge: the branch's protection needs {demands}"
 
 
-def _unmendable(jobs: Sequence[Job]) -> dict[str, str]:
-    """Return a sentence for each trouble that says nothing against the commit."""
-    troubles = {}
-    if cancelled := _named(jobs, "cancelled"):
-        said = next(job.description for job in jobs if job.state == "cancelled")
-        which = listed(cancelled) + (said and f" ({one_line(said, 2 * NAME_CHARS)})")
-        troubles["cancelled"] = f"CI was cancelled, or needs a person to start it: {which}"
-    if optional := _named(jobs, "optional"):
-        troubles["optional"] = f"CI has a failed job that its workflow allows: {listed(optional)}"
-    return troubles
-
-
 def _place(row: Landing) -> str:
     return f"{row.head[:7]} ({pull_of(row).url})"
-
-
-def _named(jobs: Iterable[Job], state: JobState) -> list[str]:
-    return sorted({one_line(job.name, NAME_CHARS) for job in jobs if job.state == state})
 
 
 def _objections(row: Landing, seen: Seen) -> str:
@@ -336,17 +317,19 @@ def _doing(row: Landing, due: Due, what: str) -> Landing:
     return with_pull(for_forge(submitted(row), what), due=due)
 
 
-def _unless_waived(row: Landing, trouble: str, why: str) -> Landing | None:
+def _unless_waived(row: Landing, *troubles: Trouble) -> Landing | None:
     """Only a yes to this very question waives CI. If CI recovers, all is as it was."""
     assert row.check is not None
+    why = "; ".join(one.text for one in troubles)
     if pull_of(row).merge == "off":
         return for_person(row, f"a person: {why}")
     if row.state != "submitted":
         return row
-    if row.yes is not None and row.yes.waives == head_of(row).waiver == trouble:
+    waiver = head_of(row).waiver
+    if row.yes is not None and row.yes.waives == waiver and covers(waiver, troubles):
         return None
     found = row.check.held_by(f"{why}. A yes merges {pull_of(row).url} without CI.")
-    asked = offered(with_head(row, waiver=trouble), found)
+    asked = offered(with_head(row, waiver=waiver_of(troubles)), found)
     return replace(asked, needs_person=row.needs_person, yes=row.yes)
 
 
