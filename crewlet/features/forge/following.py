@@ -66,7 +66,8 @@ class Following:
         if found.state == "open" and await self._is_dropped():
             await queueing.leave_forges_queue(visit)  # it may stay open
             await presenting.give_up(visit, found, self._merger)
-            await visit.apply(pull_inputs.Ended(replace(found, state="closed")))
+            closed = replace(found, state="closed")
+            await visit.apply(pull_inputs.Ended(closed, at=visit.host.clock.now()))
             return ""
         if found.state != "open":
             await self._end(found)
@@ -117,7 +118,7 @@ class Following:
                         key=one.item.key, state="done" if found.state == "merged" else "dropped"
                     )
                     await visit.board.write(UPDATE, change, by)
-            visit.row = await apply(pull_inputs.Ended(found))
+            visit.row = await apply(pull_inputs.Ended(found, at=visit.host.clock.now()))
 
     # -- what may be due ----------------------------------------------------------------
 

@@ -72,6 +72,7 @@ class Ended(Input, frozen=True):
 
     found: PullRequest
     by_node: Seen | None = None
+    at: datetime | None = None
 
 
 class Seen(Input, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ Such a row is `submitted` where another would be `approved`, so the lander never
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import datetime
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -47,6 +48,7 @@ from crewlet.features.checks.machine.transitions import (
     withdrawn,
 )
 from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.machine.yes import CLOCK_ERROR
 from crewlet.sources.native import TRACKER
 
 JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
@@ -68,11 +70,12 @@ def passed(row: Landing, given: Passed) -> Landing:
     if given.hold is not None and not outranks(row, given.hold, on_forge=True):
         row = held(with_check(row, found), given.hold)
         return judged(row, row.check or found)
-    if given.merge == "auto" and not (row.claims or row.is_claimed or row.has_pull):
+    is_shown = pull_of(row).state == "open"
+    if given.merge == "auto" and not (row.claims or row.is_claimed or is_shown):
         ruled = ruling(row, Facts(merge=given.merge, found=found))
         if isinstance(ruled, Offer):  # it may be an experiment, which colleagues need not see
             return asking(row, found, ruled)
-    if row.state == "waiting" and row.check is not None and pull_of(row).state == "open":
+    if row.state == "waiting" and row.check is not None and is_shown:
         return judged(row, found.held_by(row.check.obstacle))
     row = submitted(with_pull(_wanting_pull(row), merge=given.merge))
     is_unmended = head_of(row).was_returned
@@ -127,7 +130,9 @@ def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
         work_item=WorkItem(backend=TRACKER, id=given.item.key),
     )
     source = replace(row.source, origin=origin, conversation=conversation)
-    return replace(row, items=(given.item,), source=source, claim=row.head)
+    # With `ask`, each answer offers its work, so the request must not miss a claim.
+    claim = row.head if pull_of(row).merge == "ask" else row.claim
+    return replace(row, items=(given.item,), source=source, claim=claim)
 
 
 def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
@@ -241,6 +246,7 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
     if found.state == "closed":
         is_done = row.state in ("submitted", "waiting") and "review" not in row.claims.values()
         row = with_pull(row, state="closed", closed_claim=row.claim if is_done else "")
+        row = replace(row, refused_at=_closed_at(row, given))
         return row if row.state in ENDED else withdrawn(row)
     check = row.check
     if check is None or check.head != found.head:
@@ -258,6 +264,12 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
         items=tuple(replace(item, claim="done") for item in row.items),
     )
     return merged(row, replace(check, reason=""), in_turn=False)
+
+
+def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:
+    """A closing is a no to each earlier approval, also to one that the node has not read."""
+    moments = (row.refused_at, row.yes and row.yes.at, given.at and given.at - CLOCK_ERROR)
+    return max(filter(None, moments), default=None)
 
 
 def _expect(row: Landing, *states: State) -> None:

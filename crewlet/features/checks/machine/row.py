@@ -198,7 +198,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The commit that the agent has called finished. News for the agent clears it."""
     yes: Yes | None = None
     refused_at: datetime | None = None
-    """When a person last said no. No review from before that is a yes."""
+    """When a person last said no, or closed its pull request. No earlier review is a yes."""
     reason: str = ""
     """Why the work is being merged, or was."""
 
