@@ -43,6 +43,8 @@ def remarked(row: Landing, given: Remarked) -> Landing:
 
 def _accepted(row: Landing, given: Decided) -> Landing:
     _expect_offer(row, given)
+    if row.refused_at is not None and given.verdict.at < row.refused_at:
+        raise Stale("a person has said no since")
     yes = Yes(
         by=given.verdict.by,
         commit=row.head,
