@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.pull import Review
 from crewlet.features.checks.machine.pull_inputs import Seen
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.transitions import after_remarks
-from crewlet.features.checks.machine.yes import Yes
+from crewlet.features.checks.machine.yes import Yes, objection
 
 MAX_USED: Final = 100
 
@@ -27,7 +29,7 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
             row = replace(after_remarks(row, seen.remarks), yes=None)
         else:
             row = replace(row, yes=_yes_of(review, row, seen))
-    row = after_remarks(row, seen.remarks)
+    row = _with_objections(after_remarks(row, seen.remarks), approvals.values(), seen)
     if row.approved_by or not unused:
         return row
     latest = max(unused, key=lambda one: (one.at, one.id))
@@ -36,6 +38,14 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
         return row
     pull = replace(pull, used_reviews=(*used, latest.id)[-MAX_USED:])
     return after_remarks(replace(row, pull=pull, yes=_yes_of(latest, row, seen)), seen.remarks)
+
+
+def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> Landing:
+    """A word after an approval counts also if the agent has replaced that commit meanwhile."""
+    for review in () if row.yes or row.needs_person else approvals:
+        if later := objection(_yes_of(review, row, seen), seen.remarks):
+            return replace(row, needs_person=sentences.yes_ended(review.by, later.by))
+    return row
 
 
 def _yes_of(review: Review, row: Landing, seen: Seen) -> Yes:
