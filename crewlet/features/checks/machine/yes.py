@@ -31,9 +31,10 @@ class Yes(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Remark(Struct, frozen=True, kw_only=True):
-    """A person's comment on an item, or their change of its task. `at` is cut to the second.
+    """A person's comment on an item, their change of its task, or the drop of its goal.
 
-    If it `is_copied` from a forge, `at` is when it was written there, perhaps in a `review`."""
+    `at` is cut to the second. If it `is_copied` from a forge, `at` is when it was written there,
+    perhaps in a `review`."""
 
     by: str
     position: int

@@ -23,7 +23,7 @@ from crewlet.features.tracker.questions import HISTORY, SHOW
 from crewlet.features.tracker.results import CommentView, Detail, Entry
 from crewlet.features.tracker.reviews import for_the_node
 from crewlet.features.tracker.schema import STREAM, token
-from crewlet.features.tracker.standing import STANDING, OfSeat
+from crewlet.features.tracker.standing import STANDING, DroppedGoal, OfSeat, Standing
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE, POSITION, TRACKER
 from crewlet.storage.statelog.answers import Freshness
@@ -61,7 +61,7 @@ class Holds:
         """Say why the company may not want the row's items, or return ''."""
         for key in row.claims:
             item = await self._read(STANDING, OfSeat(key=key, seat=self._seat))
-            if (goal := item.dropped_goal) and read_answer(goal.answer).answer != "yes":
+            if goal := _unwanted_goal(item):
                 return sentences.goal_dropped(key, goal.key)
             if item.is_for_outsider:
                 return sentences.filed_for_outsider(key)
@@ -121,9 +121,10 @@ class Holds:
         return None
 
     async def remarks(self, row: Landing, after: int = 0) -> list[Remark]:
-        """Return what people have written on the row's items."""
+        """Return what people have written on the row's items, and the drops of their goals."""
         found = []
         for key in row.keys:
+            found += [one for one in await self._goal_drop(key) if one.position > after]
             changes = [one for one in await self._changes(key, after) if self._is_remark(one)]
             comments = (await self.thread(key)).comments if changes else ()
             yeses = {str(one.number) for one in comments if read_answer(one.text).answer == "yes"}
@@ -137,6 +138,13 @@ class Holds:
                 for one in changes
             ]
         return found
+
+    async def _goal_drop(self, key: str) -> list[Remark]:
+        goal = _unwanted_goal(await self._read(STANDING, OfSeat(key=key, seat=self._seat)))
+        changes = await self._changes(goal.key, goal.position - 1) if goal else []
+        return [
+            Remark(by=one.by, position=start_of(one.position), at=_time(one)) for one in changes[:1]
+        ]
 
     def _is_remark(self, change: Entry) -> bool:
         """The node posts a request and its reminders in the seat's name, outside any turn."""
@@ -219,6 +227,12 @@ class Holds:
             return (await logs.read(question, args, surface="seat")).value
         known = Freshness(level="stale", min_position=logs.floors.of(STREAM))
         return (await logs.read(question, args, surface="rest", freshness=known)).value
+
+
+def _unwanted_goal(item: Standing) -> DroppedGoal | None:
+    """Return the item's dropped goal, unless a person has said since that the item goes on."""
+    goal = item.dropped_goal
+    return goal if goal and read_answer(goal.answer).answer != "yes" else None
 
 
 def _open_on(item: Detail, seat: str) -> Iterator[Hold]:
