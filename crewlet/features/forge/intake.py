@@ -22,8 +22,9 @@ from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, if_allowed, unless_refused
 from crewlet.features.forge.forges import Forges, seats_by_place
 from crewlet.features.forge.links import Copy, Link, place_of
+from crewlet.features.forge.ordering import most_ahead
 from crewlet.features.forge.people import People
-from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery, seconds
+from crewlet.features.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery, seconds
 from crewlet.features.polling.poller import RepositoryPoller
 from crewlet.features.tracker.commands import (
     ADD_COMMENT,
@@ -36,6 +37,7 @@ from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.results import Detail
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
+from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 
 FIRST_LOOK_BACK: Final = timedelta(days=1)
@@ -49,6 +51,10 @@ ONLY_A_REVIEW: Final = (
 NO_REVIEW: Final = (
     "An approving review of `{login}` merges nothing, because that account may not push. An "
     "approver can comment `yes` when crewlet asks, or run `crewlet approve`."
+)
+TOO_EARLY: Final = (
+    "The `yes` of `{login}` came before the request that is open now, so it does not answer it. "
+    "If it still holds, comment `yes` again."
 )
 ENDINGS: Final = ("unlabeled", "unassigned", "closed")
 
@@ -271,7 +277,7 @@ class Intake:
         if item.state not in OPEN_STATES or await self._forge.is_own(post):
             return
         if not await self._is_writers(one):
-            await self._links.change(item.id, lambda link: _counting(link, one.id))
+            await self._links.change(item.id, lambda link: _counting(link, one))
             return
         if post.get("state") == "approved" and await self._people.has_only_a_role(_sender(one)):
             await self._explain(one, NO_REVIEW, f"{item.id}-review")
@@ -283,7 +289,11 @@ class Intake:
         if one.payload["action"] == "edited":  # perhaps by another writer
             by = replace(by, guest=True)
         is_approver = by.name in self._company.approvers_of(item.assignee or "")
-        is_void_yes = read_answer(text).answer == "yes" and not is_approver and not item.questions
+        is_yes = read_answer(text).answer == "yes"
+        if is_yes and is_approver and await self._is_before_request(one, item):
+            await self._explain(one, TOO_EARLY, digest_of(one.id.encode()))
+            return
+        is_void_yes = is_yes and not is_approver and not item.questions
         if is_void_yes and (await self._links.of_item(item.id)).pull:
             await self._explain(one, ONLY_A_REVIEW, item.id)
             if not await self._board.ends_with_question(item):
@@ -292,6 +302,16 @@ class Intake:
         if position := await self._board.comment(item, text, by, self._op_id(one)):
             copy = Copy(position, datetime.fromtimestamp(one.at, UTC), _review(one))
             await self._links.change(item.id, lambda link: _with_copy(link, copy))
+
+    async def _is_before_request(self, one: Delivery, item: Detail) -> bool:
+        """Its copy would answer that request, although its writer cannot have seen it."""
+        written = datetime.fromtimestamp(one.at, UTC) - most_ahead(self._forge.api.skew)
+        return any(
+            written < run.opened_at.replace(microsecond=0)
+            for run in await self._host.runs.all()
+            if run.request and not run.over
+            if run.origin.conversation_identity == f"{TRACKER}:{item.key}"
+        )
 
     async def _explain(self, one: Delivery, template: str, topic: str) -> None:
         """Post it once for each topic and sender."""
@@ -316,13 +336,15 @@ class Intake:
         return standing == "writer"
 
     def _op_id(self, one: Delivery) -> str:
-        """An edit changes the time of a comment's event, and not that of its creation."""
-        created = fields.moment(one.payload, "comment", "created_at")
+        """The event of a comment on a line gets a new time when that is changed, but no new id."""
+        is_edit = one.payload["action"] == "edited"
+        created = "" if is_edit else fields.moment(one.payload, "comment", "created_at")
         at = datetime.fromisoformat(created) if created else datetime.fromtimestamp(one.at, UTC)
         return self._board.op_id(at, one.id)
 
 
-def _counting(link: Link, id: str) -> Link:
+def _counting(link: Link, one: Delivery) -> Link:
+    id = one.id.partition(EDITED_AT)[0]
     return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_COUNTED])
 
 

@@ -16,10 +16,15 @@ SAME_CLOCK_S: Final = 2.0
 """A forge tells its time in whole seconds, so a smaller difference may be none."""
 
 
+def most_ahead(skew: timedelta) -> timedelta:
+    """Return how far the forge's clock may be ahead of the node's."""
+    seconds = skew.total_seconds()
+    return timedelta(seconds=0 if abs(seconds) < SAME_CLOCK_S else seconds // 1 + 2)
+
+
 async def dated(seen: Seen, row: Landing, links: Links, skew: timedelta) -> Seen:
     """Give each copied comment the time of its original. All times are then by the node's clock."""
-    seconds = skew.total_seconds()
-    ahead = timedelta(seconds=0 if abs(seconds) < SAME_CLOCK_S else seconds // 1 + 2)  # at most
+    ahead = most_ahead(skew)
     copies: dict[int, Copy] = {}
     for item in row.items if seen.remarks else ():
         copies |= {one.position: one for one in (await links.of_item(item.id)).copies}

@@ -14,6 +14,9 @@ from crewlet.sources.fields import Payload
 AT_ONCE_S: Final = 2.0
 """A change within this time of a creation is a part of it."""
 
+EDITED_AT: Final = "@"
+"""In the id of an edit, it stands between the comment's id and the time."""
+
 _CHANGES: Final = frozenset(
     {"closed", "reopened", "assigned", "unassigned", "labeled", "unlabeled"}
     | {"review_requested", "review_request_removed", "ready_for_review"}
@@ -127,6 +130,14 @@ def _comment(event: str, comment: Payload, item: Payload) -> Delivery:
     at = at if event == "issue_comment" else seconds(comment, "updated_at")
     payload["sender"] = comment.get("user")
     return Delivery(f"{event}-{comment.get('id')}", at, event, payload)
+
+
+def as_last_written(one: Delivery) -> Delivery:
+    """Make each edit of a comment a delivery of its own, with the time of that edit."""
+    if one.payload["action"] != "edited":
+        return one
+    at = seconds(one.payload["comment"], "updated_at")
+    return Delivery(f"{one.id}{EDITED_AT}{at:.0f}", at, one.event, one.payload)
 
 
 def _dated(issue: Payload) -> Payload:

@@ -20,7 +20,13 @@ from crewlet.broker.coordination.store import Bucket, Store
 from crewlet.company.sections.answers import GITEA_API
 from crewlet.features.outbound.api import VendorApi
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.polling.deliveries import Delivery, deliveries, of_gitea, seconds
+from crewlet.features.polling.deliveries import (
+    Delivery,
+    as_last_written,
+    deliveries,
+    of_gitea,
+    seconds,
+)
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
@@ -55,7 +61,8 @@ class Cursor(Struct):
 class RepositoryPoller:
     """Each `reader` has its own cursor. Methods raise PostFailed, StoreUnavailable, BrokerError.
 
-    `on_change` gets each changed issue after its deliveries, because an edit has none."""
+    A reader with `on_change` follows edits. That of a comment is published anew. That of an issue
+    has no delivery, so `on_change` gets each changed issue after its deliveries."""
 
     def __init__(
         self,
@@ -135,6 +142,12 @@ class RepositoryPoller:
             await self._advance(cursor, self._clock.now().timestamp())
 
     async def _history(self, issue: Payload, since: str) -> list[Delivery]:
+        found = await self._deliveries(issue, since)
+        if self._on_change is None:
+            return found
+        return sorted(map(as_last_written, found), key=lambda one: one.at)
+
+    async def _deliveries(self, issue: Payload, since: str) -> list[Delivery]:
         number = fields.number(issue, "number")
         is_pull = bool(issue.get("pull_request"))
         timeline = f"/issues/{number}/timeline"
