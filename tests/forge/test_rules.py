@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, pull_inputs, rules
+from crewlet.features.checks.machine import inputs, pull_inputs, rules, snapshot
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.pull import Comparison, Job, MergeResult, PullRequest, Review
 from crewlet.features.checks.machine.row import (
@@ -283,3 +283,62 @@ def test_an_agent_cannot_end_the_nodes_block_in_the_body():
     body = body_of(replace(Story().row, answer=f"```\n{END}"), [])
     assert body.count(END) == 1
     assert "\n```\n\n---\n" in body
+
+
+@pytest.mark.certifies(1313)
+@pytest.mark.parametrize("was_read", [True, False])
+def test_no_approval_from_before_a_closing_merges_the_reopened_work(was_read):
+    story = Story("ask")
+    reviews = tuple(replace(APPROVAL, by=by, id=id, at=story.now) for id, by in enumerate("ab"))
+    story.read(reviews=reviews if was_read else (), jobs=(RUNNING,))
+    story.give(pull_inputs.Ended(story.found(state="closed"), at=story.now))
+    story.give(pull_inputs.Reopened(story.found()))
+    assert story.read(reviews=reviews) == ""
+    assert story.read(reviews=(replace(APPROVAL, id=2, at=story.now),)) == "merge"
+
+
+@pytest.mark.certifies(1313)
+def test_a_yes_that_is_taken_after_a_later_no_counts_for_nothing():
+    story = Story("ask")
+    story.read()
+    yes = inputs.Decided("a", "main", Verdict(answer="yes", by="ada", at=story.now), "run")
+    story.now += timedelta(seconds=1)
+    story.answer("no")
+    with pytest.raises(inputs.Stale):
+        story.give(yes)
+
+
+@pytest.mark.certifies(1404)
+@pytest.mark.parametrize("state", ["cancelled", "optional"])
+@pytest.mark.parametrize("first", [RED, CANCELLED, RUNNING])
+def test_a_yes_waives_only_the_jobs_that_its_request_named(first, state):
+    story = Story()
+    story.read(jobs=(first,), base_jobs=(RED,), minutes=130)
+    story.answer()
+    assert story.read(jobs=(first,), base_jobs=(RED,)) == "merge"
+
+    both = {"jobs": (first, Job(name="unit", state=state)), "base_jobs": (RED,)}
+    assert story.read(**both) == ""
+    assert first.name in story.row.check.obstacle
+    assert "unit" in story.row.check.obstacle
+    story.answer()
+    assert story.read(**both) == "merge"
+    assert story.read(jobs=(first,), base_jobs=(RED,)) == "merge"
+
+
+@pytest.mark.certifies(1317)
+def test_a_waiver_of_the_last_release_names_no_job_and_still_holds():
+    story = Story()
+    story.read(jobs=(CANCELLED,))
+    story.row = snapshot.with_head(story.row, waiver="cancelled")
+    story.answer()
+    assert story.read(jobs=(CANCELLED,)) == "merge"
+
+
+@pytest.mark.certifies(1311)
+def test_an_item_that_is_filed_for_the_work_makes_no_claim():
+    story = Story()
+    story.row = replace(story.row, items=(), claim="")
+    story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
+    assert story.read() == ""
+    assert story.count(Ask) == 1

@@ -6,7 +6,8 @@ import time
 import httpx
 import pytest
 
-from tests.checks.shop import claim, unclaimed, work
+from crewlet.features.forge import times
+from tests.checks.shop import claim, finished, unclaimed, work
 from tests.forge.team import working
 from tests.stories.test_pull_requests import forge, stays_open
 
@@ -22,6 +23,11 @@ def opened(team, *later):
 def is_asked(team, key, pull):
     team.wait(lambda: team.waiting(key) or team.forge.pull(pull)["merged"])
     return stays_open(team, pull)
+
+
+def hide_from_polls(request, send):
+    is_poll = request.url.path.endswith("/issues")
+    return httpx.Response(200, json=[]) if is_poll else send(request)
 
 
 def next_second(team):
@@ -56,10 +62,6 @@ def test_a_later_word_ends_an_approval_until_the_next(forge, stop):
 
 @pytest.mark.certifies(1314)
 def test_a_comment_before_the_approval_ends_nothing_however_late_it_is_read(forge):
-    def hide_from_polls(request, send):
-        is_poll = request.url.path.endswith("/issues")
-        return httpx.Response(200, json=[]) if is_poll else send(request)
-
     with working(forge, merge="ask") as team:
         key, _, pull, head = opened(team, "Thank you.")
         forge.fault = hide_from_polls
@@ -117,3 +119,103 @@ def test_unclaimed_work_of_a_task_gets_a_pull_request_only_after_a_yes(forge):
         team.wait(forge.pulls)
         team.ci("ENG-1")
         team.until_state("ENG-1", "done")
+
+
+@pytest.mark.certifies(1311, 1312)
+def test_the_item_of_a_chats_pull_request_claims_no_later_experiment(forge, monkeypatch):
+    monkeypatch.setattr(times, "HASTENED_S", 5.0)  # so that the second turn comes before the item
+    with working(forge) as team:
+        experiment = [*unclaimed("echo experiment > b.txt"), "NOT finished, do not merge."]
+        text = team.task(*finished("echo one > a.txt"), *experiment)
+        team.call("send", handle="dev", text=text, conversation="c")
+        team.wait(lambda: team.call("events", type="agent_turn_completed", last=5))
+        team.call("send", handle="dev", text="Now try an experiment", conversation="c")
+        team.wait(lambda: not team.plans[text])
+        monkeypatch.setattr(times, "HASTENED_S", 0.2)
+
+        def is_decided():
+            for pull in forge.pulls():
+                forge.status(pull["head"]["sha"], "success")
+            return team.call("todo") or team.on_main("a.txt")
+
+        team.wait(is_decided)
+        assert team.on_main("b.txt") == ""
+
+
+@pytest.mark.certifies(1313)
+def test_a_yes_that_is_read_late_answers_no_later_request(forge):
+    with working(forge, merge="ask") as team:
+        key, _, pull, head = opened(team, *work("echo two > a.txt"))
+        forge.status(head, "success")
+        team.wait(lambda: team.waiting(key))
+        forge.fault = hide_from_polls
+        forge.comment("ada", pull, "yes")
+        next_second(team)
+        team.text("refuse", key, "Do not merge this")
+        team.after(key, 2)
+        team.ci(key)
+        team.wait(lambda: team.waiting(key))
+        forge.fault = None
+        team.wait(lambda: "came before" in str(forge.comments(pull)) or team.on_main("a.txt"))
+        assert stays_open(team, pull)
+
+        forge.comment("ada", pull, "yes")
+        team.until_state(key, "done")
+        assert team.on_main("a.txt") == "two"
+        assert str(forge.comments(pull)).count("came before") == 1
+
+
+@pytest.mark.certifies(1313)
+@pytest.mark.parametrize("place", ["item", "issue"])
+def test_a_new_commit_does_not_erase_the_word_after_an_approval(forge, place):
+    with working(forge) as team:
+        key, issue, pull, _ = opened(team, *work("echo two > a.txt"))
+        forge.approve("reviewer", pull)
+        team.after_reads(pull, 2)
+        if place == "item":
+            team.write("work.comment", key=key, text="Wait until Friday")
+        else:
+            forge.comment("reviewer", issue, "Wait until Friday")
+        team.after(key, 2)
+        team.ci(key)
+        assert is_asked(team, key, pull)
+
+
+@pytest.mark.certifies(1341)
+@pytest.mark.parametrize("yes", ["review", "command"])
+def test_the_drop_of_its_goal_ends_an_earlier_yes(forge, yes):
+    with working(forge, merge="ask") as team:
+        key, _, pull, head = opened(team)
+        team.write("work.new", title="Goal")
+        team.write("work.set", key=key, parent="ENG-2")
+        if yes == "review":
+            forge.approve("reviewer", pull)
+        else:
+            team.call("workspace.decide", handle="dev", of=key, commit=head, text="yes")
+        team.after_reads(pull, 2)
+        team.write("work.set", key="ENG-2", state="dropped")
+        forge.status(head, "success")
+        assert is_asked(team, key, pull)
+        assert "which was dropped" in str(team.waiting(key))
+
+        team.say(key, "yes")
+        team.until_state(key, "done")
+
+
+@pytest.mark.certifies(1314)
+@pytest.mark.parametrize("is_polled", [True, False])
+def test_an_edit_of_a_comment_is_a_later_word(forge, is_polled):
+    with working(forge, merge="ask") as team:
+        key, _, pull, head = opened(team, claim(), "Thank you.", claim(), "I will wait.")
+        said = forge.api("reviewer", "POST", f"issues/{pull}/comments", {"body": "Nice"})
+        team.after(key, 2)
+        next_second(team)
+        forge.approve("reviewer", pull)
+        for _ in range(2):  # an earlier edit is a part of the writing
+            next_second(team)
+        forge.fault = None if is_polled else hide_from_polls
+        forge.api("reviewer", "PATCH", f"issues/comments/{said['id']}", {"body": "Do not merge"})
+        forge.status(head, "success")
+        assert is_asked(team, key, pull)
+        assert "Do not merge" in team.requests[key][-1]
+        assert str(team.comments(key)).count("Do not merge") == 1

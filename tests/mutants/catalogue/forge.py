@@ -6,8 +6,10 @@ from datetime import timedelta
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import queue, snapshot
+from crewlet.features.checks.machine import approvals, queue, snapshot
+from crewlet.features.checks.people import holds
 from crewlet.features.forge import api, client, feature, inert, intake, opening, people, status
+from crewlet.features.polling import poller
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("forge")
@@ -15,6 +17,7 @@ ISSUES = "tests/forge/test_issues.py::test_"
 RULES = "tests/forge/test_rules.py::test_"
 FOLLOWING = "tests/forge/test_following.py::test_"
 SEEN = "tests/forge/test_colleagues.py::test_"
+WORD = "tests/stories/test_latest_word.py::test_"
 MARKDOWN = "test_markdown_mentions_no_person_closes_no_issue_and_loads_nothing"
 KEEPS = f"{RULES}what_keeps_even_approved_work_from_its_merge"
 
@@ -137,3 +140,33 @@ def no_review_is_requested(patch: Patches) -> None:
 def an_edited_issue_is_not_read(patch: Patches) -> None:
     """The agent works on what the issue said at first."""
     patch.set(intake.Intake, "_take_edit", lambda self, issue: ready(None))
+
+
+@TIER.fault(f"{WORD}a_yes_that_is_read_late_answers_no_later_request", lines=(1313,))
+def a_yes_counts_from_its_copy(patch: Patches) -> None:
+    """A yes from before a refusal merges the agent's next commit."""
+    patch.set(intake.Intake, "_is_before_request", lambda self, one, item: ready(False))
+
+
+@TIER.fault(f"{WORD}a_new_commit_does_not_erase_the_word_after_an_approval[item]", lines=(1313,))
+def a_commit_erases_a_wait(patch: Patches) -> None:
+    """A person says to wait, the agent commits, and `auto` merges."""
+    patch.set(approvals, "_with_objections", lambda row, reviews, seen: row)
+
+
+@TIER.fault(f"{WORD}an_edit_of_a_comment_is_a_later_word[True]", lines=(1314,))
+def an_edited_comment_is_not_read(patch: Patches) -> None:
+    """A comment that was edited to "Do not merge" stops nothing."""
+    patch.set(poller, "as_last_written", lambda one: one)
+
+
+@TIER.fault(f"{WORD}the_drop_of_its_goal_ends_an_earlier_yes[review]", lines=(1341,))
+def a_yes_outlasts_its_goal(patch: Patches) -> None:
+    """An approved part is merged after its goal was dropped."""
+    patch.set(holds.Holds, "_goal_drop", lambda self, key: ready([]))
+
+
+@TIER.fault(f"{RULES}a_yes_waives_only_the_jobs_that_its_request_named", lines=(1404,))
+def a_waiver_covers_every_job(patch: Patches) -> None:
+    """A yes to a red linter also waives the tests that never ran."""
+    patch.set(snapshot, "covers", lambda waiver, troubles: bool(waiver))
