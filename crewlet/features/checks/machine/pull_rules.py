@@ -268,8 +268,9 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
 
 def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:
     """A closing is a no to each earlier approval, also to one that the node has not read."""
-    moments = (row.refused_at, row.yes and row.yes.at, given.at and given.at - CLOCK_ERROR)
-    return max(filter(None, moments), default=None)
+    approved_at = row.yes.at if row.yes else None
+    noticed_at = given.at - CLOCK_ERROR if given.at else None
+    return max(filter(None, (row.refused_at, approved_at, noticed_at)), default=None)
 
 
 def _expect(row: Landing, *states: State) -> None:
