@@ -5,6 +5,7 @@ from asyncio import sleep
 import httpx
 import pytest
 
+from crewlet.features.checks.machine.snapshot import head_of
 from tests.forge.scene import played
 from tests.forge.test_following import rows, submit
 
@@ -87,5 +88,16 @@ def test_the_person_is_told_once_if_that_fails_and_the_node_tries_again(trouble)
         forge.fault = None
         await sleep(70)
         assert forge.server.queue == []
+
+    played(story)
+
+
+def test_an_earlier_removal_is_not_taken_for_the_nodes_own():
+    async def story(scene, forge):
+        await queued(scene, forge)
+        forge.server.dequeue(1)
+        await decide(scene, "no")
+        await sleep(200)
+        assert "removed from the merge queue" in head_of(rows(scene)[0]).setback.why
 
     played(story)

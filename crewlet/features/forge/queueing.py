@@ -44,6 +44,8 @@ async def leave_forges_queue(visit: Visit) -> bool:
         return False
     number = visit.pull.number
     try:
+        if await visit.forge.left_queue(number, head.queue_request, head.queued_since):
+            return False  # the next read finds that removal too, and stops the merge
         has_left = await visit.forge.leave_queue(number, head.queue_request)
     except PostFailed as failure:
         await visit.apply(Dequeued(one_line(str(failure), FAILURE_CHARS)))
