@@ -327,12 +327,26 @@ def test_a_yes_waives_only_the_jobs_that_its_request_named(first, state):
 
 
 @pytest.mark.certifies(1317)
-def test_a_waiver_of_the_last_release_names_no_job_and_still_holds():
+@pytest.mark.parametrize(
+    ("waiver", "jobs"), [("cancelled", (CANCELLED,)), ("slow and red", (RUNNING, RED))]
+)
+def test_a_waiver_of_the_last_release_names_no_job_and_still_holds(waiver, jobs):
     story = Story()
-    story.read(jobs=(CANCELLED,))
-    story.row = snapshot.with_head(story.row, waiver="cancelled")
+    story.read(jobs=jobs, minutes=130)
+    story.row = snapshot.with_head(story.row, waiver=waiver)
     story.answer()
-    assert story.read(jobs=(CANCELLED,)) == "merge"
+    assert story.read(jobs=jobs) == "merge"
+
+
+@pytest.mark.certifies(1376)
+@pytest.mark.parametrize("merge", ["ask", "off"])
+def test_the_reopened_pull_request_of_a_chat_needs_no_turn(merge):
+    story = Story(merge)
+    story.row = replace(story.row, items=(), claim="")
+    story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
+    story.give(pull_inputs.Ended(story.found(state="closed")))
+    story.give(pull_inputs.Reopened(story.found()))
+    assert story.row.state == "submitted"
 
 
 @pytest.mark.certifies(1311)

@@ -130,8 +130,8 @@ def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
         work_item=WorkItem(backend=TRACKER, id=given.item.key),
     )
     source = replace(row.source, origin=origin, conversation=conversation)
-    # With `ask`, each answer offers its work, so the request must not miss a claim.
-    claim = row.head if pull_of(row).merge == "ask" else row.claim
+    # Only `auto` needs a claim outside an item. Otherwise each answer offers its work.
+    claim = row.claim if pull_of(row).merge == "auto" else row.head
     return replace(row, items=(given.item,), source=source, claim=claim)
 
 
