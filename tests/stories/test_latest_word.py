@@ -181,6 +181,21 @@ def test_a_new_commit_does_not_erase_the_word_after_an_approval(forge, place):
         assert is_asked(team, key, pull)
 
 
+@pytest.mark.certifies(1313)
+def test_a_dismissal_does_not_erase_the_word_after_an_approval(forge):
+    with working(forge) as team:
+        key, _, pull, _ = opened(team, *work("echo two > a.txt"))
+        forge.approve("reviewer", pull)
+        team.after_reads(pull, 2)
+        with team.holding():
+            team.write("work.comment", key=key, text="Wait until Friday")
+            team.wait(team.trials)
+            forge.server.reviews[pull][-1]["state"] = "DISMISSED"  # as a protection does at a push
+        team.after(key, 2)
+        team.ci(key)
+        assert is_asked(team, key, pull)
+
+
 @pytest.mark.certifies(1341)
 @pytest.mark.parametrize("yes", ["review", "command"])
 def test_the_drop_of_its_goal_ends_an_earlier_yes(forge, yes):

@@ -215,18 +215,7 @@ class Forge(ABC):
         """A review that only comments leaves its author's earlier verdict standing."""
         verdicts = (one for one in listed if one.get("state") in _VERDICTS)
         latest = {fields.name(one, "user", "login"): one for one in verdicts}
-        return [
-            Review(
-                by=by,
-                commit=fields.text(one, "commit_id"),
-                approves=one["state"] == "APPROVED",
-                text=fields.text(one, "body"),
-                id=fields.number(one, "id") or 0,
-                at=datetime.fromtimestamp(seconds(one, "submitted_at"), UTC),
-            )
-            for by, one in latest.items()
-            if by and one["state"] != "DISMISSED" and not one.get("dismissed")
-        ]
+        return [review_of(one) for by, one in latest.items() if by and not is_dismissed(one)]
 
     @abstractmethod
     async def merge(
@@ -337,3 +326,19 @@ async def unless_refused(write: Awaitable[None]) -> bool:
         log.warning("forge_write_refused", reason=str(failure), fix=failure.fix)
         return False
     return True
+
+
+def review_of(listed: Payload) -> Review:
+    return Review(
+        by=fields.name(listed, "user", "login"),
+        commit=fields.text(listed, "commit_id"),
+        approves=listed.get("state") == "APPROVED",
+        text=fields.text(listed, "body"),
+        id=fields.number(listed, "id") or 0,
+        at=datetime.fromtimestamp(seconds(listed, "submitted_at"), UTC),
+    )
+
+
+def is_dismissed(listed: Payload) -> bool:
+    """GitHub replaces the review's state, and Gitea adds a flag."""
+    return listed.get("state") == "DISMISSED" or bool(listed.get("dismissed"))

@@ -35,7 +35,8 @@ async def dated(seen: Seen, row: Landing, links: Links, skew: timedelta) -> Seen
         for one in seen.remarks
     )
     reviews = (replace(one, at=one.at - ahead) for one in seen.reviews)
-    return replace(seen, remarks=tuple(remarks), reviews=tuple(reviews))
+    past = (replace(one, at=one.at - ahead) for one in seen.past_approvals)
+    return replace(seen, remarks=tuple(remarks), reviews=tuple(reviews), past_approvals=tuple(past))
 
 
 def without_uncopied(seen: Seen) -> Seen:

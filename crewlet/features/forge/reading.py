@@ -12,18 +12,19 @@ from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import Job, PullRequest, Review
 from crewlet.features.checks.machine.pull_inputs import Seen
 from crewlet.features.checks.machine.row import Landing
-from crewlet.features.checks.machine.snapshot import head_of
+from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.checks.merge import settings_of
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.feature import Host
 from crewlet.features.forge import bot_reviews, ordering
-from crewlet.features.forge.client import Forge
+from crewlet.features.forge.client import Forge, is_dismissed, review_of
 from crewlet.features.forge.description import Subject
 from crewlet.features.forge.links import Links
 from crewlet.features.forge.markup import end_of_log
 from crewlet.features.forge.people import People
+from crewlet.sources.fields import Payload
 
 MAX_LOGS: Final = 3
 LOG_CHARS: Final = 4000
@@ -44,6 +45,7 @@ async def read(
     listed = await forge.all_reviews(found.number)
     verdicts = forge.verdicts_in(listed)
     reviews = await _reviews(people, verdicts)
+    past_approvals = await _past_approvals(people, row, listed)
     bots = await bot_reviews.read(forge, people, row, listed)
     if bots:
         await bot_reviews.limit_tools(Links(host.store), subjects)
@@ -63,7 +65,7 @@ async def read(
     is_paused = await host.is_paused(row.seat)
     doubt = _doubt(subjects) or await holds.doubt(row)
     hold = await holds.on_items(row)
-    may_have_yes = row.yes is not None or any(one.approves for one in reviews)
+    may_have_yes = row.yes or past_approvals or any(one.approves for one in reviews)
     remarks = await holds.remarks(row)
     if (spec := host.company().workspaces.get(row.seat)) is None:
         raise Stale("the seat's `workspace` was changed")
@@ -79,6 +81,7 @@ async def read(
         base_jobs=tuple(base_jobs),
         logs="\n\n".join(logs),
         reviews=reviews,
+        past_approvals=past_approvals,
         is_checked=bool(is_checked),
         hold=hold,
         remarks=tuple(remarks) if may_have_yes else (),
@@ -109,6 +112,21 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
             text = end_of_log(one.text, LOG_CHARS)
             counting.append(replace(one, text=text, is_agents=standing == "agent"))
     return tuple(counting)
+
+
+async def _past_approvals(
+    people: People, row: Landing, listed: Sequence[Payload]
+) -> tuple[Review, ...]:
+    """GitHub does not say whether a dismissed review has approved."""
+    found = []
+    for one in listed:
+        review = review_of(one)
+        was_dismissed = is_dismissed(one) and one.get("state") in ("APPROVED", "DISMISSED")
+        if review.id in pull_of(row).used_reviews or (
+            was_dismissed and await people.standing(review.by) == "writer"
+        ):
+            found.append(review)
+    return tuple(found)
 
 
 async def _approvals(people: People, reviews: Sequence[Review]) -> int:

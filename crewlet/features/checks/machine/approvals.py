@@ -29,7 +29,8 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
             row = replace(after_remarks(row, seen.remarks), yes=None)
         else:
             row = replace(row, yes=_yes_of(review, row, seen))
-    row = _with_objections(after_remarks(row, seen.remarks), approvals.values(), seen)
+    row = after_remarks(row, seen.remarks)
+    row = _with_objections(row, (*approvals.values(), *seen.past_approvals), seen)
     if row.approved_by or not unused:
         return row
     latest = max(unused, key=lambda one: (one.at, one.id))
@@ -41,7 +42,7 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
 
 
 def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> Landing:
-    """A word after an approval counts also if the agent has replaced that commit meanwhile."""
+    """A word after an approval counts also if a new commit or a dismissal has ended it since."""
     for review in () if row.yes or row.needs_person else approvals:
         if later := objection(_yes_of(review, row, seen), seen.remarks):
             return replace(row, needs_person=sentences.yes_ended(review.by, later.by))

@@ -88,6 +88,8 @@ class Seen(Input, frozen=True, kw_only=True):
     base_jobs: tuple[Job, ...] = ()
     logs: str = ""
     reviews: tuple[Review, ...] = ()
+    past_approvals: tuple[Review, ...] = ()
+    """Those of people that may count no more, as after a dismissal."""
     is_checked: bool = False
     hold: Hold | None = None
     remarks: tuple[Remark, ...] = ()
