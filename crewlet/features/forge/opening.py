@@ -98,6 +98,8 @@ async def _open(visit: Visit) -> PullRequest:
 
 async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
     """A pull request that a person has opened gets the node's block below their words, once."""
+    if visit.pull.tries and found.author == await visit.forge.me():
+        return  # the answer to its opening was lost, and a person may have edited it since
     if found.state == "open" and description.START not in found.body:
         body = description.body_of(visit.row, await visit.subjects(), found.body)
         await unless_refused(visit.forge.edit_pull(found.number, body=body))
