@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 import httpx
 import pytest
 from jsonschema import ValidationError
+from msgspec.structs import replace
 
 from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
@@ -113,7 +114,10 @@ def test_each_reviewer_has_one_verdict(forge):
     forge.request_changes("reviewer", pull.number, "No")
     forge.api("reviewer", "POST", f"pulls/{pull.number}/reviews", {"event": "COMMENT", "body": "?"})
     veto = Review(by="reviewer", commit=pull.head, approves=False, text="No")
-    assert Client(forge).reviews(pull.number) == [veto]
+    [found] = Client(forge).reviews(pull.number)
+    assert found == replace(veto, id=found.id, at=found.at)
+    assert found.id
+    assert found.at > veto.at
     forge.approve("reviewer", pull.number)
     assert [one.approves for one in Client(forge).reviews(pull.number)] == [True]
 

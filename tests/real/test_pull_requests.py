@@ -27,7 +27,7 @@ def test_an_issue_survives_red_ci_a_requested_change_and_a_conflict(forge):
         )
         pull = team.pull(key)
         team.until_waits(key, "CI to start")
-        assert "CI to start" in team.text("report")
+        assert "CI to start" in " ".join(team.text("report").split())
         team.ci(key, "failure", "test_add expected two")
         team.ci(key)
         assert "test_add expected two" in team.requests[key][-1]
