@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from tests.checks.reviewing import Pair, approves, sends_back
-from tests.checks.shop import PUSH, run, running, work
+from tests.checks.shop import PUSH, claim, run, running, work
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
@@ -80,7 +80,7 @@ def test_the_reviewers_reply_is_posted_if_a_person_has_written_to_it(shop):
 
 @pytest.mark.certifies(1161)
 def test_after_the_last_round_a_person_gets_both_sides(shop):
-    author = [*work("echo 1 > c.txt"), run("echo 2 > c.txt"), PUSH, "The item asks for 2."]
+    author = [*work("echo 1 > c.txt"), run("echo 2 > c.txt"), PUSH, claim(), "The item asks for 2."]
     key, _ = file(shop, author, [*sends_back("Not 1."), *sends_back("Not 2 either.")])
     (request,) = shop.wait(lambda: shop.waiting(key))
     assert "Not 2 either." in request["check"]

@@ -50,7 +50,7 @@ def test_a_requested_change_needs_no_person_until_the_agent_has_made_it(tmp_path
     with on_github(tmp_path) as forge, working(forge, protection={"approvals": 1}) as team:
         key, _ = team.hand_over(*work("echo one > a.txt"), *work("echo two > a.txt"))
         team.ci(key)
-        team.until_waits(key, "approval")
+        team.until_waits(key, "an approving review")
         team.call("seat.pause", handle="dev")
         forge.request_changes("ada", team.pull(key), "Write two", [])
         team.until_waits(key, "dev to read")

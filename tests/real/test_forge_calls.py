@@ -84,7 +84,8 @@ def test_a_pull_request_is_found_in_each_state(forge):
     client, start = Client(forge), datetime.now(UTC)
     opened(forge, "work/b")
     pull = opened(forge)
-    assert client.pulls_of("work/a", start) == [pull]
+    listed = replace(pull, mergeability="")  # GitHub's list does not have it
+    assert client.pulls_of("work/a", start) == [listed]
     client.edit_pull(pull.number, body="New", state="closed")
     assert [(one.body, one.state) for one in client.pulls_of("work/a", start)] == [
         ("New", "closed")

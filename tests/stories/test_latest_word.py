@@ -88,12 +88,13 @@ def test_the_agent_reads_the_words_of_an_approval_first(forge, then, asks):
 def test_another_writer_is_told_once_that_only_a_review_is_their_yes(forge):
     with working(forge, merge="ask") as team:
         key, _, pull, head = opened(team)
-        for turns in (2, 3):
+        for _ in range(2):
             forge.comment("reviewer", pull, "yes")
-            team.after(key, turns)
+            team.after_reads(pull)
         forge.status(head, "success")
         assert is_asked(team, key, pull)
         assert str(forge.comments(pull)).count("approve the pull request in a review") == 1
+        assert len(team.requests[key]) == 4
 
 
 @pytest.mark.certifies(1316)

@@ -32,11 +32,12 @@ def test_waiting_approved_and_failed_work_lands_once(old):
             shop.commit("dev", "rm bad.txt")
             shop.say(approved, "yes")
             shop.landing(approved, "approved")
+            before = {key: len(asked) for key, asked in shop.requests.items()}
             upgrade(shop)
         shop.say(waiting, "yes")
         for key in (waiting, approved, failed, claimed):
             assert_merged_once(shop, key)
-            assert len(shop.requests[key]) == 4
+            assert len(shop.requests[key]) == before[key]
 
 
 def test_submitted_work_keeps_its_claim_its_yes_and_its_review(old, tmp_path):
