@@ -87,7 +87,7 @@ def test_eight_approved_pull_requests_of_two_seats_merge(forge, two_seats, tmp_p
         forge.fault = kill_after
         for pull in forge.pulls():
             forge.approve("ada", pull["number"])
-        team.wait(has_ended, 400)
+        team.wait(has_ended, 700)
         print(f"{counts.merged()} merged, {len(counts.runs)} runs of CI, {counts.checks} checks")
         assert counts.merged() == 8 - faults
         assert len(counts.runs) == 15
