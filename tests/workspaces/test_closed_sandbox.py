@@ -193,7 +193,8 @@ def test_with_read_a_command_sees_only_what_is_listed(tmp_path, origin, monkeypa
     )
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     script = f"cat README; cd {tmp_path}; cat home/key home/tools/x y data/other/z 2>&-"
-    script += f"; ls /var/log {GUIDE} 2>&-"
+    is_in_system_folder = str(GUIDE).startswith(("/opt/", "/usr/"))  # each sandbox sees those
+    script += f"; ls /var/log {'' if is_in_system_folder else GUIDE} 2>&-"
     said = Turns(tmp_path, script, repo="origin.git", read=["~/tools"]).said
     assert said.split() == ["hello", "home/tools/x"]
 
