@@ -101,3 +101,21 @@ def test_an_earlier_removal_is_not_taken_for_the_nodes_own():
         assert "removed from the merge queue" in head_of(rows(scene)[0]).setback.why
 
     played(story)
+
+
+@pytest.mark.parametrize("trouble", ["timeline", "request"])
+def test_it_is_taken_out_whatever_its_history_says(trouble):
+    def fail(request, send):
+        return httpx.Response(502) if request.url.path.endswith("/timeline") else send(request)
+
+    async def story(scene, forge):
+        await queued(scene, forge)
+        if trouble == "timeline":
+            forge.fault = fail
+        else:  # and a person has added it by hand
+            forge.server.queue_failure = "The queue is locked"
+        await decide(scene, "no")
+        await sleep(10)
+        assert forge.server.queue == []
+
+    played(story)

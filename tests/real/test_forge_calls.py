@@ -165,7 +165,7 @@ def test_a_merge_queue_is_entered_and_left(github):
     github.server.rules = [{"type": "merge_queue"}]
     assert Client(github, "ada").merge(pull, "Title", "Text").outcome == "queued"
     assert github.server.queue == [(pull.number, pull.head)]
-    assert [Client(github).leave_queue(pull.number, "1") for _ in range(2)] == [True, True]
+    assert [Client(github).leave_queue(pull.number, "1") for _ in range(2)] == [True, False]
     assert github.server.queue == []
 
 

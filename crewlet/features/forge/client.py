@@ -228,7 +228,7 @@ class Forge(ABC):
         return ""
 
     async def leave_queue(self, number: int, request: str) -> bool:
-        """Take a pull request out of the merge queue, if it is there. False if it was merged."""
+        """Take a pull request out of the merge queue. Return False if it was not there."""
         return True
 
     def _pull_of(self, found: Payload) -> PullRequest:

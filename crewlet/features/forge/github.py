@@ -174,9 +174,10 @@ class GitHub(Forge):
         found = await self._look_up("pullRequest", number, "id state isInMergeQueue")
         if found.get("isInMergeQueue"):
             await self.api.graphql(_DEQUEUE, id=fields.text(found, "id"))
-        elif not found or (is_pending and found.get("state") == "OPEN"):
+            return True
+        if not found or (is_pending and found.get("state") == "OPEN"):
             raise PostFailed("outage", "github does not yet show it in the queue")
-        return found.get("state") != "MERGED"
+        return False
 
     async def _result_of(self, number: int, request: str) -> Payload:
         path = f"/pulls/{number}/merge-async/{quote(request, safe='')}"

@@ -38,14 +38,14 @@ async def is_overtaken(visit: Visit) -> bool:
 
 
 async def leave_forges_queue(visit: Visit) -> bool:
-    """Return whether it has left now. If that fails, people are told and the visit goes on."""
+    """Return whether it has left now. If that fails, people are told and the visit goes on.
+
+    If it had left before, the next read finds out why, and stops the merge."""
     head = head_of(visit.row)
     if head.queued_since is None:
         return False
     number = visit.pull.number
     try:
-        if await visit.forge.left_queue(number, head.queue_request, head.queued_since):
-            return False  # the next read finds that removal too, and stops the merge
         has_left = await visit.forge.leave_queue(number, head.queue_request)
     except PostFailed as failure:
         await visit.apply(Dequeued(one_line(str(failure), FAILURE_CHARS)))
