@@ -146,6 +146,8 @@ class GitHub:
 
     @route("GET", "/user")
     def me(self, call):
+        if call.by == BOT:
+            raise Refusal(403, "Resource not accessible by integration")
         return user(call.by) | {"id": 7}
 
     @route("GET", "")

@@ -13,6 +13,7 @@ from crewlet.features.checks.machine.row import Item, Landing
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.merge import settings_of
 from crewlet.features.checks.store import LandingStore
+from tests.forge.github import BOT, PERMISSIONS
 from tests.forge.scene import played
 from tests.wakes.scene import seat
 
@@ -107,6 +108,22 @@ def test_a_pull_request_that_was_closed_before_the_node_knew_it_is_not_opened_ag
         assert (await scene.item()).state == "dropped"
 
     played(story)
+
+
+@pytest.mark.parametrize("account", ["fixer", BOT])
+def test_a_persons_description_stays_after_a_lost_opening(account, monkeypatch):
+    monkeypatch.setitem(PERMISSIONS, BOT, "write")
+
+    async def story(scene, forge):
+        forge.fault = losing_one_opening(forge, [], arrives=True)
+        await submit(scene)
+        await sleep(30)
+        forge.edit_issue("ada", 1, body="My own words")
+        await sleep(200)
+        assert [row.pull.number for row in rows(scene)] == [1]
+        assert forge.pull(1)["body"] == "My own words"
+
+    played(story, account)
 
 
 @pytest.mark.certifies(1045)

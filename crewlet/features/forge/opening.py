@@ -15,6 +15,7 @@ from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import PullRequest
 from crewlet.features.checks.machine.row import ENDED, Item
 from crewlet.features.forge import description, times
+from crewlet.features.forge.bot_reviews import is_bot
 from crewlet.features.forge.client import unless_refused
 from crewlet.features.forge.links import Link, place_of
 from crewlet.features.forge.markup import printable
@@ -98,7 +99,9 @@ async def _open(visit: Visit) -> PullRequest:
 
 async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
     """A pull request that a person has opened gets the node's block below their words, once."""
-    if visit.pull.tries and found.author == await visit.forge.me():
+    login = await visit.forge.me()  # an app has none
+    is_own = found.author == login if login else is_bot(found.author)
+    if visit.pull.tries and is_own:
         return  # the answer to its opening was lost, and a person may have edited it since
     if found.state == "open" and description.START not in found.body:
         body = description.body_of(visit.row, await visit.subjects(), found.body)
