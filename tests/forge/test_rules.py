@@ -338,6 +338,19 @@ def test_a_waiver_of_the_last_release_names_no_job_and_still_holds(waiver, jobs)
     assert story.read(jobs=jobs) == "merge"
 
 
+@pytest.mark.certifies(1312)
+@pytest.mark.parametrize("merge", ["ask", "off"])
+@pytest.mark.parametrize(("claim", "due"), [("", ""), ("a", "merge")])
+def test_a_change_to_auto_merges_only_the_claimed_work_of_a_chat(merge, claim, due):
+    story = Story(merge)
+    story.row = replace(story.row, items=(), claim=claim)
+    story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
+    story.merge = "auto"
+    story.passes()
+    assert story.read() == due
+    assert story.count(Ask) == (not claim)
+
+
 @pytest.mark.certifies(1376)
 @pytest.mark.parametrize("merge", ["ask", "off"])
 def test_the_reopened_pull_request_of_a_chat_needs_no_turn(merge):

@@ -130,9 +130,11 @@ def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
         work_item=WorkItem(backend=TRACKER, id=given.item.key),
     )
     source = replace(row.source, origin=origin, conversation=conversation)
-    # Only `auto` needs a claim outside an item. Otherwise each answer offers its work.
-    claim = row.claim if pull_of(row).merge == "auto" else row.head
-    return replace(row, items=(given.item,), source=source, claim=claim)
+    row = replace(row, items=(given.item,), source=source)
+    if row.is_claimed or pull_of(row).merge == "auto":
+        return row
+    # Here each answer offers its work, but a later change to `auto` must not merge it.
+    return replace(row, claim=row.head, needs_person=row.needs_person or sentences.OPENED_EARLY)
 
 
 def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:

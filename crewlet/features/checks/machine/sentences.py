@@ -26,6 +26,9 @@ NOT_CLAIMED: Final = "The agent has not called it finished, so a person decides.
 NOT_CLAIMED_AGAIN: Final = (
     "The agent has not called it finished since its last commit or news, so a person decides."
 )
+OPENED_EARLY: Final = (
+    "Its pull request was opened before the agent called it finished, so a person decides."
+)
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
 BRANCH_DELETED: Final = "Its branch was deleted, so a person decides."
 
