@@ -20,6 +20,7 @@ from crewlet.features.checks.machine.row import (
     new_landing,
 )
 from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.machine.yes import Remark
 from crewlet.features.forge.description import END, body_of
 from crewlet.turns.runs.request import Verdict
 
@@ -349,6 +350,15 @@ def test_a_change_to_auto_merges_only_the_claimed_work_of_a_chat(merge, claim, d
     story.passes()
     assert story.read() == due
     assert story.count(Ask) == (not claim)
+
+
+@pytest.mark.parametrize(("approves", "word"), [(True, "yes"), (False, "review")])
+def test_a_dismissed_review_is_called_a_yes_only_if_it_is_known_to_be_one(approves, word):
+    story = Story()
+    review = Review(by="bob", commit="a", approves=approves, at=story.now)
+    remark = Remark(by="eve", at=story.now + timedelta(minutes=1), position=1)
+    assert story.read(past_approvals=(review,), remarks=(remark,)) == ""
+    assert story.row.needs_person.startswith(f"eve wrote after the {word} of bob")
 
 
 @pytest.mark.certifies(1376)

@@ -45,7 +45,8 @@ def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> L
     """A word after an approval counts also if a new commit or a dismissal has ended it since."""
     for review in () if row.yes or row.needs_person else approvals:
         if later := objection(_yes_of(review, row, seen), seen.remarks):
-            return replace(row, needs_person=sentences.yes_ended(review.by, later.by))
+            word = "yes" if review.approves else "review"  # GitHub hides a dismissed verdict
+            return replace(row, needs_person=sentences.yes_ended(review.by, later.by, word))
     return row
 
 

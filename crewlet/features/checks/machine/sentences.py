@@ -68,8 +68,8 @@ def called_finished(row: Landing) -> str:
     return f"{row.seat} called it finished"
 
 
-def yes_ended(approver: str, writer: str) -> str:
-    return f"{writer} wrote after the yes of {approver}, so a person decides again."
+def yes_ended(approver: str, writer: str, word: str = "yes") -> str:
+    return f"{writer} wrote after the {word} of {approver}, so a person decides again."
 
 
 def goal_dropped(key: str, goal: str) -> str:
