@@ -119,3 +119,22 @@ def test_it_is_taken_out_whatever_its_history_says(trouble):
         assert forge.server.queue == []
 
     played(story)
+
+
+def test_a_request_that_has_left_no_trace_is_repeated_after_a_new_yes():
+    def forget(request, send):
+        is_result = "/merge-async/" in request.url.path
+        return httpx.Response(404, json={"message": "Not Found"}) if is_result else send(request)
+
+    async def story(scene, forge):
+        forge.fault = forget
+        forge.server.queue_failure = "The queue is locked"
+        await queued(scene, forge)
+        forge.server.queue, forge.server.queue_failure = [], ""
+        await decide(scene, "no")
+        await sleep(70)
+        forge.approve("ada", 1)
+        await sleep(200)
+        assert forge.server.queue
+
+    played(story)

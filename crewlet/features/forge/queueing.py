@@ -6,6 +6,7 @@ It also takes a pull request out of the forge's own merge queue.
 from __future__ import annotations
 
 from contextlib import suppress
+from datetime import datetime
 from typing import Final
 
 from msgspec.structs import replace
@@ -53,9 +54,18 @@ async def leave_forges_queue(visit: Visit) -> bool:
         with suppress(PostFailed):  # the item says it too
             await visit.forge.comment_once(number, queue.still_in_queue(visit.row), marker)
         return False
-    if has_left:
-        await visit.apply(Dequeued())
-    return has_left
+    if not (has_left or await _has_never_entered(visit, head.queued_since)):
+        return False
+    await visit.apply(Dequeued())
+    return True
+
+
+async def _has_never_entered(visit: Visit, since: datetime) -> bool:
+    """A request can fail without a trace, and no later read would end the wait for it."""
+    number = visit.pull.number
+    if await visit.forge.left_queue(number, head_of(visit.row).queue_request, since):
+        return False
+    return (await visit.forge.pull(number)).state == "open"
 
 
 def _is_in_queue(row: Landing) -> bool:
