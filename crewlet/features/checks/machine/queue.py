@@ -27,6 +27,7 @@ from crewlet.features.checks.machine.snapshot import (
     with_pull,
 )
 from crewlet.features.checks.machine.transitions import owing
+from crewlet.wording import argument
 
 MAX_TRIES: Final = 3
 """On how many commits of the base the first is checked or updated."""
@@ -181,7 +182,7 @@ def after_dequeuing(row: Landing, given: Dequeued) -> Landing:
 
 def still_in_queue(row: Landing) -> str:
     return (
-        "crewlet could not take the pull request out of the merge queue. It is merged unless you "
+        "The node could not take the pull request out of the merge queue. It is merged unless you "
         f"take it out at {pull_of(row).url}"
     )
 
@@ -195,7 +196,7 @@ def _set_back(row: Landing, kind: SetbackKind, why: str, seen: Seen | None) -> L
 
 
 def _telling(row: Landing, setback: Setback) -> Landing:
-    again = f"`crewlet approve {next(iter(row.keys), 'KEY')}` tries again"
+    again = f"`crewlet approve {argument(next(iter(row.keys), 'KEY'))}` tries again"
     return for_person(row, f"{setback.why} ({again})")
 
 
