@@ -36,3 +36,22 @@ def test_the_item_has_what_the_budget_has(monkeypatch, after_s):
 
     monkeypatch.setattr(Team, "_feature", feature)
     in_team(test, writes, company=PRICED + "budget: {day: 50 USD}\n")
+
+
+@pytest.mark.certifies(872)
+def test_also_if_the_crash_comes_between_the_ledger_and_the_event(monkeypatch):
+    async def test(team):
+        def crash(point):
+            if point == "after_complete_before_ack":
+                team.nodes.pop().node.broker.crash()
+
+        with monkeypatch.context() as patch:
+            patch.setattr("crewlet.turns.settler.reached", crash)
+            await team.new(assignee="dev", wait_s=60)
+        await team.start("n1")
+        await sleep(250)
+        (budget,) = await team.first.ask("budget.ls")
+        assert budget["spent"] > 0
+        assert (await team.item()).cost.cost_usd == pytest.approx(budget["spent"], abs=1e-5)
+
+    in_team(test, writes, company=PRICED + "budget: {day: 50 USD}\n")

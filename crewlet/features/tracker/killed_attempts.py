@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import Final
 
 from crewlet.events import Event, types
-from crewlet.events.bodies import AgentTurnStarted
+from crewlet.events.bodies import AgentTurnStarted, TurnTriggerSkipped
 from crewlet.sources.native import TRACKER
 
 INTERRUPTED: Final = "interrupted"
@@ -17,8 +17,18 @@ TYPES: Final = (
     types.AGENT_PHASE_COMPLETED,
     types.AGENT_TURN_COMPLETED,
     types.AGENT_TURN_STARTED,
+    types.TURN_TRIGGER_SKIPPED,
 )
 """Events of the same moment happen in this order."""
+
+SIGNS: Final = (types.AGENT_TURN_STARTED, types.AUXILIARY_SPEND, types.TURN_TRIGGER_SKIPPED)
+
+
+def is_sign(event: Event, ended: Container[str]) -> bool:
+    """Whether the event points to a crash. `ended` has the ids of the recent turns with an end."""
+    if finished := event.value("worked_by", str, ""):
+        return finished not in ended
+    return event.value("attempt", int, 1) > 1 or is_interrupted(event)
 
 
 def is_interrupted(event: Event) -> bool:
@@ -28,7 +38,8 @@ def is_interrupted(event: Event) -> bool:
 def uncounted(events: Iterable[Event]) -> Iterator[tuple[str, Event]]:
     """Yield each such event with the key of its item.
 
-    An attempt was killed if it has no end, and its seat has begun one of its triggers again."""
+    An attempt was killed if it has no end, and its seat has begun one of its triggers again, or
+    has skipped one that the attempt had finished."""
     keys: dict[str, str] = {}
     unended: dict[str, tuple[AgentTurnStarted, list[Event]]] = {}
     repeated: set[str] = set()
@@ -48,6 +59,10 @@ def uncounted(events: Iterable[Event]) -> Iterator[tuple[str, Event]]:
                 unended[turn_id] = (new, [])
         elif event.type == types.AGENT_TURN_COMPLETED:
             unended.pop(turn_id, None)
+        elif event.type == types.TURN_TRIGGER_SKIPPED:
+            skip = event.read(TurnTriggerSkipped)
+            if skip.worked_by in unended and skip.trigger_id in unended[skip.worked_by][0].triggers:
+                repeated.add(skip.worked_by)
         elif is_interrupted(event):
             lost.append(event)
         elif turn_id in unended:

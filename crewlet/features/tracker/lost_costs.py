@@ -25,7 +25,7 @@ from crewlet.errors import CorruptEvent, CrewletError, StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.envelope import decode
 from crewlet.features.tracker.costs import ItemCosts, chargeable
-from crewlet.features.tracker.killed_attempts import INTERRUPTED, TYPES, is_interrupted, uncounted
+from crewlet.features.tracker.killed_attempts import INTERRUPTED, SIGNS, TYPES, is_sign, uncounted
 
 SWEEP_S: Final = 60.0
 GRACE: Final = timedelta(seconds=30)
@@ -57,15 +57,16 @@ class LostCosts:
         until = self._clock.now() - GRACE
         found = False
         since = await self._swept() or until - FIRST_WINDOW
+        ended: set[str] = set()
         async for event in _events(broker, since, types.AGENT_TURN_COMPLETED):
+            ended.add(event.value("turn_id", str, ""))
             if since <= event.timestamp < until:
                 found = True
                 with suppress(CorruptEvent):
                     if chargeable(event) and (error := await self._costs.append(event)):
                         raise StoreUnavailable(error)
         # A whole day is read only after a sign of a crash.
-        signs = _events(broker, since, types.AGENT_TURN_STARTED, types.AUXILIARY_SPEND)
-        if any([one.value("attempt", int, 1) > 1 or is_interrupted(one) async for one in signs]):
+        if any([is_sign(one, ended) async for one in _events(broker, since, *SIGNS)]):
             found = True
             day = [one async for one in _events(broker, since - FIRST_WINDOW, *TYPES)]
             for key, event in uncounted(day):
