@@ -2,6 +2,7 @@
 
 import contextlib
 import shutil
+from functools import partial
 
 import psutil
 import pytest
@@ -30,6 +31,8 @@ FAILPOINTS = {
     "claimed": "after_write_recorded:3",
     "checked": "before_merge_pushed:1",
     "merged": "after_merge_pushed:1",
+    "answered": "after_effect:1",
+    "completed": "after_complete_before_ack:1",
 }
 COMMANDS = {
     "pushed": "*push*HEAD:refs/heads/crewlet/*",
@@ -119,12 +122,14 @@ def test_an_item_is_merged_whole_and_once(machine, tmp_path, step, branch, kept)
         shop.git("app", "git fsck --strict")
         if step in ("push-recorded", "claimed"):
             assert shop.git("app", "git show crewlet/dev/eng-1:new/price.txt") == "80"
-        if step in ("merged", "done"):
+        if step in ("merged", "answered", "completed", "done"):
             assert_merged_once(shop)
 
         shop.start()
         shop.reaches("ENG-1", "done")
-        shop.after("ENG-1")
+        # A cut after the ledger's write leaves the turn without an end, and its message is skipped.
+        skips = partial(shop.call, "events", type="turn_trigger_skipped")
+        shop.wait(lambda: shop.events("ENG-1", "agent_turn_completed") or skips())
         shop.wait(lambda: not (shop.folder / "app/.git/crewlet-landing").exists())
         assert_merged_once(shop)
         report = shop.text("report")
