@@ -151,12 +151,12 @@ class Running:
         self.process = process
         self.url = ""
 
-    def wait_until_up(self) -> None:
+    def wait_until_up(self, within_s: float = UP_WITHIN_S) -> None:
         def status() -> dict[str, Any] | None:
             assert self.process.poll() is None, self.company.log.read_text()[-4000:]
             return self.try_status()
 
-        self.url = until(status, UP_WITHIN_S, why="the node answers")["url"]
+        self.url = until(status, within_s, why="the node answers")["url"]
 
     def try_status(self) -> dict[str, Any] | None:
         try:

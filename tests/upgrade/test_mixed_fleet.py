@@ -11,7 +11,7 @@ import pytest
 
 from actors.machines.protocol import PROTOCOL, least_peer
 from tests.end_to_end.commands import crewlet, nats_server, node_file
-from tests.end_to_end.harness import Running, comment, until
+from tests.end_to_end.harness import UP_WITHIN_S, Running, comment, until
 from tests.released.checkout import RELEASE_WITH_AGENTS as AGENTS
 from tests.released.checkout import checkout
 from tests.upgrade.deployment import CURRENT, Deployment, role
@@ -222,7 +222,7 @@ def test_a_killed_older_node_only_delays_the_start(stored, code_of, tmp_path, ur
         process = subprocess.Popen(command, env={**os.environ, **new.env}, stdout=log, stderr=log)
     node = Running(new, process)
     cleanup.callback(node.kill)
-    node.wait_until_up()
+    node.wait_until_up(2 * UP_WITHIN_S)  # the usual start, and then the wait for the lease
     new.wait_for("end", "s1")
 
     assert new.texts("end") == ["interrupted"]
