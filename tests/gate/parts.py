@@ -17,7 +17,7 @@ class Part:
 
     name: str
     minutes: int
-    """The usual time on two cores."""
+    """The usual time on two cores, in a lane beside the other one."""
     commands: tuple[str, ...]
     needs: tuple[str, ...] = ()
     lane: int | None = None
@@ -57,28 +57,28 @@ PARTS = (
     ),
     Part(
         "real",
-        minutes=17,
+        minutes=34,
         lane=1,
         commands=(pytest("real", "-n 4 -m 'not (quick or long)'"),),
         needs=(SANDBOX, BROWSER, HISTORY, "git lfs version"),
     ),
     Part(
         "long",
-        minutes=36,
+        minutes=64,
         lane=1,
         commands=(pytest("long", f"-n 4 {LONG} --ignore tests/dashboard --deselect {FUZZING}"),),
         needs=(SANDBOX, HISTORY),
     ),
     Part(
         "browser",
-        minutes=19,
+        minutes=23,
         lane=1,
         commands=(pytest("browser", f"-n 2 {LONG} tests/dashboard"),),
         needs=(BROWSER, "npm --version"),
     ),
     Part(
         "outside",
-        minutes=60,
+        minutes=127,
         lane=2,
         commands=('python -m tests.real -rfEs --certified="$RESULTS/outside.certified"',),
         needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
@@ -93,7 +93,7 @@ PARTS = (
     Part("thespian", minutes=3, lane=1, commands=("python -m tests.thespian.run",)),
     Part(
         "night",
-        minutes=8,
+        minutes=14,
         lane=1,
         commands=(
             "python -m tests.night",
