@@ -164,6 +164,18 @@ def test_an_item_that_is_filed_for_a_strangers_issue_asks(forge, author, asks): 
 
 
 @pytest.mark.certifies(1342)
+def test_the_strangers_mark_passes_on_in_a_turn_that_you_woke(forge):  # noqa: F811
+    more = call("work_create", title="More", assignee="me")
+    with working(forge) as team:
+        team.after(team.hand_over(more, author="triage")[0])
+        reopen(team, "ENG-2", more)
+        reopen(team, "ENG-3", *work(A))
+        team.ci("ENG-3")
+        team.wait(lambda: team.waiting("ENG-3") or team.on_main("a.txt"))
+        assert team.waiting("ENG-3")
+
+
+@pytest.mark.certifies(1342)
 def test_work_whose_branch_was_deleted_on_a_red_base_asks(shop):
     shop.commit("dev", "echo BUG > hello.txt")
     shop.after(key := shop.file("dev", *work(A)))

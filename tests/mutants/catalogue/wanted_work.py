@@ -28,9 +28,7 @@ def parts_outlive_their_goal(patch: Patches) -> None:
     patch.set(standing, "_dropped_goal", lambda tables, part, goal: None)
 
 
-@TIER.fault(
-    f"{STORIES}::test_an_item_that_is_filed_for_a_strangers_issue_asks[triage-True]", lines=(1342,)
-)
+@TIER.fault(f"{STORIES}::test_the_strangers_mark_passes_on_in_a_turn_that_you_woke", lines=(1342,))
 def a_new_item_sheds_the_strangers_mark(patch: Patches) -> None:
     """A stranger's issue has the agent file an item, which is merged without a yes."""
 
