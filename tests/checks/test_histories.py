@@ -83,14 +83,19 @@ def played(seed, merge, has_forge):
     # With all kinds of act in each history, few would stay undisturbed until their merge.
     share = random.random()
     acts = {act: acts[act] for act in acts if act in ALWAYS or random.random() < share}
+    chosen = random.choices(list(acts), list(acts.values()), k=40)
+    return judged(chosen, merge, has_forge, f"seed {seed}")
+
+
+def judged(acts, merge, has_forge, name="fixed"):
     play = Play(merge, has_forge=has_forge)
-    for act in [*random.choices(list(acts), list(acts.values()), k=40), "rest"]:
+    for act in [*acts, "rest"]:
         for part in act.split(", "):
             if "merged" not in play.history:
                 play.do(part)
     for at, word in enumerate(play.history):
         oracle = Oracle(play.history[:at], merge, has_forge=has_forge)
-        story = f"seed {seed}: {' '.join(oracle.history)} -> {word}"
+        story = f"{name}: {' '.join(oracle.history)} -> {word}"
         if word == "asked":
             assert not oracle.needs_no_person, story
         elif word == "rest":
@@ -114,3 +119,14 @@ def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
         *["review", "review and claim"] * has_forge,
     ]
     assert all(reasons[one] for one in expected), reasons
+
+
+@pytest.mark.certifies(1313, 1315)
+@pytest.mark.parametrize(
+    "acts",
+    ["yes, comment, claim", "wordy-review, rest, answer"],
+    ids=["comment", "condition"],
+)
+def test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read(acts):
+    """Random histories seldom get this far."""
+    assert judged(["commit claim, rest, ci-green, rest", acts], "ask", has_forge=True) == ""

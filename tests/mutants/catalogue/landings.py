@@ -234,6 +234,10 @@ def a_checkout_lacks_the_work_of_its_blockers(patch: Patches) -> None:
     patch.set(Blocker, "tip_in", lambda self, refs: ("", ""))
 
 
+IN_DOUBT = (
+    "tests/checks/test_histories.py"
+    "::test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read"
+)
 HISTORY = "tests/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason"
 
 
@@ -255,7 +259,7 @@ def each_answer_is_a_claim(patch: Patches) -> None:
     patch.set(review.AnswerReview, "_claim", lambda self: asyncio.sleep(0, "new"))
 
 
-@TIER.fault(f"{HISTORY}[ask-push]", f"{HISTORY}[ask-forge]", lines=(1313,))
+@TIER.fault(f"{HISTORY}[ask-push]", f"{IN_DOUBT}[comment]", lines=(1313,))
 def a_yes_outlasts_a_comment(patch: Patches) -> None:
     """A person writes "wait", and the work is merged in their name."""
     patch.set(transitions, "objection", lambda yes, remarks: None)
@@ -267,7 +271,7 @@ def a_review_outlasts_a_refusal(patch: Patches) -> None:
     after(patch, inputs.Decided, lambda old, new: replace(new, refused_at=None))
 
 
-@TIER.fault(f"{HISTORY}[ask-forge]", lines=(1315,))
+@TIER.fault(f"{IN_DOUBT}[condition]", lines=(1315,))
 def the_condition_of_an_approval_is_ignored(patch: Patches) -> None:
     """The work is merged whatever the agent makes of the review's words."""
     yes_of = approvals._yes_of
