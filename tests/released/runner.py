@@ -9,9 +9,25 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+import psutil
+
 HERE = Path(__file__).parent
 PROGRAMS = sorted(path.stem for path in HERE.glob("programs/*.py") if "support" not in path.stem)
 TIMEOUT_S = 110
+
+
+def processes_in(folder: str) -> list[psutil.Process]:
+    """An ended process has no working directory."""
+    inside = f"{Path(folder).resolve()}/"
+    return [one for one in psutil.process_iter(["cwd"]) if f"{one.info['cwd']}/".startswith(inside)]
+
+
+def end_detached_runs(folder: str) -> None:
+    """They outlive their node's process group, and would write while the folder is removed."""
+    while processes := processes_in(folder):
+        for process in processes:
+            with suppress(psutil.NoSuchProcess):
+                process.kill()
 
 
 def run_program(name: str, env: Mapping[str, str], *arguments: str) -> None:
@@ -37,5 +53,6 @@ def run_program(name: str, env: Mapping[str, str], *arguments: str) -> None:
             with suppress(ProcessLookupError):
                 os.killpg(program.pid, signal.SIGKILL)
             program.wait()
+            end_detached_runs(folder)
         output.seek(0)
         assert program.returncode == 0, f"programs/{name}.py {ended}:\n{output.read()[-8000:]}"
