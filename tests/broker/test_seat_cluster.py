@@ -7,11 +7,13 @@ import contextlib
 import os
 import signal
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 
 import pytest
 import structlog
 
 from actors.delivery import Mailbox, Requeue
+from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.dial import RECORD_BYTES
@@ -138,6 +140,22 @@ def test_a_replica_that_is_behind_loses_and_skips_nothing(
                     break
             assert any(stale), "no replica was behind: the test shows nothing"
             await emptied(owner, mailbox.topic)
+
+    runner.run(play())
+
+
+def test_a_listing_has_the_event_that_was_just_confirmed(
+    runner: asyncio.Runner, cluster: Cluster
+) -> None:
+    """A client at the leader's server hears of it first, and may read from a follower."""
+
+    async def play() -> None:
+        async with _clients(cluster) as clients:
+            leader = await answered(lambda: cluster.leader_of(clients[0], names.EVENTS))
+            reader, topic = clients[leader], topics.event("listed")
+            for body in map(str, range(5000)):
+                await answered(partial(reader.publish, topic, body.encode(), message_id=body))
+                assert await answered(partial(reader.recent, topic, 1)) == [(topic, body.encode())]
 
     runner.run(play())
 

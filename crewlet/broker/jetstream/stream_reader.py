@@ -7,6 +7,7 @@ how many there are. While nothing is in flight, they are those that it counts as
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator, Container, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
@@ -35,7 +36,10 @@ _END: Final = "204"
 
 
 class History:
-    """Direct reads, which leave no state at the broker."""
+    """Reads that leave no state at the broker.
+
+    Any replica may answer a direct get, also one that lacks the newest messages. So the leader
+    says where a listing ends, and supplies what a replica did not."""
 
     def __init__(self, connection: NatsConnection, api: Api) -> None:
         self._connection = connection
@@ -44,42 +48,58 @@ class History:
     async def last(self, stream: str, pattern: str, most: int) -> Sequence[Stored]:
         """The newest `most` (MOST at the most) messages that match, oldest first."""
         most = min(most, MOST)
-        state = await self._state(stream)
-        if state is None or most <= 0 or state["messages"] == 0:
+        end = await self._end(stream, pattern)
+        if end is None or most <= 0:
             return []
-        first = state["first_seq"]
-        last = state["last_seq"]
-        start = await self._start(stream, pattern, most, first, last)
-        found: list[Stored] = []
-        while start <= last:
-            page, left = await self.page(stream, pattern, start, min(PAGE, most - len(found)))
+        start = await self._start(stream, pattern, most, end)
+        found: deque[Stored] = deque(maxlen=most)
+        async for page in self._pages(stream, pattern, start, end, min(PAGE, most), PAGE_BYTES):
             found += page
-            if not page or not left or len(found) >= most:
-                break
-            start = page[-1].sequence + 1
-        return found
+        return list(found)
 
     async def since(self, stream: str, pattern: str, at: datetime) -> AsyncIterator[list[Stored]]:
         """Pages of the messages that match and were stored from `at` until now, oldest first."""
-        state = await self._state(stream)
-        if state is None or state["messages"] == 0:
+        end = await self._end(stream, pattern)
+        if end is None:
             return
-        start: int | datetime = at
+        async for page in self._pages(stream, pattern, at, end, PAGE, PAGE_BYTES // 4):
+            yield page
+
+    async def _end(self, stream: str, pattern: str) -> int | None:
+        """The sequence of the leader's newest match."""
+        try:
+            newest = await self._api.message(stream, {"last_by_subj": pattern})
+        except ApiError as error:
+            if error.code == STREAM_MISSING:
+                return None
+            raise
+        return None if newest is None else newest.sequence
+
+    async def _pages(
+        self, stream: str, pattern: str, start: int | datetime, end: int, most: int, max_bytes: int
+    ) -> AsyncIterator[list[Stored]]:
+        """The matches from `start` to `end`. The last page may go beyond it."""
         while True:
-            page, left = await self.page(stream, pattern, start, PAGE, max_bytes=PAGE_BYTES // 4)
-            if page:
-                yield page
-            if not page or not left or page[-1].sequence >= state["last_seq"]:
+            page, _ = await self.page(stream, pattern, start, most, max_bytes=max_bytes)
+            if not page:
+                missed = await self._api.message(stream, _first_match(pattern, start))
+                if missed is None:
+                    return
+                page = [missed]
+            yield page
+            if page[-1].sequence >= end:
                 return
             start = page[-1].sequence + 1
 
-    async def _start(self, stream: str, pattern: str, most: int, first: int, last: int) -> int:
-        """The highest sequence from which `most` messages match; `first` where fewer do."""
-        low = high = max(first, last - most + 1)
+    async def _start(self, stream: str, pattern: str, most: int, last: int) -> int:
+        """The highest sequence from which `most` messages match; 1 where fewer do.
+
+        A replica that lags counts too few, which only makes the start earlier."""
+        low = high = max(1, last - most + 1)
         # Down in growing steps until enough match, then halve the last step.
-        while (count := await self._count(stream, pattern, low)) < most and low > first:
+        while (count := await self._count(stream, pattern, low)) < most and low > 1:
             high = low
-            low = max(first, low - 4 * (last - low + 1))
+            low = max(1, low - 4 * (last - low + 1))
         while count > most and high - low > 1:
             middle = (low + high) // 2
             matching = await self._count(stream, pattern, middle)
@@ -93,15 +113,6 @@ class History:
     async def _count(self, stream: str, pattern: str, start: int) -> int:
         page, left = await self.page(stream, pattern, start, 1)
         return len(page) + left
-
-    async def _state(self, stream: str) -> dict[str, Any] | None:
-        try:
-            state: dict[str, Any] = (await self._api.call(f"STREAM.INFO.{stream}"))["state"]
-        except ApiError as error:
-            if error.code == STREAM_MISSING:
-                return None
-            raise
-        return state
 
     async def page(
         self,
@@ -130,8 +141,7 @@ class History:
             elif not done.done():
                 page.append(_stored(message.data, headers))
 
-        first = "seq" if isinstance(start, int) else "start_time"
-        request = {first: start, "next_by_subj": pattern, "batch": most, "max_bytes": max_bytes}
+        request = _first_match(pattern, start) | {"batch": most, "max_bytes": max_bytes}
         subject = f"$JS.API.DIRECT.GET.{stream}"
         body = msgspec.json.encode(request)
         with self._connection.request_many(subject, body, deliver, lambda: end(-1)):
@@ -144,6 +154,10 @@ class History:
             self._connection.check_live()
             raise Unavailable(f"a read of {stream} was interrupted or not answered in time")
         return page, left
+
+
+def _first_match(pattern: str, start: int | datetime) -> dict[str, Any]:
+    return {"seq" if isinstance(start, int) else "start_time": start, "next_by_subj": pattern}
 
 
 def _left(code: str, headers: Mapping[str, str]) -> int:
