@@ -61,9 +61,9 @@ def damage(company):
 
 def test_a_damaged_file_is_rebuilt_and_after_a_trim_restored(tmp_path):
     def trimmed():
-        return any(
-            row["log"] == "tracker" and row["floor"] for row in node.call("retention.status")
-        )
+        """The floor is published first, so a stop right after it leaves the log whole."""
+        (row,) = (one for one in node.call("retention.status") if one["log"] == "tracker")
+        return row["floor"] and row["first"] >= row["floor"]
 
     company = Company(tmp_path, COMPANY)
     (tmp_path / "node.yaml").write_text("retention: {min_age_days: 0}")
