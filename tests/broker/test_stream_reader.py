@@ -12,7 +12,7 @@ from crewlet import topics
 from crewlet.broker.jetstream import names
 from tests.broker.real import box, connected, send
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.quick]
 
 BODIES = [b"%d" % number for number in range(12)]
 
