@@ -12,9 +12,8 @@ RELEASE = "29f3e6b"
 RELEASE_WITH_AGENTS = "8a125823"
 RELEASE_WITH_PEOPLE = "f4d34cd1"
 WITH_MERGES = "078e6b54"
-LAST_RELEASE = "e80f399e"
-WITH_REASONS = "aea07375"
-"""A commit with all the formats of 0.5.0."""
+WITH_LANDINGS = "e80f399e"
+LAST_RELEASE = "b84c956c"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

@@ -10,9 +10,9 @@ import tempfile
 from pathlib import Path
 
 from tests.released.checkout import (
-    LAST_RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
+    WITH_LANDINGS,
     WITH_MERGES,
     checkout,
     environment,
@@ -24,7 +24,7 @@ LATER = (
     ("0.2", RELEASE_WITH_AGENTS, "agents"),
     ("0.3", RELEASE_WITH_PEOPLE, "team"),
     ("078e6b54", WITH_MERGES, "merges"),
-    ("e80f399e", LAST_RELEASE, "landings"),
+    ("e80f399e", WITH_LANDINGS, "landings"),
 )
 """The version, commit and program of each release after the first. Two releases call themselves
 0.3, so the later ones go by their commits."""

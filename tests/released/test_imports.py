@@ -37,7 +37,7 @@ def names_of(version: str) -> dict[str, dict[str, str]]:
     }
 
 
-RELEASES = [names_of(version) for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e")]
+RELEASES = [names_of(version) for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5")]
 RELEASED: dict[str, dict[str, str]] = {}
 for release in RELEASES:
     for module, names in release.items():
@@ -99,7 +99,14 @@ def problem_of(module: str, name: str, entry: str) -> str:
 
 def test_the_list_is_complete():
     sizes = [(len(names), sum(map(len, names.values()))) for names in RELEASES]
-    assert sizes == [(488, 3035), (932, 5920), (1284, 8158), (1385, 8723), (1496, 9301)]
+    assert sizes == [
+        (488, 3035),
+        (932, 5920),
+        (1284, 8158),
+        (1385, 8723),
+        (1496, 9301),
+        (1538, 9530),
+    ]
 
 
 @pytest.mark.quick

@@ -15,6 +15,7 @@ from tests.released.checkout import (
     RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
+    WITH_LANDINGS,
     WITH_MERGES,
     checkout,
     environment,
@@ -63,7 +64,8 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
 @pytest.mark.parametrize(
     ("version", "commit"),
     [
-        ("e80f399e", LAST_RELEASE),
+        ("0.5", LAST_RELEASE),
+        ("e80f399e", WITH_LANDINGS),
         ("078e6b54", WITH_MERGES),
         ("0.3", RELEASE_WITH_PEOPLE),
         ("0.2", RELEASE_WITH_AGENTS),

@@ -5,7 +5,13 @@ from typing import NamedTuple
 import pytest
 
 from actors.machines.protocol import PROTOCOL
-from tests.released.checkout import LAST_RELEASE, RELEASE, RELEASE_WITH_PEOPLE, WITH_MERGES
+from tests.released.checkout import (
+    LAST_RELEASE,
+    RELEASE,
+    RELEASE_WITH_PEOPLE,
+    WITH_LANDINGS,
+    WITH_MERGES,
+)
 
 
 class StorageFormat(NamedTuple):
@@ -22,6 +28,7 @@ FORMATS = [
     StorageFormat(number=2, commit="b71f84c", protocol=2),
     StorageFormat(number=3, commit=RELEASE_WITH_PEOPLE, protocol=3),
     StorageFormat(number=3, commit=WITH_MERGES, protocol=3),
+    StorageFormat(number=3, commit=WITH_LANDINGS, protocol=3),
     StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 

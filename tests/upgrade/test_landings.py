@@ -24,7 +24,7 @@ from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.end_to_end.commands import nats_server
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
-from tests.released.checkout import LAST_RELEASE, ROOT, checkout, environment
+from tests.released.checkout import ROOT, WITH_LANDINGS, checkout, environment
 from tests.upgrade.test_agent_data import like
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
-    return checkout(tmp_path_factory.mktemp("code"), LAST_RELEASE)
+    return checkout(tmp_path_factory.mktemp("code"), WITH_LANDINGS)
 
 
 def upgrade(shop):

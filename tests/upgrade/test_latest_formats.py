@@ -10,7 +10,7 @@ from tests.checks.shop import claim
 from tests.checks.test_upgrade import ASK
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
-from tests.released.checkout import ROOT, WITH_REASONS, checkout, environment
+from tests.released.checkout import LAST_RELEASE, ROOT, checkout, environment
 from tests.stories.test_latest_word import is_asked, opened
 from tests.upgrade.test_named_tasks import PROGRAM
 from tests.upgrade.test_reasons import (
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
-    return checkout(tmp_path_factory.mktemp("code"), WITH_REASONS)
+    return checkout(tmp_path_factory.mktemp("code"), LAST_RELEASE)
 
 
 def test_an_ended_yes_stays_ended_and_the_status_comment_stays_one(old, tmp_path):

@@ -1,11 +1,11 @@
-"""The last release opens a data folder with named tasks, and their answers stay."""
+"""An earlier release opens a data folder with named tasks, and their answers stay."""
 
 import subprocess
 import sys
 
 import pytest
 
-from tests.released.checkout import LAST_RELEASE, ROOT, checkout, environment
+from tests.released.checkout import LAST_RELEASE, ROOT, WITH_LANDINGS, checkout, environment
 
 pytestmark = pytest.mark.real
 
@@ -26,8 +26,9 @@ asyncio.run(main())
 """
 
 
-def test_named_tasks_pass_through_the_last_release(tmp_path):
-    code = {"old": checkout(tmp_path / "code", LAST_RELEASE), "new": ROOT}
+@pytest.mark.parametrize("commit", [WITH_LANDINGS, LAST_RELEASE])
+def test_named_tasks_pass_through_a_release(tmp_path, commit):
+    code = {"old": checkout(tmp_path / "code", commit), "new": ROOT}
 
     def play(release, line):
         command = [sys.executable, "-c", PROGRAM % line, release]

@@ -1,4 +1,4 @@
-"""Claims and yeses go from the last release to today's code, and back in a mixed fleet."""
+"""Claims and yeses go from 0.4.0 to today's code, and back in a mixed fleet."""
 
 # ruff: noqa: F401, F811 - a fixture of another file
 import os
@@ -59,7 +59,7 @@ def test_submitted_work_keeps_its_claim_its_yes_and_its_review(old, tmp_path):
         assert len(forge.pulls()) == 3
 
 
-def test_a_node_of_the_last_release_merges_only_what_still_has_a_reason(old, tmp_path):
+def test_a_node_of_the_release_merges_only_what_still_has_a_reason(old, tmp_path):
     with fleet(tmp_path, old, AUTO) as shop:
         move(shop, "b")
         stands, ended = (offered(shop, name, state="review") for name in "ab")
