@@ -20,7 +20,11 @@ roles:
     goal: Turn a bug into a pull request with a test, and answer its reviews
     contact: {github_login: acme-fixer}
     handler: {program: claude, model: claude-sonnet-5-5, max_cost_usd: 3}
-    workspace: {repo: "https://github.com/acme/app", token: "${FIXER_TOKEN}", sandbox: required}
+    workspace:
+      repo: https://github.com/acme/app
+      token: "${FIXER_TOKEN}"
+      network: [registries]
+      read: []
     tools:
       github: {headers: {Authorization: "Bearer ${FIXER_TOKEN}"}, write: [create_pull_request]}
   - name: Reviewer

@@ -33,7 +33,8 @@ roles:
     workspace:
       repo: https://gitea.example.org/acme/app.git
       token: "${GITEA_FIXER}"
-      sandbox: required
+      network: [registries]
+      read: []
     tools:
       forge: {env: {GITEA_TOKEN: "${GITEA_FIXER}"}, write: [create_pr]}
   - name: Reviewer
