@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
@@ -20,16 +19,12 @@ from crewlet.events.ids import is_named, named_id
 from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
 from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.task_arguments import check_task
 
 T = TypeVar("T")
 
 CHAT: Final = "chat:"
 
-NAME: Final = r"^[\w:.@-]*(?!\n)$"
-MAX_NAME: Final = 200
-"""The form and the length of a conversation's name."""
-
-MAX_ID: Final = 200
 RETRY_S: Final = 0.5
 
 
@@ -43,18 +38,15 @@ def new_task(
     by_machine: bool = False,
     id: str | None = None,
 ) -> Event:
-    """Build a task's event. Raises NodeRefused for a wrong seat, conversation or id.
+    """Build a task's event. Raises NodeRefused for a wrong seat or argument.
 
     A conversation always starts with `chat:`, so a task cannot pose as part of a vendor's."""
+    check_task(handle, text, sender=sender, conversation=conversation, id=id)
     seat = core.company.seat(handle)
     if seat is None or not seat.is_agent:
         known = ", ".join(s.handle for s in core.company.agents()[:20])
         what = "a human seat, which runs no turns" if seat else "not a seat of this company"
         raise NodeRefused(f"{handle!r} is {what}; agent seats: {known}")
-    if len(conversation) > MAX_NAME or not re.match(NAME, conversation):
-        raise NodeRefused(f"a conversation's name has up to {MAX_NAME} letters, digits and _:.@-")
-    if id is not None and not _is_id(id):
-        raise NodeRefused(f"a task's id is a text of 1 to {MAX_ID} printable characters")
     key = CHAT + conversation.removeprefix(CHAT)
     place = {PARTITION_KEY: key, CONVERSATION_IDENTITY: key} if conversation else {}
     return Event.new(
@@ -66,10 +58,6 @@ def new_task(
         payload={"recipient_handle": handle, **place},
         body=TaskAssigned(handle=handle, text=text, sender=sender, by_machine=by_machine or UNSET),
     )
-
-
-def _is_id(id: object) -> bool:
-    return isinstance(id, str) and 0 < len(id) <= MAX_ID and id.isprintable()
 
 
 async def store_task(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:
