@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
+import yaml
 
 from crewlet.company import parse_company
 from crewlet.company.templates import TEMPLATES, Team
@@ -31,6 +32,37 @@ def test_the_company_of_a_page_loads(page, seat):
     (text,) = [block for block in blocks if "roles:" in block]
     env = {name: f"value-of-{name}" for name in re.findall(r"\$\{(\w+)\}", text)}
     assert parse_company(text, env=env).seat(seat) is not None
+
+
+def workspaces_in(value):
+    if isinstance(value, dict):
+        if isinstance(value.get("workspace"), dict):
+            yield value["workspace"]
+        value = list(value.values())
+    for one in value if isinstance(value, list) else ():
+        yield from workspaces_in(one)
+
+
+def examples():
+    for path in ROOT.glob("examples/**/*.yaml"):
+        yield path, path.read_text()
+    for path in (ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")):
+        for block in re.findall(r"```yaml\n(.*?)```", path.read_text(), re.S):
+            yield path, block
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(1650)
+def test_each_example_with_a_repository_has_the_closed_sandbox():
+    found = [
+        (path.name, workspace)
+        for path, text in examples()
+        if "repo:" in text
+        for workspace in workspaces_in(yaml.safe_load(text))
+        if workspace.get("repo", "none") != "none"
+    ]
+    assert len(found) >= 12
+    assert [name for name, one in found if None in (one.get("network"), one.get("read"))] == []
 
 
 @pytest.mark.real
