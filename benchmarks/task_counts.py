@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
@@ -20,15 +18,11 @@ from crewlet import disk
 from crewlet.agents.models.scripted import Step
 from crewlet.agents.processes.process import ChildProcess
 from crewlet.agents.workspaces import durable
-from crewlet.features.checks import closed
 from crewlet.features.checks.git import own_checkout
 from crewlet.testing.local_company import LocalCompany
 
 NAME: Final = "an empty check"
 CHECK: Final = "true the-check"
-
-FREE_S: Final = 3.0
-"""A night here is shorter than a minute, and must pay for freeing its own checkouts."""
 
 
 @contextmanager
@@ -45,14 +39,14 @@ def started() -> Iterator[list[list[str]]]:
         yield commands
 
 
-def _workspace(folder: Path, merge: str) -> dict[str, object]:
+def new_workspace(folder: Path, merge: str) -> dict[str, object]:
     folder.mkdir()
     commit = "git -c user.name=A -c user.email=a@b commit -qm Start"
     sh(folder, f"git init -qb main app; cd app; touch a; git add a; {commit}")
     return {"repo": "app", "base": "main", "check": CHECK, "tests": ["tests"], "merge": merge}
 
 
-async def _item(company: LocalCompany, plan: Plan, number: int) -> None:
+async def merge_item(company: LocalCompany, plan: Plan, number: int) -> None:
     """Each edits the same file, so that only the history grows."""
     key = f"ENG-{number}"
     await finish_item(company, plan, key, Step("workspace_run", {"command": f"echo {key} > a"}))
@@ -64,9 +58,9 @@ async def _item(company: LocalCompany, plan: Plan, number: int) -> None:
 
 
 async def count_checks(report: Report, folder: Path) -> None:
-    async with running(folder, _workspace(folder, "ask")) as (company, plan):
+    async with running(folder, new_workspace(folder, "ask")) as (company, plan):
         with started() as commands:
-            await _item(company, plan, 1)
+            await merge_item(company, plan, 1)
     runs = sum(CHECK in " ".join(argv) for argv in commands if argv[0] != "git")
     report.add(NAME, "checks of an approved item", "runs", runs)
 
@@ -89,28 +83,13 @@ async def measure_flushes(report: Report, folder: Path, pairs: int) -> None:
     """The two items of a pair take turns to go first. The very first item is not timed."""
     took_s: dict[bool, list[float]] = {True: [], False: []}
     order = [(True, False, False, True)[at % 4] for at in range(2 * pairs)]
-    async with running(folder, _workspace(folder, "auto")) as (company, plan):
-        await _item(company, plan, 1)
+    async with running(folder, new_workspace(folder, "auto")) as (company, plan):
+        await merge_item(company, plan, 1)
         for number, flushes in enumerate(order, 2):
             with nullcontext() if flushes else _without_flushes():
                 began = time.perf_counter()
-                await _item(company, plan, number)
+                await merge_item(company, plan, number)
                 took_s[flushes].append(time.perf_counter() - began)
     ratio = median(one / other for one, other in zip(took_s[True], took_s[False], strict=True))
     report.add(NAME, "to merged, without flushes", "s", median(took_s[False]))
     report.add(NAME, "with them", "s", median(took_s[True]), ratio)
-
-
-async def measure_nights(report: Report, folder: Path, nights: int, items: int) -> None:
-    """The CPU time is that of the node and the processes that it has waited for."""
-    cpu_s = []
-    with patch.object(closed, "LOOK_S", FREE_S):
-        async with running(folder, _workspace(folder, "auto")) as (company, plan):
-            for night in range(nights):
-                began = sum(os.times()[:4])
-                for number in range(1, items + 1):
-                    await _item(company, plan, night * items + number)
-                cpu_s.append((sum(os.times()[:4]) - began) / items)
-                print(f"task: night {night + 1}, {cpu_s[-1]:.2f} s an item", file=sys.stderr)
-    report.add(NAME, "CPU of an item in the second night", "s", cpu_s[1])
-    report.add(NAME, "in the last night", "s", cpu_s[-1], cpu_s[-1] / cpu_s[1])

@@ -1,0 +1,85 @@
+"""Whether an item costs more on a node that has worked for many nights.
+
+An aged node and a young one do their items in turns, so a drift of the machine's speed affects
+both alike. Each has its own process, and so pays for its own heap and background work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import multiprocessing
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from itertools import count
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Final
+from unittest.mock import patch
+
+from benchmarks.report import Report
+from benchmarks.rounds import in_turns
+from benchmarks.task_company import running
+from benchmarks.task_counts import NAME, merge_item, new_workspace
+from crewlet import logs
+from crewlet.features.checks import closed
+
+FREE_S: Final = 3.0
+"""A night here takes about a minute, and must pay for freeing its own checkouts."""
+
+
+def measure_nights(report: Report, folder: Path, nights: int, items: int) -> None:
+    with _node(folder / "aged") as aged:
+        for night in range(1, nights - 1):
+            print(f"task: night {night} of {nights}", file=sys.stderr)
+            _night([aged], items)
+        print("task: the last two nights, beside a young node", file=sys.stderr)
+        with _node(folder / "young") as young:
+            _night([young, aged], items)
+            second_s, last_s = _night([young, aged], items)
+    report.add(NAME, "CPU of an item in the second night", "s", second_s)
+    report.add(NAME, "in the last night", "s", last_s, last_s / second_s)
+
+
+def _night(nodes: Sequence[Connection], items: int) -> list[float]:
+    """Return each node's CPU time for an item, in seconds."""
+    began_s = {node: _work(node, items=0) for node in nodes}
+    for node in in_turns(nodes, items):
+        _work(node, items=1)
+    return [(_work(node, items=0) - began_s[node]) / items for node in nodes]
+
+
+def _work(node: Connection, items: int) -> float:
+    """Return the CPU time so far of the node and the processes that it has waited for."""
+    node.send(items)
+    return float(node.recv())
+
+
+@contextmanager
+def _node(folder: Path) -> Iterator[Connection]:
+    ours, theirs = multiprocessing.Pipe()
+    process = multiprocessing.get_context("spawn").Process(target=_main, args=(folder, theirs))
+    with theirs:
+        process.start()
+    try:
+        yield ours
+    finally:
+        ours.close()
+        process.join()
+
+
+def _main(folder: Path, orders: Connection) -> None:
+    logs.configure()
+    with patch.object(closed, "LOOK_S", FREE_S):
+        asyncio.run(_serve(folder, orders))
+
+
+async def _serve(folder: Path, orders: Connection) -> None:
+    numbers = count(1)
+    async with running(folder, new_workspace(folder, "auto")) as (company, plan):
+        with suppress(EOFError):  # the benchmark has ended
+            while True:
+                for _ in range(await asyncio.to_thread(orders.recv)):
+                    await merge_item(company, plan, next(numbers))
+                orders.send(sum(os.times()[:4]))
