@@ -7,8 +7,8 @@ In the page a table stands between two comments, and only what is between them i
     <!-- end of results -->
 
 Rows are subjects and columns are metrics, or with `subjects across` the other way round; `as list`
-has a line for each value. `only` and `without` choose the metrics that have the word in them. A
-test checks that the page matches the results.
+has a line for each value. `only` and `without` choose the metrics with the word in their name or
+unit. A test checks that the page matches the results.
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ class View(Struct, frozen=True):
     without: str = ""
 
     def shows(self, row: Row) -> bool:
-        return self.only in row.metric and not (self.without and self.without in row.metric)
+        label = _metric(row)
+        return self.only in label and not (self.without and self.without in label)
 
 
 def view_of(options: str) -> View:

@@ -79,18 +79,25 @@ async def beside_send(report: Report, rounds: int, burst: int) -> None:
     async with _caller() as sending, _caller() as requesting:
         callers = {SEND: sending, REQUEST: requesting}
 
-        async def measure(metric: str, how: Measure, calls: int) -> float:
+        async def measure(metric: str, how: Measure, calls: int) -> None:
             measured = defaultdict(list)
             for subject in in_turns(list(callers), rounds):
                 measured[subject].append(await how(callers[subject], subject, calls))
             compare(report, measured, SEND, metric, "ms/call")
-            return median(measured[REQUEST])
 
         await measure("cpu of a new node", Caller.cpu_ms, burst // 5)
-        small = await measure(f"{burst:,} at once", Caller.at_once_ms, burst)
-        large = await requesting.at_once_ms(REQUEST, 10 * burst)
-        report.add(REQUEST, f"{10 * burst:,} at once, to {burst}", "ms/call", large, large / small)
+        await measure(f"{burst:,} at once", Caller.at_once_ms, burst)
+        await _large_burst(report, requesting, rounds, burst)
         await measure("cpu after those turns", Caller.cpu_ms, burst // 5)
+
+
+async def _large_burst(report: Report, caller: Caller, rounds: int, small: int) -> None:
+    large = 10 * small
+    took_ms = defaultdict(list)
+    for calls in in_turns([small, large], rounds):
+        took_ms[calls].append(await caller.at_once_ms(REQUEST, calls))
+    ratio = median(one / other for one, other in zip(took_ms[large], took_ms[small], strict=True))
+    report.add(REQUEST, f"{large:,} at once, to {small}", "ms/call", median(took_ms[large]), ratio)
 
 
 @asynccontextmanager
