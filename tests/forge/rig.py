@@ -4,7 +4,8 @@
     with on_gitea(folder, gitea) as forge: ...
 
 A node uses `forge.clone_url`, which leads through a relay that can fail. In `acme/app`, ada is an
-admin, fixer and reviewer may push, and triage may only read. Pull requests are squashed.
+admin, fixer and reviewer may push, and triage may only read. Pull requests are squashed,
+unless `merge_by` names another method.
 """
 
 from __future__ import annotations
@@ -86,6 +87,7 @@ class Rig:
 
     def __init__(self, folder):
         self.fault = None
+        self.method = "squash"
         self.writes, self.reads = [], Counter()
         self.checkout = folder / "person"
         self.checkout.mkdir()
@@ -207,12 +209,16 @@ class GiteaRig(Rig):
         rule |= {"enable_status_check": bool(statuses), "status_check_contexts": statuses}
         self.api("ada", "POST", "branch_protections", {**rule, "block_on_outdated_branch": strict})
 
+    def merge_by(self, method):
+        self.method = method
+        self.api("ada", "PATCH", "", {"has_pull_requests": True, "default_merge_style": method})
+
     def merge(self, number):
         """As an admin. Gitea refuses while it still tests the pull request for conflicts."""
 
         def is_merged():
             with contextlib.suppress(AssertionError):
-                how = {"Do": "squash", "force_merge": True}
+                how = {"Do": self.method, "force_merge": True}
                 self.api("ada", "POST", f"pulls/{number}/merge", how)
             return self.pull(number)["merged"]
 
@@ -255,9 +261,23 @@ class BareRepository:
         entries = (one.partition("\n") for one in log.split("\0") if one)
         return [(ids.split(), text.strip()) for ids, _, text in entries]
 
-    def squash(self, base, head, message):
+    def merge(self, number, base, head, method, message):
+        self._git("update-ref", f"refs/pull/{number}/head", head).check_returncode()
+        if method == "rebase":
+            return self._rebase(base, head)
+        return self.squash(base, head, message, *(("-p", head) if method == "merge" else ()))
+
+    def _rebase(self, base, head):
+        """GitHub makes new commits also where it could fast-forward."""
+        script = f"""git worktree add -q --detach ../rebase {head}; cd ../rebase
+            git rebase -q --no-ff {base}; git update-ref refs/heads/{base} HEAD
+            git worktree remove ."""
+        sh(self.path, script)
+        return self.tip(base)
+
+    def squash(self, base, head, message, *parents):
         tree = self._git("merge-tree", "--write-tree", base, head).stdout.strip()
-        commit = self._git("commit-tree", tree, "-p", base, "-m", message).stdout.strip()
+        commit = self._git("commit-tree", tree, "-p", base, *parents, "-m", message).stdout.strip()
         self._git("update-ref", f"refs/heads/{base}", commit).check_returncode()
         return commit
 
@@ -309,8 +329,11 @@ class GitHubRig(Rig):
         (self.origin / "hooks/update").write_text(PROTECTED)
         (self.origin / "hooks/update").chmod(0o755)
 
+    def merge_by(self, method):
+        self.method = self.server.method = method
+
     def merge(self, number):
-        self.api("ada", "PUT", f"pulls/{number}/merge", {"merge_method": "squash"})
+        self.api("ada", "PUT", f"pulls/{number}/merge", {"merge_method": self.method})
 
     def set_draft(self, number, is_draft):
         self.server.pulls[number]["draft"] = is_draft
