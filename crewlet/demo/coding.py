@@ -110,11 +110,11 @@ def _make_repository(path: Path) -> None:
 
 
 def _next_step(asked: ModelRequest) -> str | Step:
-    mended = "I had the comparison backwards. Shipping is now free from 50 EUR."
+    mended = "My first try had the comparison backwards. Shipping is now free from 50 EUR."
     if TITLE not in asked.text or mended in asked.text:
         return f"My model is scripted, and knows only how to do {KEY}."
     was_sent_back = CHECK_FAILED in asked.text
     steps = (*_FIRST, *_SECOND) if was_sent_back else _FIRST
     if len(asked.results) < len(steps):
         return steps[len(asked.results)]
-    return f"The check failed: {mended}" if was_sent_back else "Done. All tests pass."
+    return mended if was_sent_back else "Done. All tests pass."

@@ -25,5 +25,7 @@ def test_the_demo_shows_an_item_that_is_sent_back_and_merged_after_a_yes():
         print(demo.log.read_text(), shown)
         assert "APP-1 the work failed its check 1 time and was sent back" in demo.log.read_text()
         assert "All tests pass" not in shown
+        assert "My first try had the comparison backwards" in shown
+        assert "The check failed: I" not in shown
         assert "ENG-" in demo.text("work", "new", "Mine", "--assignee", "dev")
         assert sh(demo.data / coding.REPOSITORY, "sh shipping.sh 49; sh shipping.sh 50") == "5\n0"
