@@ -67,6 +67,8 @@ async def findings(
     redaction.register(use_env_file(company, folder))
     for found in (*await _env_file(folder), *_programs(company, folder), *_sandbox(company)):
         yield found
+    for line in doctor_connections.ignored_urls(company, folder):
+        yield Finding(*line)
     specs = sorted(company.workspaces.values(), key=must_push)  # the last of equal ones counts
     repos = {(one.repo, one.token, one.base): one for one in specs}
     tries = [

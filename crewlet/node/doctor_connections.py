@@ -5,18 +5,28 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 from crewlet import network
 from crewlet.agents.tools.offer import check_rules
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.company import Company, env_file
 from crewlet.company.environment import APP_REFERENCE
+from crewlet.company.sections.endpoint import BASE_URL
+from crewlet.company.sections.models import BASE_URLS
 from crewlet.company.sections.tools import ToolServerSpec
 from crewlet.turns.contract.tool import ToolsUnavailable
 
 Line: TypeAlias = tuple[Literal["ok", "warning", "failed", "skipped"], str, str, str]
 """The fields of a `Finding`."""
+
+_VENDORS: Final = {"openai": BASE_URL, **BASE_URLS}
+_URL_VARIABLES: Final = {
+    "openai": "OPENAI_BASE_URL",
+    "anthropic": "ANTHROPIC_BASE_URL",
+    "gemini": "GOOGLE_GEMINI_BASE_URL",
+}
+_PROGRAM_PROVIDERS: Final = {"claude": "anthropic", "codex": "openai", "gemini": "gemini"}
 
 
 async def tool_servers(company: Company, folder: Path, *, offline: bool) -> list[Line]:
@@ -34,6 +44,31 @@ async def tool_servers(company: Company, folder: Path, *, offline: bool) -> list
     finally:
         await toolbox.stop()
     return found
+
+
+def ignored_urls(company: Company, folder: Path) -> Iterator[Line]:
+    """A user who has set such a variable expects the key to go to that gateway."""
+    variables = env_file.variables(folder)
+    for check, provider in dict.fromkeys(_at_vendors(company)):
+        name = _URL_VARIABLES[provider]
+        url = _VENDORS[provider]
+        if variables.get(name, "").rstrip("/") not in ("", url):
+            why = f"{name} is ignored, so the requests and the key go to {url}"
+            yield "warning", check, why, f"write that URL as its `base_url`, or unset {name}"
+
+
+def _at_vendors(company: Company) -> Iterator[tuple[str, str]]:
+    """Yield each model and program that turns to its vendor, with the provider."""
+    for model in company.models.values():
+        if model.endpoint.base_url == _VENDORS.get(model.provider):
+            yield f"model {model.name}", model.provider
+    for handler in filter(None, map(company.handler_of, company.agents())):
+        if handler.openai and handler.openai.base_url == BASE_URL:
+            yield f"model {handler.openai.model}", "openai"
+        if (program := handler.program) and not program.base_url:
+            provider = _PROGRAM_PROVIDERS.get(program.name, program.api)
+            if provider in _VENDORS and _URL_VARIABLES[provider] not in program.pass_env:
+                yield f"program {program.name}", provider
 
 
 def network_settings(folder: Path) -> Iterator[Line]:

@@ -246,3 +246,32 @@ def test_no_list_of_commands_cuts_a_summary(crewlet, monkeypatch):
     groups = [name for name, one in app.commands.items() if hasattr(one, "commands")]
     shown = "".join(crewlet("help", topic)[1] for topic in ("--all", *groups))
     assert not [line for line in shown.splitlines() if re.fullmatch(r"  \w+  .*\w\.\.\.", line)]
+
+
+@pytest.mark.real
+@pytest.mark.certifies(1594)
+@pytest.mark.parametrize(
+    ("worker", "variable"),
+    [
+        ("--provider=anthropic", "ANTHROPIC_BASE_URL"),
+        ("--provider=gemini", "GOOGLE_GEMINI_BASE_URL"),
+        ("--provider=openai", "OPENAI_BASE_URL"),
+        ("--handler=claude", "ANTHROPIC_BASE_URL"),
+        ("--handler=codex", "OPENAI_BASE_URL"),
+    ],
+)
+def test_doctor_warns_of_a_gateways_url_that_is_ignored(crewlet, monkeypatch, worker, variable):
+    def warnings(folder, *options):
+        crewlet("init", folder, worker, "--repo=none", *options)
+        out = crewlet("doctor", f"{folder}/company.yaml", "--offline", "-o", "json")[1]
+        assert "password" not in out
+        return [row for row in json.loads(out) if variable in row["detail"]]
+
+    for name in ("ANTHROPIC_API_KEY", "OPENAI_API_KEY", "GEMINI_API_KEY"):
+        monkeypatch.setenv(name, KEY)
+    monkeypatch.delenv(variable, raising=False)
+    assert warnings("unset") == []
+    monkeypatch.setenv(variable, "https://ada:password@gateway.invalid")
+    (row,) = warnings("ignored")
+    assert row["state"] == "warning" and "`base_url`" in row["fix"]
+    assert warnings("stated", "--base-url=https://gateway.invalid") == []
