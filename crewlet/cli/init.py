@@ -157,6 +157,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     if repo != here.NEW:
         found = init_workspace.examine(in_file, folder, keys.get(token, ""))
     if setup := found.proposal.setup:
+        ask.explain(init_workspace.about_optional(setup, found))
         setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
     if check := found.proposal.check:
         check = ask(None, "What must pass before you are asked to merge? Or `none`", check)
@@ -241,13 +242,8 @@ def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) ->
     if provider and handler not in (None, "agent"):
         raise Failed("--provider needs --handler agent", USAGE)
     if handler is None and provider is None:
-        if not ask.silent:
-            for name, reason in found.items():
-                click.echo(visible(f"  found {name}: {reason}"), err=True)
-            click.echo(
-                "  anthropic, openai, google and local are models; the others are programs",
-                err=True,
-            )
+        ask.explain(f"found {name}: {reason}" for name, reason in found.items())
+        ask.explain(["anthropic, openai, google and local are models; the others are programs"])
         first = next(iter(found), "anthropic")
         handler, provider = _WORKERS[ask(None, "Who does the work?", first, click.Choice(_WORKERS))]
     with_key = (_WORKERS[name][1] for name in found)
@@ -300,6 +296,11 @@ class _Questions:
 
     def __init__(self, *, silent: bool) -> None:
         self.silent = silent
+
+    def explain(self, lines: Iterable[str]) -> None:
+        """Print what helps to answer the next question."""
+        for line in () if self.silent else lines:
+            click.echo(visible(f"  {line}"), err=True)
 
     def __call__(
         self,

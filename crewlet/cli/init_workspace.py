@@ -137,6 +137,7 @@ def summary(team: Team, found: Found) -> Iterator[str]:
     yield f"  network: {team.network}"
     yield from (f"  {key}: {value}" for key, value in team.proposed().items())
     yield from (f"Left out: {line}" for line in found.proposal.left_out)
+    yield from about_optional(team.setup, found)
     if PROJECT_BIN in found.proposal.setup:
         yield f"In each checkout, {PROJECT_BIN} comes first on the PATH."
     if LOOPBACK in team.hosts:
@@ -156,6 +157,14 @@ def summary(team: Team, found: Found) -> Iterator[str]:
     if missing := [name for name in found.proposal.tools if not shutil.which(name)]:
         yield f"The repository needs programs that are not on the PATH: {', '.join(missing)}"
     yield from _about_the_server(team, found)
+
+
+def about_optional(setup: str, found: Found) -> Iterator[str]:
+    for part in (part for part in found.proposal.optional if part in setup):
+        yield (
+            f"`{part}` has no test runner. If the check passes without it, leave it out of "
+            "`setup`, which runs in each checkout."
+        )
 
 
 def _about_the_server(team: Team, found: Found) -> Iterator[str]:

@@ -47,6 +47,8 @@ class Proposal(Struct, frozen=True, kw_only=True):
     hosts: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
     has_linters: bool = False
+    optional: tuple[str, ...] = ()
+    """The parts of `setup` that the tests may not need."""
 
 
 FOR_NEW: Final = Proposal(
@@ -69,6 +71,7 @@ def propose(files: Files) -> Proposal:
         hosts=_unique(host for one in installed for host in one.tool.hosts),
         left_out=_unique([*_unreadable(projects), *check.left_out, *_services(files)]),
         has_linters=check.has_linters,
+        optional=_unique(part for one in installed for part in one.tool.optional(one.folder)),
     )
 
 

@@ -218,3 +218,28 @@ def test_the_check_has_the_scripts_for_types_and_lint(scripts, added):
 
 def test_lint_alone_is_no_check():
     assert propose({"package.json": package(lint="eslint .")}).check == ""
+
+
+GROUPS = "[project]\n[dependency-groups]\n"
+
+
+@pytest.mark.certifies(1595)
+@pytest.mark.parametrize(
+    ("texts", "spare"),
+    [
+        ({"pyproject.toml": GROUPS + "dev = ['tox', 'twine']"}, "--group dev"),
+        ({"pyproject.toml": GROUPS + "dev = ['tox']\nother = ['pytest']"}, "--group dev"),
+        ({"pyproject.toml": GROUPS + "dev = ['tox', 'PyTest>=8']"}, ""),
+        ({"pyproject.toml": GROUPS + "dev = [{include-group = 'a'}]\na = ['pytest']"}, ""),
+        ({"pyproject.toml": GROUPS + "dev = ['tox']\ntest = ['freezegun']"}, ""),
+        ({"pyproject.toml": GROUPS + "dev = ['tox']", "uv.lock": ""}, ""),
+        ({"pyproject.toml": "[project.optional-dependencies]\ndev = ['twine']"}, "[dev]"),
+        ({"pyproject.toml": "[project.optional-dependencies]\ndev = ['app[all]']"}, ""),
+        ({"requirements-dev.txt": "twine"}, "-r requirements-dev.txt"),
+        ({"requirements-dev.txt": "-r more.txt"}, ""),
+    ],
+)
+def test_packages_for_developers_without_a_test_runner_are_named(texts, spare):
+    proposal = propose(files("tests/test_a.py", texts))
+    assert "".join(proposal.optional) == spare
+    assert spare in proposal.setup

@@ -37,6 +37,8 @@ class Tool(Struct, frozen=True):
     """Where its registry redirects. Anyone can store data there, so `registries` lacks them."""
     linters: Callable[[Folder], Iterable[str]] | None = None
     """Gives the commands that check types and style."""
+    optional: Callable[[Folder], Iterable[str]] = lambda folder: ()
+    """Gives the parts of `setup` that the tests may not need."""
 
     def applies(self, folder: Folder) -> bool:
         names = folder.find(self.file)
@@ -95,7 +97,8 @@ def _node(file: str, setup: str) -> Tool:
 
 
 def _pip(file: str, having: str = "") -> Tool:
-    return Tool(file, "python3", python.pip_setup, partial(python.checks, ""), having)
+    checks = partial(python.checks, "")
+    return Tool(file, "python3", python.pip_setup, checks, having, optional=python.pip_optional)
 
 
 ECOSYSTEMS: Final = (

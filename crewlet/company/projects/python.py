@@ -20,6 +20,8 @@ _NEEDS_PYTEST: Final = re.compile(
 )
 _NAME_A_RUNNER: Final = ("tox.ini", "noxfile.py", "setup.py", "*akefile", "*.sh", ".github/*.y*ml")
 _MAX_READ: Final = 50
+_MAY_RUN_TESTS: Final = re.compile(r"(?im)test|nose|include-group|^ *--?[re]|\w\[")
+"""A test runner in a list of packages, or a reference to another list."""
 
 
 def pip_setup(folder: Folder) -> str:
@@ -34,6 +36,18 @@ def pip_setup(folder: Folder) -> str:
         return ""
     upgrade = " --upgrade-deps" if groups else ""  # pip knows groups since 25.1
     return f"python3 -m venv{upgrade} .venv && .venv/bin/pip install -q {' '.join(wanted)}"
+
+
+def pip_optional(folder: Folder) -> Iterator[str]:
+    """Yield the parts of `pip_setup` that install developers' packages, but no test runner."""
+    lists = {f"-r {name}": folder.text(name) for name in _requirements(folder) if "dev" in name}
+    groups = folder.table("pyproject.toml", "dependency-groups")
+    extras = folder.table("pyproject.toml", "project", "optional-dependencies")
+    if _for_tests(groups) == "dev":
+        lists["--group dev"] = str(groups["dev"])
+    if _extra(folder) == "dev" and "dev" in extras:
+        lists["[dev]"] = str(extras["dev"])
+    return (part for part, packages in lists.items() if not _MAY_RUN_TESTS.search(packages))
 
 
 def uv_setup(folder: Folder) -> str:
