@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from actors.ports import BrokerError
+from actors.ports import BrokerError, Receipt
 from crewlet import topics
 from crewlet.broker.port import Subscription
 from crewlet.errors import CorruptEvent, StoreUnavailable
@@ -20,7 +20,7 @@ from crewlet.events.ids import is_named
 from crewlet.node.core import NodeCore
 from crewlet.node.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
 from crewlet.node.task_rows import TaskRow, TaskRows
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger import Ledger, Worked
 
 REREAD_S: Final = 10.0
 RECENT: Final = 200
@@ -28,6 +28,10 @@ RECENT: Final = 200
 
 READ_S: Final = 3.0
 """The least time for a read, so that a caller that does not wait still gets a stored answer."""
+
+FIRST_READ_S: Final = 1.0
+"""When the rows of a newly stored named task are first read. They have an earlier end only if an
+earlier send was cut between its two writes."""
 
 MAX_EXPECTED: Final = 128
 
@@ -47,6 +51,16 @@ class Waiter:
         """The row of a named task, as last read."""
         self.is_late = False
         """It began to listen after the send."""
+        self.is_new = False
+        """It listened before the task was stored."""
+        self.worked: Worked | None = None
+        """The ledger's row of a named task, if this node has written or read it."""
+
+    def stored(self, handle: str, receipt: Receipt) -> None:
+        """Take the result of the caller's own send."""
+        if not (self.is_late or receipt.duplicate):
+            self.is_new = True
+            self.task = TaskRow(handle, receipt.position)
 
 
 class Answers:
@@ -64,6 +78,7 @@ class Answers:
         self._reads_begun = 0
         self._last_whole_read = 0
         self._stopped = False
+        ledger.on_result(self._hear_result)
 
     async def listen(self) -> None:
         """Subscribe once. If the broker is down, a later call does it."""
@@ -82,13 +97,14 @@ class Answers:
         for subscription in self._subscriptions:
             await subscription.close()
 
-    def expect(self, event_id: str) -> None:
+    def expect(self, event_id: str) -> Waiter | None:
         """Collect the events of a task that is about to be sent, for a caller that may wait."""
         if len(self._subscriptions) < len(WATCHED) or event_id in self._expected:
-            return
-        self._expected[event_id] = self._add(event_id)
+            return None
+        waiter = self._expected[event_id] = self._add(event_id)
         if len(self._expected) > MAX_EXPECTED:
             self._remove(self._expected.pop(next(iter(self._expected))))
+        return waiter
 
     @contextmanager
     def waiter(self, event_id: str) -> Iterator[Waiter]:
@@ -107,17 +123,20 @@ class Answers:
         now = self._core.clock.monotonic
         deadline = now() + timeout_s
         named = is_named(waiter.event_id)
-        if named or waiter.is_late:
+        is_read_put_off = named and waiter.is_new and timeout_s > FIRST_READ_S
+        if (named or waiter.is_late) and not is_read_put_off:
             await self._catch_up(waiter, timeout_s, with_events=not named)
         while not (self._stopped and waiter.rows.empty()):
+            pause_s = FIRST_READ_S if is_read_put_off else REREAD_S
             try:
-                async with asyncio.timeout(min(REREAD_S, deadline - now())):
+                async with asyncio.timeout(min(pause_s, deadline - now())):
                     row = await waiter.rows.get()
             except TimeoutError:
-                if now() >= deadline:
+                if now() >= deadline and not is_read_put_off:
                     yield Progress(outcome="timeout", final=True)
                     return
-                await self._catch_up(waiter, deadline - now(), with_events=True)
+                await self._catch_up(waiter, deadline - now(), with_events=not is_read_put_off)
+                is_read_put_off = False
                 continue
             if row is not None and row.final and named:
                 row = await self._confirmed(waiter, row)
@@ -151,6 +170,10 @@ class Answers:
                 if row.outcome == "suspend":
                     self._index(waiter, row.turn_id)
 
+    def _hear_result(self, row: Worked) -> None:
+        for waiter in self._waiters.get(row.event_id, ()):
+            waiter.worked = row
+
     # -- what is stored ---------------------------------------------------------------
 
     async def _catch_up(self, waiter: Waiter, left_s: float, *, with_events: bool) -> None:
@@ -180,6 +203,7 @@ class Answers:
         waiter.task = task
         worked = await self._ledger.with_result(task.handle, waiter.event_id)
         if row := final_row(task, worked):
+            waiter.worked = worked
             waiter.rows.put_nowait(row)
         elif worked is not None:  # the turn is suspended, or an older release has finished it
             waiter.tracker.resumes_as(worked.turn_id)
@@ -189,6 +213,9 @@ class Answers:
     async def _confirmed(self, waiter: Waiter, heard: Progress) -> Progress | None:
         """The recorded end outranks an event, which may be of a second turn or an old failure."""
         task = waiter.task
+        known = None if task is None else final_row(task, waiter.worked)
+        if known is not None and known.outcome == "ack":  # a failure may have been replayed since
+            return known
         try:
             if task is None or heard.outcome == "dead_letter":
                 task = await self._tasks.get(waiter.event_id)

@@ -17,7 +17,8 @@ async def request_answer(node: NodeParts, handle: str, task: Event, timeout_s: f
     await answers.listen()
     answers.expect(task.id)
     with answers.waiter(task.id) as waiter:
-        await store_task(node, handle, task, UNKNOWN_AFTER_S)
+        sent = await store_task(node, handle, task, UNKNOWN_AFTER_S)
+        waiter.stored(handle, sent.receipt)
         rows = [row async for row in answers.follow(waiter, timeout_s)]
     if not rows or not rows[-1].final:
         raise NodeRefused(f"the node stopped before {handle} answered the task {task.id}")

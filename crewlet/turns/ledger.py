@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import Final
@@ -65,6 +65,11 @@ class Ledger:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._keys = LedgerKeys()
+        self._listeners: list[Callable[[Worked], None]] = []
+
+    def on_result(self, listener: Callable[[Worked], None]) -> None:
+        """Call the listener with each row with a result that this node writes under a fence."""
+        self._listeners.append(listener)
 
     def expect(self, seat: str, event_ids: Sequence[str]) -> None:
         """Note that any node may write these rows without a fence, so the owner must read them."""
@@ -174,7 +179,14 @@ class Ledger:
                     ) from conflict
                 left = {key: row for key, row in left.items() if key not in there}
             else:
+                self._tell_results(seat, rows, written=left)
                 return
+
+    def _tell_results(self, seat: str, rows: Sequence[Worked], written: Collection[str]) -> None:
+        for row in rows:
+            if row.result is not None and ledger_key(seat, row.event_id) in written:
+                for listener in self._listeners:
+                    listener(row)
 
     async def _write(self, seat: str, row: Worked) -> None:
         try:

@@ -7,10 +7,13 @@ import pytest
 
 from actors.system import LoopClock, run_virtual
 from crewlet import Abandon, Nak, Node, Suspend
+from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskFailed
 from crewlet.node.task_rows import TaskRows
+from crewlet.turns.ledger import Ledger, Result
+from crewlet.turns.ledger_keys import LIST_AFTER
 from crewlet.turns.runner import TurnRunner
 from tests.node.operated import COMPANY, on_nodes
 
@@ -82,6 +85,38 @@ def test_an_answer_outlives_a_node_that_dies_before_it_publishes_the_end(monkeyp
     on_nodes(test, turn=turn)
 
 
+def test_a_new_id_costs_one_read_also_through_the_verbs():
+    async def test(one):
+        for _ in range(LIST_AFTER):
+            await one.node.request("dev", "a")
+        store, reads = one.node.broker.store, []
+        get = store.get
+        store.get = lambda bucket, key: reads.append(bucket) or get(bucket, key)
+        assert await one.node.request("dev", "a", id="7") == "done"
+        sent = await one.one("send", handle="dev", text="a", id="8")
+        await asyncio.sleep(2)
+        row = await one.one("answer", event_id=sent["event_id"], timeout_s=20)
+        assert row["answer"] == "done"
+        assert [bucket for bucket in reads if bucket in (TASKS, LEDGER)] == [TASKS, TASKS]
+
+    on_nodes(test)
+
+
+def test_the_first_recorded_answer_outranks_that_of_a_second_turn():
+    async def turn(turn):
+        first = {"turn_id": "t", "node": "n0", "at": turn.deadline}
+        await ledger.record("dev", [turn.events[0].id], **first, result=Result("ack", "first"))
+        return "second"
+
+    async def test(one):
+        nonlocal ledger
+        ledger = Ledger(one.node.broker.store)
+        assert await one.node.request("dev", "a", id="7") == "first"
+
+    ledger = None
+    on_nodes(test, turn=turn)
+
+
 def test_a_late_repeat_of_a_waiting_task_adds_no_message():
     async def test(one):
         await one.ask("seat.pause", handle="dev")
@@ -94,7 +129,8 @@ def test_a_late_repeat_of_a_waiting_task_adds_no_message():
     on_nodes(test)
 
 
-def test_a_send_that_was_cut_after_its_publish_runs_once(monkeypatch):
+@pytest.mark.parametrize("timeout_s", [0.1, 1, 2])
+def test_a_send_that_was_cut_after_its_publish_runs_once(monkeypatch, timeout_s):
     async def unavailable(*_):
         raise StoreUnavailable("no leader")
 
@@ -103,7 +139,7 @@ def test_a_send_that_was_cut_after_its_publish_runs_once(monkeypatch):
             patch.setattr(TaskRows, "add", unavailable)
             await one.node.send("dev", "a", id="7", within_s=5)
         await asyncio.sleep(BEYOND_WINDOW_S)
-        assert await one.node.request("dev", "a", id="7", timeout_s=1) == "a 1"
+        assert await one.node.request("dev", "a", id="7", timeout_s=timeout_s) == "a 1"
         assert await one.node.request("dev", "b") == "b 2"
 
     on_nodes(test, turn=counting())

@@ -1,4 +1,4 @@
-"""Lists every request that one webhook costs at a real broker until its turn is settled.
+"""Lists every request that a webhook or call costs at a real broker until its turn is settled.
 
 Each write is synced to disk before it is answered, so a new entry in these lists slows every turn.
 """
@@ -23,6 +23,7 @@ from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings, parse_company
 from crewlet.events import Event, Trace, types
 from crewlet.inbound import direct
+from crewlet.node import answers
 from crewlet.turn import Turn
 from crewlet.turns.ledger_keys import LIST_AFTER
 from tests.broker.real import until
@@ -191,5 +192,29 @@ def test_a_webhook_and_its_turn_cost_exactly_these_requests(
             assert counted.broadcast == (BROADCAST - REFLECTED if reflects else BROADCAST)
             await worked.settle("d3", 2)  # a conversation that dev already follows
             assert (counted.written, counted.read) == (written, KNOWN_CONVERSATION)
+
+    asyncio.run(main())
+
+
+def test_a_request_with_an_id_costs_eight_messages(tmp_path, monkeypatch):
+    """The inbox's purge is not counted: all turns of a second share it."""
+    monkeypatch.setattr(leased_mailbox, "REMOVE_EVERY_S", 0.0)
+    monkeypatch.setattr(answers, "FIRST_READ_S", 30.0)
+
+    async def work(_):
+        return "done"
+
+    async def main():
+        company = parse_company("{name: T, roles: [{name: dev}]}")
+        async with Node(company, turn=work, data=tmp_path, web=False, admin=False) as node:
+            await node.broker._cleanup._search  # the requests of the start
+            counted = Counted(node.broker._connection)
+            for number in range(LIST_AFTER + 1):
+                counted.clear()
+                assert await node.request("dev", "a", id=str(number)) == "done"
+                await until(lambda: counted.written[PURGE] == 1, 30.0)
+            del counted.written[PURGE]
+            assert counted.read == {"tasks": 1}
+            assert (counted.written.total(), counted.broadcast.total(), counted.acks) == (6, 1, 0)
 
     asyncio.run(main())
