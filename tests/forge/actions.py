@@ -63,6 +63,21 @@ class Actions:
         end = self._server.now() + timedelta(seconds=workflow.seconds)
         self._running.append((end, run, event.commit, jobs))
 
+    def record(self, commit, event, conclusion, jobs, path=""):
+        """Add and return a run of any event. Without a conclusion it still runs.
+
+        A run that Copilot's review starts ends as `action_required`, without jobs. Pages,
+        Dependabot and Copilot have runs of the event `dynamic`, without a workflow's file."""
+        status = "completed" if conclusion else "in_progress"
+        run = {"id": next(self._ids), "name": event, "event": event, "path": path}
+        run |= {"workflow_id": sum(path.encode()), "status": status, "conclusion": conclusion}
+        self._server.runs[commit].append(run)
+        for name, end in jobs.items():
+            job = {"id": next(self._ids), "name": name, "status": status, "conclusion": end}
+            self._server.jobs[run["id"]].append(job)
+            self._server.checks[commit].append({**job, "app": {"slug": "github-actions"}})
+        return run
+
     def finish_due(self):
         now = self._server.now()
         for _, run, commit, jobs in (one for one in self._running if one[0] <= now):

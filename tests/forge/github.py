@@ -356,6 +356,7 @@ class GitHub:
         self.timelines[number].append({**review, "event": "reviewed", "state": state.lower()})
         for one in call.body.get("comments", ()):
             line = self._post(call.by, number, "") | one | self._dates()
+            line["position"] = min(one["line"], 5)  # it counts the lines of the diff
             self.lines[number].append(line | {"pull_request_review_id": review["id"]})
             self.open_threads.add(number)
         return httpx.Response(200, json=review)
@@ -366,7 +367,9 @@ class GitHub:
 
     @route("GET", "pulls/{pull_number}/reviews/{review_id}/comments", "Pull requests")
     def lines_of_review(self, call, number, id):
-        return call.page(one for one in self.lines[number] if one["pull_request_review_id"] == id)
+        """GitHub gives no `line` here, against its description (hub4j/github-api#2188)."""
+        found = (one for one in self.lines[number] if one["pull_request_review_id"] == id)
+        return call.page(_without(one, "line", "start_line", "side") for one in found)
 
     @route("GET", "pulls/{pull_number}/comments", "Pull requests")
     def line_comments(self, call, number):
@@ -457,7 +460,9 @@ class GitHub:
 
     @route("GET", "actions/runs", "Actions")
     def workflow_runs(self, call):
-        return {"workflow_runs": call.page(reversed(self.runs[call.query["head_sha"]]))}
+        runs = reversed(self.runs[call.query["head_sha"]])
+        found = (one for one in runs if call.query.get("event") in (None, one["event"]))
+        return {"workflow_runs": call.page(found)}
 
     @route("GET", "actions/runs/{run_id}/jobs", "Actions")
     def jobs_of(self, call, run):

@@ -12,6 +12,7 @@ from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import pull_of
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.description import Subject
+from crewlet.features.forge.issues import line_of
 from crewlet.features.forge.links import Links
 from crewlet.features.forge.markup import as_shown, within
 from crewlet.features.forge.people import People
@@ -70,6 +71,6 @@ def _stands(review: Payload) -> bool:
 def _text(post: Payload) -> str:
     text = as_shown(fields.text(post, "body"))
     if path := fields.text(post, "path"):
-        line = fields.number(post, "line") or fields.number(post, "position")
+        line = line_of(post)
         text = f"{path}:{line}: {text}" if line else f"{path}: {text}"
     return within(redacted(text), PART_BYTES)

@@ -108,7 +108,7 @@ class Forge(ABC):
         await self._get("/pulls")
         if (await self.repository()).has_issues:
             await self._get("/issues")
-        await self.jobs(await self.tip(base))
+        await self.base_jobs(await self.tip(base))
 
     # -- issues and comments ------------------------------------------------------------
 
@@ -193,8 +193,9 @@ class Forge(ABC):
         return await self._all(f"/pulls/{number}/reviews")
 
     async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
-        """Return the comments on lines of one review."""
-        return await if_allowed(self._all(f"/pulls/{number}/reviews/{review}/comments")) or ()
+        """Return the comments on lines of one review. GitHub's list by review has no `line`."""
+        found = await if_allowed(self._all(f"/pulls/{number}/comments")) or ()
+        return [one for one in found if one.get("pull_request_review_id") == review]
 
     async def commit_messages(self, number: int) -> dict[str, str]:
         """By commit, without merges. GitHub lists at most 250."""
@@ -256,6 +257,12 @@ class Forge(ABC):
     async def jobs(self, commit: str) -> list[Job]:
         """Return the latest result of each job."""
         return [results.of_status(one) for one in await self._statuses(commit)]
+
+    async def base_jobs(self, commit: str) -> list[Job]:
+        """Return the results on the tip of a base, at a cost that does not grow with its age.
+
+        Old results may be missing, so these cannot show that a commit has passed."""
+        return await self.jobs(commit)
 
     async def _statuses(self, commit: str) -> list[Payload]:
         return await self._all(f"/commits/{commit}/status", "statuses")

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 from urllib.parse import quote
 
@@ -12,7 +13,7 @@ import structlog
 
 from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest
 from crewlet.features.forge import results
-from crewlet.features.forge.client import Forge, if_allowed
+from crewlet.features.forge.client import PAGE, Forge, if_allowed
 from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.polling.deliveries import seconds
@@ -22,6 +23,10 @@ from crewlet.sources.fields import Payload
 DENIED_FOR: Final = timedelta(hours=1)
 """A refused request counts against the rate limit, so it is not repeated for this long."""
 
+MAX_RUNS: Final = 10
+"""Of one workflow and event on a commit, the newest runs whose jobs are read."""
+
+_SERVICE_APPS: Final = ("dependabot", "github-pages")
 _METHODS: Final = {
     "squash": "allow_squash_merge",
     "merge": "allow_merge_commit",
@@ -114,22 +119,39 @@ class GitHub(Forge):
         """Workflows are read as runs: a job that waits for another has no check yet."""
         found = await super().jobs(commit)
         path = f"/commits/{commit}/check-runs"
-        checks = await self._optional("checks", path, "check_runs", filter="all")
-        of_apps = (one for one in checks if fields.text(one, "app", "slug") != "github-actions")
-        for tries in _grouped(of_apps, ("app", "slug"), ("check_suite", "id"), ("name",)):
-            found.append(results.of_check(tries[0]))
-        for runs in _grouped(await self._runs(commit), ("workflow_id",), ("event",)):
+        read = partial(self._all, path, "check_runs", filter="all")
+        found += _results_of_apps(await self._optional("checks", read))
+        for runs in _by_workflow(await self._runs(commit)):
             found += await self._results_of(runs)
         return found
 
+    async def base_jobs(self, commit: str) -> list[Job]:
+        """Each schedule and each event of an issue adds runs to the default branch's tip."""
+        found = await super().jobs(commit)
+        read = partial(self._first_page, f"/commits/{commit}/check-runs", "check_runs")
+        checks = await self._optional("checks", read)
+        found += _results_of_apps(one for one in checks if _app(one) not in _SERVICE_APPS)
+        newest = partial(self._first_page, "/actions/runs", "workflow_runs", head_sha=commit)
+        if len(listed := await newest()) == PAGE:
+            listed += await newest(event="push")
+        for runs in _by_workflow(filter(results.may_test_base, listed)):
+            found += await self._results_of(runs[:1])
+        return found
+
+    async def _first_page(self, path: str, key: str, **query: str) -> list[Payload]:
+        answer = await self._get(path, **query, per_page=PAGE)
+        return [fields.obj(one) for one in fields.items(answer, key)]
+
     async def _results_of(self, runs: Sequence[Payload]) -> list[Job]:
+        if results.is_service(runs[0]):
+            return results.of_service(runs[0])
         workflow = results.Workflow()
-        for run in runs:
+        for run in runs[:MAX_RUNS]:
             has_ended = run.get("status") == "completed"
             workflow.add(run, await self._jobs_of(run) if has_ended else ())
             if workflow.is_complete:
-                break
-        return workflow.results
+                return workflow.results
+        return workflow.results + results.of_unread(runs[MAX_RUNS:])
 
     async def merge(
         self, pull: PullRequest, title: str, message: str, *, waives_ci: bool = False
@@ -197,14 +219,16 @@ class GitHub(Forge):
         return await self._all(f"/issues/{number}/comments")
 
     async def _rules(self, branch: str) -> list[Payload]:
-        return await self._optional("rules", f"/rules/branches/{quote(branch)}")
+        return await self._optional("rules", partial(self._all, f"/rules/branches/{quote(branch)}"))
 
-    async def _optional(self, kind: str, path: str, key: str = "", **query: str) -> list[Payload]:
+    async def _optional(
+        self, kind: str, read: Callable[[], Awaitable[list[Payload]]]
+    ) -> list[Payload]:
         """A fine-grained token may lack the checks, and a free private repository has no rules."""
         denied_until = self.api.memory.denied_until
         if kind in denied_until and self.api.now() < denied_until[kind]:
             return []
-        if (found := await if_allowed(self._all(path, key, **query))) is None:
+        if (found := await if_allowed(read())) is None:
             denied_until[kind] = self.api.now() + DENIED_FOR
         return found or []
 
@@ -213,6 +237,20 @@ def _demands(rules: Sequence[Payload]) -> Iterator[str]:
     for name, text in _DEMANDS.items():
         if any(fields.at(one, "parameters", name) for one in rules):
             yield text
+
+
+def _app(check: Payload) -> str:
+    return fields.text(check, "app", "slug")
+
+
+def _results_of_apps(checks: Iterable[Payload]) -> list[Job]:
+    of_apps = (one for one in checks if _app(one) != "github-actions")
+    groups = _grouped(of_apps, ("app", "slug"), ("check_suite", "id"), ("name",))
+    return [results.of_check(tries[0]) for tries in groups]
+
+
+def _by_workflow(runs: Iterable[Payload]) -> Iterator[list[Payload]]:
+    return _grouped(runs, ("workflow_id",), ("event",))
 
 
 def _grouped(found: Iterable[Payload], *paths: tuple[str, ...]) -> Iterator[list[Payload]]:

@@ -113,6 +113,25 @@ def _with_place(post: Payload) -> str:
         return f"Changes requested.\n\n{text}".strip()
     if not (path := fields.short(post, "path")):
         return text
-    keys = ("line", "original_line", "position", "original_position")
-    line = next(filter(None, (fields.number(post, key) for key in keys)), None)
+    line = line_of(post)
     return f"On {path}, line {line}:\n{text}" if line else f"On {path}:\n{text}"
+
+
+def line_of(comment: Payload) -> str:
+    """Return the lines of the file that a comment is about, such as `420-422`, or ''.
+
+    `position` is a line of the file on Gitea, but a line of the diff on GitHub."""
+    if "line" not in comment and "original_line" not in comment:
+        if line := fields.number(comment, "position"):
+            return str(line)
+        line = fields.number(comment, "original_position")
+        return f"{line} before your change" if line else ""
+    prefix = "" if fields.number(comment, "line") else "original_"
+    first, last = (fields.number(comment, prefix + key) for key in ("start_line", "line"))
+    if not last or comment.get("subject_type") == "file":
+        return ""
+    is_one_side = comment.get("start_side") == comment.get("side")
+    lines = f"{first}-{last}" if first and first < last and is_one_side else str(last)
+    if comment.get("side") == "LEFT":
+        return f"{lines} before your change"
+    return f"{lines} of an earlier commit" if prefix else lines

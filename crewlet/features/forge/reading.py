@@ -54,7 +54,7 @@ async def read(
     left_queue = await _left_queue(forge, row, found)
     base = await forge.tip(row.base)
     red = [job for job in jobs if job.state == "red"]
-    base_jobs = await forge.jobs(base) if red or not jobs else []
+    base_jobs = await forge.base_jobs(base) if red or not jobs else []
     is_new = {job.name for job in red} - {job.name for job in base_jobs if job.state == "red"}
     has_ended = all(job.state != "running" for job in jobs)
     goes_back = is_new and has_ended and row.state != "failed" and not found.is_draft

@@ -37,6 +37,12 @@ _NOT_RUN: Final = re.compile(
 )
 """A status has no state for this, so Gitea and Vercel say it in the description of a failure."""
 
+_SERVICES: Final = ("dynamic/pages/", "dynamic/dependabot/", "dynamic/copilot", "dynamic/agents/")
+"""Paths of runs. Code scanning is `dynamic` too, but it tests the commit."""
+
+_REVIEW_EVENTS: Final = ("pull_request_review", "pull_request_review_comment")
+_BASE_EVENTS: Final = ("push", "merge_group", "pull_request", "schedule", "workflow_dispatch")
+
 
 def of_status(status: Payload) -> Job:
     """An unknown state counts as running."""
@@ -83,6 +89,36 @@ def of_check(found: Payload) -> Job:
     )
 
 
+def may_test_base(run: Payload) -> bool:
+    return run.get("event") in _BASE_EVENTS
+
+
+def is_service(run: Payload) -> bool:
+    """Whether it is a run of GitHub's own that tests nothing."""
+    return fields.text(run, "path").startswith(_SERVICES)
+
+
+def of_service(run: Payload) -> list[Job]:
+    """Its result says nothing, but Copilot's review should arrive before the merge."""
+    job = replace(of_check(run), is_ci=False)
+    return [job] if job.state == "running" else []
+
+
+def of_unread(runs: Iterable[Payload]) -> list[Job]:
+    """One that has not passed needs a person, because no later run may have repeated its jobs."""
+    for run in runs:
+        job = of_check(run)
+        is_unstarted = _is_of_review(run) and run.get("conclusion") == "action_required"
+        if job.state != "green" and not is_unstarted:
+            why = "an early run has not passed, and there are too many later ones to read"
+            return [replace(job, state="cancelled", description=why)]
+    return []
+
+
+def _is_of_review(run: Payload) -> bool:
+    return run.get("event") in _REVIEW_EVENTS
+
+
 class Workflow:
     """Takes the runs of one workflow on a commit, newest first, until it `is_complete`."""
 
@@ -94,6 +130,8 @@ class Workflow:
     def add(self, run: Payload, jobs: Sequence[Payload]) -> None:
         whole = of_check(run)
         parts = [_part_of(whole, one) for one in jobs if not is_skipped(one)]
+        if _is_of_review(run) and whole.state != "running" and not parts:
+            return
         troubles = [one for one in parts if one.state != "green" and one.name not in self._tested]
         stands_alone = not self.results or (not jobs and whole.state != "green")
         self.results += troubles or ([whole] if stands_alone else [])

@@ -42,3 +42,12 @@ def a_skipped_run_replaces_a_failure(patch: Patches) -> None:
 def a_bots_objection_is_merged(patch: Patches) -> None:
     """`auto` merges while a bot requests changes."""
     patch.set(bots, "doubt", lambda row, seen: "")
+
+
+@TIER.fault(
+    "tests/forge/test_runs.py::test_a_failure_among_the_unread_runs_needs_a_person[failed]",
+    lines=(1572,),
+)
+def unread_runs_count_as_green(patch: Patches) -> None:
+    """Ten edits of the pull request make red CI green."""
+    patch.set(results, "of_unread", lambda runs: [])

@@ -34,13 +34,16 @@ class PullRequest(Struct, frozen=True, kw_only=True):
 
 
 class Job(Struct, frozen=True, kw_only=True):
-    """One result of CI. `log` is the id of its log, if the list of results names one."""
+    """One result of CI. `log` is the id of its log, if the list of results names one.
+
+    Without `is_ci`, it is a service of the forge that is waited for, and no sign of any CI."""
 
     name: str
     state: JobState
     description: str = ""
     url: str = ""
     log: int = 0
+    is_ci: bool = True
 
 
 class Review(Struct, frozen=True, kw_only=True):

@@ -84,7 +84,7 @@ def _noted(row: Landing, seen: Seen) -> Landing:
         row = with_head(row, was_returned=False)
     if seen.found.head != row.head:
         return row
-    expects_ci = pull.has_ci or bool(seen.jobs or seen.base_jobs)
+    expects_ci = pull.has_ci or any(job.is_ci for job in (*seen.jobs, *seen.base_jobs))
     is_green = all(job.state == "green" for job in seen.jobs)
     is_silent = not seen.jobs and (expects_ci or pull.compared.has_ci_files)
     head = head_of(row)

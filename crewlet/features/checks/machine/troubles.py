@@ -44,7 +44,7 @@ def troubles_of(jobs: Sequence[Job], base: str) -> Iterator[Trouble]:
     if cancelled := named(jobs, "cancelled"):
         said = next(job.description for job in jobs if job.state == "cancelled")
         which = listed(cancelled) + (said and f" ({one_line(said, 2 * NAME_CHARS)})")
-        text = f"CI was cancelled, or needs a person to start it: {which}"
+        text = f"CI was cancelled, timed out, or needs a person to start it: {which}"
         yield Trouble("cancelled", text, cancelled)
     if optional := named(jobs, "optional"):
         text = f"CI has a failed job that its workflow allows: {listed(optional)}"
