@@ -155,7 +155,8 @@ class GitHub:
         names = {"full_name": REPO, "html_url": f"{self.url}/{REPO}", "default_branch": "main"}
         flags = dict.fromkeys(("private", "has_issues"), True) | {"allow_merge_commit": False}
         flags |= {f"allow_{one}_merge": one == self.method for one in ("squash", "rebase")}
-        return {**names, **flags, "permissions": {"push": PERMISSIONS[call.by] != "read"}}
+        rights = {"push": PERMISSIONS[call.by] != "read", "admin": PERMISSIONS[call.by] == "admin"}
+        return {**names, **flags, "permissions": rights}
 
     @route("GET", "branches/{branch}", "Contents")
     def branch(self, call, name):

@@ -69,6 +69,7 @@ class Forge(ABC):
             default_branch=fields.text(found, "default_branch"),
             can_push=fields.flag(found, "permissions", "push") is not False,
             has_issues=bool(fields.flag(found, "has_issues")),
+            is_admin=bool(fields.flag(found, "permissions", "admin")),
         )
 
     async def tip(self, branch: str) -> str:
@@ -95,6 +96,10 @@ class Forge(ABC):
                 raise
             return None if failure.status == 403 else False
         return fields.text(found, "permission") in ("write", "admin", "owner")
+
+    async def possible_writers(self) -> list[str] | None:
+        """Return the logins for which only an admin's token learns whether they may push."""
+        return None
 
     async def ensure_label(self, name: str) -> None:
         names = [fields.text(one, "name").casefold() for one in await self._all("/labels")]

@@ -7,6 +7,7 @@ class Repository(Struct, frozen=True, kw_only=True):
     default_branch: str
     can_push: bool
     has_issues: bool
+    is_admin: bool = False
 
 
 class Protection(Struct, frozen=True, kw_only=True):

@@ -31,9 +31,13 @@ class Gitea(Forge):
         """Only admins may ask. Any token can see who is not even a possible assignee."""
         if (told := await super().may_push(login)) is not None:
             return told
-        if (members := await if_allowed(self._get("/assignees"))) is None:
+        if (members := await self.possible_writers()) is None:
             return None
-        return None if any(fields.text(one, "login") == login for one in members) else False
+        return None if login.casefold() in map(str.casefold, members) else False
+
+    async def possible_writers(self) -> list[str] | None:
+        members = await if_allowed(self._get("/assignees"))
+        return None if members is None else [fields.name(one, "login") for one in members]
 
     async def may_be_edited(self, issue: Payload, since: float) -> bool:
         """Versions after 1.25 count the edits of the text."""
