@@ -8,6 +8,8 @@ import pytest
 from crewlet.errors import NodeRefused
 from tests.node.operated import on_nodes
 
+pytestmark = pytest.mark.certifies(1614)
+
 USER = uuid.UUID(int=7)
 
 WRONG = {
