@@ -41,6 +41,8 @@ class Drills:
 
     async def run(self) -> None:
         await self._worked_off()
+        if not self.fleet.plan.drills:
+            return
         await self._lose_the_leader()
         await self._lift()
         await self._leave()

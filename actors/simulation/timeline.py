@@ -84,20 +84,26 @@ class Timeline:
         """The messages of turns that a violation's text names."""
         return self._counts.keys() & re.findall(r"[a-z]+-\d+", text)
 
+    def has_cut(self, named: Collection[str]) -> bool:
+        """Whether a turn was cut that had these messages, or others that they shared one with."""
+        return any(turn.end in _CUT for turn in self._turns_with(self._beside(named)))
+
     def lines(self, named: Collection[str]) -> list[str]:
         """The faults, and the turns of the `named` messages; without any, those of the messages
         whose turn was cut, or else repeated."""
         cut = {msg for turn in self._turns if turn.end in _CUT for msg in turn.messages}
         repeated = {msg for msg, count in self._counts.items() if count > 1}
         wanted = named or cut or repeated
-        beside = {msg for turn in self._turns_with(wanted) for msg in turn.messages}
-        turns = self._turns_with({*wanted, *(beside & cut)})
+        turns = self._turns_with({*wanted, *(self._beside(wanted) & cut)})
         faults = self.faults.lines
         if named and any(turns[-1].messages.values()):  # a later fault did not cause the repeat
             faults = [line for line in faults if line[0] <= turns[-1].start.t]
         shown = [_turn_line(turn, wanted) for turn in turns[-MOST_LINES:]] + faults[-MOST_LINES:]
         hidden = len(turns) + len(self.faults.lines) - len(shown)
         return format_lines(shown) + ([f"  and {hidden} more faults or turns"] if hidden else [])
+
+    def _beside(self, messages: Collection[str]) -> set[str]:
+        return {msg for turn in self._turns_with(messages) for msg in turn.messages}
 
     def _turns_with(self, messages: Collection[str]) -> list[_Turn]:
         return [turn for turn in self._turns if turn.messages.keys() & messages]

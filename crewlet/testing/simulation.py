@@ -387,6 +387,8 @@ def _smallest(failed: _Played, this: _Play) -> _Played:
         return True
 
     shrink(failed.plan, fails, most_runs=60)
+    if not failed.plan.decisions and failed.timeline.faults.lines:
+        fails(replace(failed.plan, drills=False))
     return failed
 
 
@@ -402,6 +404,13 @@ def _last_records(outcome: Outcome, named: set[str]) -> list[Record]:
     return [record for record in outcome.last if not named or record.msg in named][-SHOWN:]
 
 
+def _cause(smallest: Plan, timeline: Timeline, named: set[str]) -> list[str]:
+    drilled = bool(timeline.faults.lines)
+    if drilled and not smallest.decisions and named and not timeline.has_cut(named):
+        return ["no fault cut these turns"]
+    return faults.format_decisions(smallest.decisions, drilled=drilled)
+
+
 def _failure_text(
     outcome: Outcome, smallest: Plan, about: Sequence[str], timeline: Timeline
 ) -> str:
@@ -414,7 +423,7 @@ def _failure_text(
             f"{first.invariant} at {first.t:.3f} s, step {first.step}: {first.text}",
             *timeline.lines(named),
             *(["the last records:", *map(format_record, records)] if records else []),
-            *faults.format_decisions(smallest.decisions, drilled=bool(timeline.faults.lines)),
+            *_cause(smallest, timeline, named),
             *about,
         ]
     )

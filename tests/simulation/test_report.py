@@ -63,6 +63,7 @@ def test_the_guides_handler_charges_each_event_once():
 def test_a_key_with_the_turns_id_fails_and_the_report_shows_the_kill_and_both_turns():
     error = failure("(turn.turn_id, event.id)")
     text = str(error)
+    assert "the drills that end each run are enough" in text
     assert "no fault at all" not in text and len(text.splitlines()) <= 24
     doubled = re.search(r"(m-\d+) was charged 2 times", text)[1]
     assert re.search(
@@ -81,6 +82,50 @@ def test_one_key_for_a_whole_turn_loses_a_charge_and_the_report_shows_that_turn(
     lost = re.search(r"(m-\d+) was never charged", text)[1]
     assert re.search(rf"turn of \w+ on n\d with m-.*, {lost}\b", text)
     assert "cut by the crash" in text and len(text.splitlines()) <= 24
+
+
+def retried(fails, *, named):
+    """The report on a handler that charges, and raises once for each event that `fails`."""
+
+    def make():
+        charges, seen = Counter(), set()
+
+        async def bill(turn):
+            ids = [event.id for event in turn.events if fails(event.id, seen)]
+            charges.update(ids)
+            if any(charges[id] == 1 for id in ids):
+                raise ValueError("after the charge")
+
+        def once(record):
+            seen.add(record.code)
+            if record.kind == "over" and charges:
+                return f"{next(iter(charges)) if named else 'an order'} was charged twice"
+            return None
+
+        return bill, {"once": once}
+
+    with pytest.raises(Promise) as caught:
+        simulate(COMPANY, make=make, seeds=[0], minutes=0.5)
+    handler, invariants = make()
+    again = play(caught.value.plan, COMPANY, handler, seconds=30, invariants=invariants)
+    assert again.digest == caught.value.outcome.digest
+    return str(caught.value)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(1616)
+@pytest.mark.parametrize("named", [True, False])
+def test_a_charge_that_a_retry_repeats_needs_no_fault(named):
+    text = retried(lambda id, seen: id == "m-1", named=named)
+    assert "it needs no fault at all" in text and "drill" not in text
+    assert "m-1 again" in text
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(1616)
+def test_a_drill_that_only_sent_the_message_is_not_blamed():
+    text = retried(lambda id, seen: "leader_back" in seen and "lift" in seen, named=True)
+    assert "no fault cut these turns" in text and "are enough" not in text
 
 
 def test_the_command_names_the_faults_of_the_drills(monkeypatch, capsys):
