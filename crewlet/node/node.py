@@ -46,6 +46,7 @@ from crewlet.node.http_ports import DashboardPort, WebhookPort
 from crewlet.node.joint_stop import wait_for_stopping_peers
 from crewlet.node.parts import NodeOptions, NodeParts
 from crewlet.node.request import request_answer
+from crewlet.node.revisions.node_status import RevisionStatus
 from crewlet.node.seat_factory import Reflect
 from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.node.send import new_task, store_task
@@ -98,18 +99,13 @@ class Node(FeatureAttributes):
     ) -> None:
         logs.use_standard_logging()
         loaded = company if isinstance(company, Company) else load_company(Path(company))
+        self._given_company = loaded
         self.current = CurrentCompany(loaded, self._build_handlers)
         self.settings = checked_settings(settings or NodeSettings(), own_broker=broker is None)
         self.clock: Clock = clock or SystemClock()
-        self.turns = TurnRegistry(self.settings.node.max_concurrent)
-        self.overdue_calls = OverdueCalls()
         self.stopping = asyncio.Event()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.protocol: int = PROTOCOL
-        self.lost = False
-        self.failed = False
-        self.failure = ""
-        self.disowned: tuple[str, ...] = ()
         if folder is None and not isinstance(company, Company):
             folder = Path(company).parent
         # Absolute, because a handler may change the process's working directory.
@@ -121,6 +117,7 @@ class Node(FeatureAttributes):
         self._given_broker = broker
         self._closers = AsyncExitStack()
         self._early_listeners: list[Callable[[str, Event], None]] = []
+        self._early_callbacks: list[Callable[[str, str], None]] = []
         self.features = list(FEATURES)
         """Internal: a test may add a feature before the start."""
         self._options = NodeOptions(
@@ -137,11 +134,22 @@ class Node(FeatureAttributes):
             on_failure=self._on_failure,
             on_id_taken=self._on_id_taken,
         )
+        self._watchdog = Watchdog(self.settings.lease.valid_s) if watchdog else None
+        self._is_started = False
+        self._reset()
+
+    def _reset(self) -> None:
+        """Make all that belongs to one run, from a start to its stop."""
+        self.turns = TurnRegistry(self.settings.node.max_concurrent)
+        self.overdue_calls = OverdueCalls()
+        self.lost = False
+        self.failed = False
+        self.failure = ""
+        self.disowned: tuple[str, ...] = ()
         self.api = NodeApi(self._options.dashboard_port, lambda: self.parts)
         self.live = self.api.live
         self._core: NodeCore | None = None
         self._drained: NodeDrained | None = None
-        self._watchdog = Watchdog(self.settings.lease.valid_s) if watchdog else None
 
     # -- start and stop ---------------------------------------------------------------
 
@@ -149,12 +157,29 @@ class Node(FeatureAttributes):
         """Start all parts in order. If one fails, stop the others again.
 
         Raises a CrewletError that says what to do, or a BrokerError if the broker does not
-        answer."""
+        answer. A node that has stopped can start again, also on another event loop."""
+        if self._is_started:
+            raise NodeRefused("the node has already started: stop it first")
+        if self._loop is not None:
+            self._forget_last_run()
+        self._is_started = True
+        self._closers.callback(setattr, self, "_is_started", False)
         try:
             await self._start()
         except BaseException:
             await self._closers.aclose()
             raise
+
+    def _forget_last_run(self) -> None:
+        if self._loop is not asyncio.get_running_loop():
+            self.stopping = asyncio.Event()  # an event is bound to the loop of its first wait
+        elif self._drained is not None or self.lost or self.failed:  # else a stop is still due
+            self.stopping.clear()
+        self._reset()
+        self.current.company = self._given_company
+        self.current.status = RevisionStatus()
+        for name in ("parts", "runtime"):
+            vars(self).pop(name, None)
 
     async def _start(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -350,7 +375,7 @@ class Node(FeatureAttributes):
 
     @company.setter
     def company(self, company: Company) -> None:
-        self.current.company = company
+        self.current.company = self._given_company = company
 
     @property
     def hands(self) -> SeatHandlers:
@@ -433,9 +458,10 @@ class Node(FeatureAttributes):
             ):
                 heard(event.value("agent_role", str, ""), event.value("answer", str, ""))
 
-        if self._core is not None:
+        if self._is_started and self._core is not None:
             self.queue.add_listener(listener)
-        else:
+        elif heard not in self._early_callbacks:  # a lifespan repeats this before each start
+            self._early_callbacks.append(heard)
             self._early_listeners.append(listener)
 
     def consumed(self, handle: str, box: str) -> ConsumerSpec:

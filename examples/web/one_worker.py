@@ -1,5 +1,7 @@
 """A node inside a FastAPI application: `uvicorn one_worker:app`."""
 
+import asyncio
+import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -16,10 +18,22 @@ async def shout(turn: Turn) -> str:
 node = Node(parse_company("{name: Acme, roles: [{name: dev}]}"), turn=shout, web=False)
 
 
+async def end_with_the_node() -> None:
+    await node.stopping.wait()  # as after `crewlet drain`
+    try:
+        await node.stop()  # ends the waiting calls, for which the server would wait
+    finally:
+        signal.raise_signal(signal.SIGTERM)
+
+
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with node:
-        yield
+        watch = asyncio.create_task(end_with_the_node())
+        try:
+            yield
+        finally:
+            watch.cancel()
 
 
 app = FastAPI(lifespan=lifespan)
