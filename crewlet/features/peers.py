@@ -42,13 +42,20 @@ class NodeReply(Struct, frozen=True):
 
 
 async def ask_peer(
-    broker: CompanyBroker, peer: str, verb: str, args: Struct, caller: Caller, kind: type[T]
+    broker: CompanyBroker,
+    peer: str,
+    verb: str,
+    args: Struct,
+    caller: Caller,
+    kind: type[T],
+    *,
+    within_s: float = WAIT_S,
 ) -> list[T]:
     """Return the rows of a verb on `peer`; none if it is silent or does not know the verb."""
     body = msgspec.json.encode(NodeRequest(verb, Raw(msgspec.json.encode(args)), caller))
     with contextlib.suppress(BrokerError, msgspec.MsgspecError):
         subject = topics.node_control(peer)
-        for answer in await broker.ask(subject, body, wanted=1, within_s=WAIT_S):
+        for answer in await broker.ask(subject, body, wanted=1, within_s=within_s):
             rows = msgspec.json.decode(answer, type=NodeReply).rows
             return [msgspec.json.decode(row, type=kind) for row in rows]
     return []

@@ -31,6 +31,9 @@ KNOWN: Final = 20
 SHOWN: Final = 64
 """Maximum length of user input that an error repeats, in characters."""
 
+MISSED_S: Final = 24 * 3600.0
+"""How long a dead node is missed, unless the cluster lacks it. It may never be meant to return."""
+
 log = structlog.get_logger(__name__)
 
 _STATE_NAMES: Final = {
@@ -118,6 +121,23 @@ class FleetService:
     async def states(self) -> Mapping[str, str]:
         """Return the state of each known node, this one included."""
         return {row.id: row.state for row in await self.nodes()}
+
+    def missed(self) -> Sequence[str]:
+        """Return the ids of the other nodes that ended without a drain, and should return."""
+        sessions = self._cache.sessions()
+        cluster = self._core.settings.stream.cluster
+        present = sum(_has_data(one) and not one.released for one in sessions)
+        lacks_member = cluster is not None and present < len(cluster.peers)
+        return [
+            one.node
+            for one in sessions
+            if _has_died(one) and one.node != self._core.node_id
+            if (lacks_member and _has_data(one)) or self._ran_lately(one.node)
+        ]
+
+    def _ran_lately(self, node: str) -> bool:
+        is_recent = self._now() - self._cache.seen_at(node) < MISSED_S
+        return is_recent and self._cache.has_seen_alive(node)
 
     async def others(self) -> Sequence[str]:
         """Return the ids of the other nodes that serve, beginning with the next after this one."""
@@ -268,7 +288,17 @@ class FleetService:
 
     def _check_serving(self) -> None:
         if self._core.stopping.is_set():
-            raise NodeRefused(f"{self._core.node_id} is stopping; start it again with `crewlet up`")
+            raise NodeRefused(f"{self._core.node_id} is stopping; then repeat its `crewlet up`")
 
     def _now(self) -> float:
         return self._core.clock.monotonic()
+
+
+def _has_died(session: Lease) -> bool:
+    """A node that stops says that it leaves. A deleted row has no revision, and says nothing."""
+    return session.released and session.revision > 0 and LEAVING not in session.about
+
+
+def _has_data(session: Lease) -> bool:
+    roles = session.about.get(ROLES, "").split()
+    return not roles or "data" in roles

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from unittest import mock
 
 import pytest
+from msgspec.structs import force_setattr
 
 from actors.admin import Refused
+from crewlet.broker.settings import ClusterSettings, StreamSettings
 from crewlet.turn import Turn, Unavailable
 from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
@@ -96,6 +99,32 @@ def test_a_node_that_does_not_answer_is_named_and_a_stopped_one_is_not():
         assert found == [("node_silent", "n2")] and "n2" in message
         await two.node.stop()
         await asyncio.sleep(5)
+        assert await codes(one) == []
+
+    on_nodes(test, "n1", "n2")
+
+
+@pytest.mark.certifies(1613)
+def test_a_node_that_died_is_named_for_a_day_and_no_other():
+    async def test(one: Operated, two: Operated, three: Operated) -> None:
+        await asyncio.sleep(30)
+        three.node.broker.crash()
+        await asyncio.sleep(60)
+        assert await codes(one) == await codes(two) == [("node_gone", "n3", "")]
+        assert "n3 is gone" in str(await one.ask("report"))
+        with mock.patch("crewlet.node.fleet.MISSED_S", 30):
+            assert not one.node.fleet.missed()
+            cluster = ClusterSettings(peers=("a:1", "b:1", "c:1"))
+            force_setattr(one.node.settings, "stream", StreamSettings(cluster=cluster))
+            assert one.node.fleet.missed() == ["n3"]  # a member is missed until it returns
+
+    on_nodes(test, "n1", "n2", "n3")
+
+
+@pytest.mark.certifies(1613)
+def test_a_node_whose_broker_is_slow_is_not_called_silent(monkeypatch):
+    async def test(one: Operated, two: Operated) -> None:
+        monkeypatch.setattr(two.node.broker, "list", lambda _: asyncio.sleep(4, []))
         assert await codes(one) == []
 
     on_nodes(test, "n1", "n2")

@@ -23,7 +23,7 @@ def ago(minutes):
 
 
 def alarms_of(**facts):
-    if facts.keys() <= {"silent", "unplaceable", "dead"}:
+    if facts.keys() <= {"silent", "missed", "unplaceable", "dead"}:
         return fleet_alarms(FleetFacts(now=NOW, **facts))
     return node_alarms(NodeFacts(node="n1", now=NOW, **facts))
 
@@ -57,6 +57,7 @@ RAISED = [
     ("broker_away", NOW, {"connected": False, "trouble": Trouble(SERVER_DOWN, "down", "wait")}),
     ("storage_full", NOW, {"trouble": Trouble(STORAGE_FULL, "full", "free space")}),
     ("node_silent", NOW, {"silent": ("n2",)}),
+    ("node_gone", NOW, {"missed": ("n2",)}),
     ("node_behind", NOW, {"behind": "3: no module x"}),
     ("seats_unplaceable", NOW, {"unplaceable": {"dev": "n1: no gpu"}}),
     ("handler_stuck", ago(9), {"turns": (RunningTurn("t", "dev", "c", ago(9), "timed out"),)}),

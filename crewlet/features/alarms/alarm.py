@@ -13,6 +13,7 @@ CODES: Final = (
     "broker_away",
     "storage_full",
     "node_silent",
+    "node_gone",
     "node_behind",
     "seats_unplaceable",
     "handler_stuck",

@@ -76,10 +76,11 @@ class FleetFacts(Struct, frozen=True, kw_only=True):
     """What is the same on every node. `unplaceable` says for each seat why no node may run it.
 
     `backlogs` are those of the router and of seats without a node. `silent` are the nodes whose
-    session has run out."""
+    session has run out, and `missed` those that have died."""
 
     now: datetime
     silent: tuple[str, ...] = ()
+    missed: tuple[str, ...] = ()
     unplaceable: Mapping[str, str] = field(default_factory=dict)
     backlogs: tuple[Backlog, ...] = ()
     dead: DeadLetters | None = None

@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 PARTIAL: Final = 4
 """The exit code of a listing that is incomplete."""
 
+PEER_S: Final = 7.0
+"""Longer than a node waits for its broker, so that a slow broker makes no node look silent."""
+
 
 class Report(Struct, frozen=True):
     """A node's alarms as one row, so that a node without alarms differs from a silent one."""
@@ -116,7 +119,7 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
     of_peers = [alarm for report in reports for one in report for alarm in one.alarms]
     # A node before 0.4.0 advises only in words.
     found += [replace(one, remedies=one.remedies or remedies_in(one.fix)) for one in of_peers]
-    named = {alarm.node for alarm in found if alarm.code == "node_silent"}
+    named = {alarm.node for alarm in found if alarm.code in ("node_silent", "node_gone")}
     found += alarms.of_unanswered(peer for peer in missing if peer not in named)
     return rules.ordered(found), missing
 
@@ -124,7 +127,9 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
 async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:
     if not host.broker.connected:
         return []
-    return await ask_peer(host.broker, peer, "alarms.local", Nothing(), caller, Report)
+    return await ask_peer(
+        host.broker, peer, "alarms.local", Nothing(), caller, Report, within_s=PEER_S
+    )
 
 
 async def _known_here(alarms: NodeAlarms) -> list[Alarm]:

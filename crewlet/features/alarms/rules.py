@@ -63,7 +63,12 @@ def node_alarms(facts: NodeFacts) -> list[Alarm]:
 
 def fleet_alarms(facts: FleetFacts) -> list[Alarm]:
     """Return the alarms that any node can raise."""
-    found = [*_unplaceable(facts), *_dead(facts), *_stalled(facts.backlogs, facts.now)]
+    found = [
+        *_gone(facts),
+        *_unplaceable(facts),
+        *_dead(facts),
+        *_stalled(facts.backlogs, facts.now),
+    ]
     found += [silent(node, "has not renewed its session", facts.now) for node in facts.silent]
     return ordered(found)
 
@@ -224,15 +229,15 @@ def _refused(facts: NodeFacts) -> Iterator[Alarm]:
                 count=one.count,
                 text=f"{counted(one.count, 'webhook')} of {one.source} got status {one.status}, "
                 f"the last at {one.last:%H:%M:%S} UTC: {one.reason}",
-                fix=f"{_remedy(one)}, then redeliver them at the sender",
+                fix=f"{_remedy(one, facts.node)}, then redeliver them at the sender",
             )
 
 
-def _remedy(refusal: Refusal) -> str:
+def _remedy(refusal: Refusal, node: str) -> str:
     if refusal.status in (401, 403):
         return "give the sender and the company file the same secret"
     if refusal.status >= 500 or refusal.status == 429:
-        return "check the node with `crewlet status`"
+        return f"check the node with `crewlet status --on {node}`"
     return "correct the webhook's settings at the sender or in the company file"
 
 
@@ -264,6 +269,18 @@ def _history(facts: NodeFacts) -> Iterator[Alarm]:
             text=f"a node was missing from {facts.partial_reads} of "
             f"{counted(facts.reads, 'history read')} in the last five minutes",
             fix="`crewlet events -n 1` names the node; start it, or check its network",
+        )
+
+
+def _gone(facts: FleetFacts) -> Iterator[Alarm]:
+    for node in facts.missed:
+        yield Alarm(
+            code="node_gone",
+            since=facts.now,
+            node=node,
+            text=f"{node} is gone without a drain: it has died or lost its network",
+            fix=f"check its machine, and start it with its own `--node` and `--data` ({_NODES})",
+            remedies=(_NODES,),
         )
 
 

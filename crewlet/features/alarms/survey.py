@@ -118,6 +118,7 @@ class Survey:
             backlogs=await self._with_ages(backlogs, ages=ages),
             now=host.clock.now(),
             silent=tuple(id for id in nodes if nodes[id] == "silent" and id != host.node_id),
+            missed=tuple(fleet.missed()),
             unplaceable={handle: why for handle, why in barred.items() if why},
             dead=self._dead,
         )
