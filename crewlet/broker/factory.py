@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from typing import Final, assert_never
@@ -22,10 +23,11 @@ from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
 from crewlet.broker.jetstream.credentials import address_of
 from crewlet.broker.logs import LogRefused
 from crewlet.broker.port import CompanyBroker
+from crewlet.broker.server import store_mark
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.server.leaf_monitor import LinkWatch
 from crewlet.broker.server.log_monitor import LogTail
-from crewlet.broker.settings import StreamSettings, checked, leaf_link, membership
+from crewlet.broker.settings import STORE, StreamSettings, checked, leaf_link, membership
 from crewlet.broker.snapshots import STAGED
 from crewlet.errors import BrokerRefused
 
@@ -261,10 +263,18 @@ async def _embedded(
         else LeafBroker(server, settings, node_id, tail, lease_ttl_s, seal)
     )
     try:
+        _mark_default_store(data_dir / STORE, store_mark.mark_of(member))
         return await _started(broker)
     except BaseException:
         await broker.stop()
         raise
+
+
+def _mark_default_store(folder: Path, mark: store_mark.Mark | None) -> None:
+    """A start without the node file opens this store, whatever the member's `store_dir` is."""
+    with suppress(OSError):  # such a start could not write there either
+        if mark is not None and not store_mark.has_streams(folder):
+            store_mark.write(folder, mark)
 
 
 async def _started(broker: CompanyBroker) -> CompanyBroker:

@@ -304,7 +304,7 @@ def checked_cluster(cluster: ClusterSettings, replicas: int) -> None:
     if not cluster.secret and not cluster.secret_file:
         raise ConfigError(
             f"stream.cluster needs a secret that all its nodes share: set {SECRET_VARIABLE}, or "
-            "name a file with stream.cluster.secret_file (openssl rand -hex 32)"
+            "name a file with stream.cluster.secret_file (for a new fleet: openssl rand -hex 32)"
         )
     _check_leaves(cluster)
 

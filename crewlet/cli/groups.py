@@ -25,7 +25,7 @@ SYNONYMS: Final = {
 
 HINTS: Final = {
     "start": "`crewlet up` starts a node",
-    "restart": "`crewlet stop` stops the node, and `crewlet up` starts it again",
+    "restart": "`crewlet stop` stops the node, and `crewlet up` with the same options starts it",
     "logs": "the log is the output of `crewlet up`; `crewlet events` shows what happened",
 }
 """What to use for words that other tools have as commands."""

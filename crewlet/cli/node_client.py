@@ -13,6 +13,7 @@ from typing import Final
 
 import click
 
+from crewlet import last_start
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, Failed
 from crewlet.cli.options import DEFAULT_DATA, ON
@@ -131,7 +132,11 @@ def not_running(data: Path) -> str:
 
     It also mentions `--data`, because a node may be running on another folder.
     """
-    start = "crewlet up"
-    if data != DEFAULT_DATA:
-        start += f" --data {shlex.quote(str(data))}"
+    start = command_for(data, "up", *last_start.arguments_of(data))
     return f"no crewlet node runs on {data}; start one with `{start}`, or name its folder: {NAMED}"
+
+
+def command_for(data: Path, *words: str) -> str:
+    """Return a command for the node of this data folder."""
+    is_default = data.absolute() == DEFAULT_DATA.absolute()
+    return shlex.join(["crewlet", *words, *(() if is_default else ("--data", str(data)))])

@@ -23,7 +23,7 @@ from actors import syscalls
 from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
-from crewlet.cli.node_client import POLL_S, NoNode, ask
+from crewlet.cli.node_client import POLL_S, NoNode, ask, command_for
 from crewlet.cli.options import company_argument, data_option, examples, output_option
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import group
@@ -246,7 +246,7 @@ def install(company: Path, node: Path | None, dry_run: bool, data: Path, out: Ou
         _print(out, {"name": service.name, "file": str(service.file), "text": text}, text)
         return
     _install(service, text)
-    lines = [f"installed {service.file}", "login     crewlet dashboard"]
+    lines = [f"installed {service.file}", f"login     {command_for(data, 'dashboard')}"]
     if syscalls.MACOS:
         lines += [f"log       {service.log}"]
     else:
@@ -312,7 +312,8 @@ def _restore(service: Service, earlier: str) -> None:
     with suppress(Failed):
         service.write(earlier)
         service.start()
-        note("the earlier service is back; `crewlet status` shows whether its node runs")
+        status = command_for(service.data, "status")
+        note(f"the earlier service is back; `{status}` shows whether its node runs")
 
 
 def _note_differences(company: Path) -> None:
@@ -356,7 +357,7 @@ def _refuse_a_running_node(data: Path) -> None:
         list(ask(data, "status"))
     except NoNode:
         return
-    raise Failed(f"a node runs on {data}; stop it first: `crewlet stop`", REFUSED)
+    raise Failed(f"a node runs on {data}; stop it first: `{command_for(data, 'stop')}`", REFUSED)
 
 
 def _print(out: Output, row: dict[str, str], text: str) -> None:

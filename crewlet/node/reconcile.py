@@ -186,7 +186,8 @@ class RevisionReconciler:
             )
 
     def _start_with_active(self, active: Revision) -> None:
-        hint = "fix the problem, or replace the revision with a valid file: `crewlet up --apply`"
+        apply = "`crewlet up --apply` with the same options"
+        hint = f"fix the problem, or replace the revision with a valid file: {apply}"
         try:
             company = parsed(active, self._current.variables())
             handlers = self._current.build_handlers(company)
@@ -199,7 +200,7 @@ class RevisionReconciler:
         self.notice = (
             f"revision {active.number} is active, applied by {active.by} at "
             f"{active.at:%Y-%m-%d %H:%M:%S} UTC: the node runs it instead of the file; "
-            "`crewlet up --apply` replaces it with the file"
+            f"{apply} replaces it with the file"
         )
         log.warning("file_not_applied", revision=active.number, by=active.by)
 

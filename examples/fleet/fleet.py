@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import os
 import secrets
+import shlex
 import signal
 import sys
 from pathlib import Path
@@ -29,10 +30,14 @@ def secret_of(data: Path) -> str:
     return path.read_text().strip()
 
 
+def command(name: str, data: Path) -> list[str]:
+    files = (HERE / "company.yaml", "--node", HERE / f"{name}.yaml", "--data", data / name)
+    return [sys.executable, "-m", "crewlet", "up", *map(str, files)]
+
+
 async def start(name: str, data: Path, env: dict[str, str]) -> asyncio.subprocess.Process:
     return await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "crewlet", "up", HERE / "company.yaml"),
-        *("--node", HERE / f"{name}.yaml", "--data", data / name),
+        *command(name, data),
         env=env,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
@@ -41,11 +46,14 @@ async def start(name: str, data: Path, env: dict[str, str]) -> asyncio.subproces
     )
 
 
-async def show(name: str, node: asyncio.subprocess.Process) -> None:
+async def show(name: str, node: asyncio.subprocess.Process, data: Path) -> None:
     assert node.stdout is not None
     async for line in node.stdout:
         print(f"{name} | {line.decode(errors='replace').rstrip()}", flush=True)
     print(f"{name} | ended with {await node.wait()}", flush=True)
+    if node.returncode:
+        secret = f"CREWLET_CLUSTER_SECRET=$(cat {shlex.quote(str(data / 'cluster.secret'))})"
+        print(f"{name} | to start it again: {secret} {shlex.join(command(name, data))}", flush=True)
 
 
 async def stop(nodes: dict[str, asyncio.subprocess.Process]) -> None:
@@ -69,7 +77,7 @@ async def main(data: Path) -> int:
     env = {**os.environ, "CREWLET_CLUSTER_SECRET": secret_of(data), "PYTHONUNBUFFERED": "1"}
     stop_requested, loop = asyncio.Event(), asyncio.get_running_loop()
     nodes = {name: await start(name, data, env) for name in NODES}
-    shown = [asyncio.create_task(show(name, node)) for name, node in nodes.items()]
+    shown = [asyncio.create_task(show(name, node, data)) for name, node in nodes.items()]
 
     def on_signal() -> None:
         if stop_requested.is_set():

@@ -26,7 +26,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.broker.health import SERVER_DOWN, Trouble
 from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.server import files as server_files
-from crewlet.broker.server import launch
+from crewlet.broker.server import launch, store_mark
 from crewlet.broker.server.config import ServerPlan, configuration
 from crewlet.broker.server.files import LOG
 from crewlet.broker.server.log_monitor import LOOK_S, DiskWatch, LogTail, PeerRefusals
@@ -220,9 +220,8 @@ class EmbeddedServer:
         server_files.prepare_folder(self._folder)
         await self._lock.take()
         try:
-            if self._plan.member is not None and self._plan.member.routed:
-                server_files.check_store(self._folder)
-                await refuse_namesake(self._plan.member)
+            if self._stores:
+                await self._claim_store()
             server_files.clean(self._folder)
             self._program = server_files.find_program()
             await server_files.check_version(self._program)
@@ -230,6 +229,16 @@ class EmbeddedServer:
         except BaseException:
             await self._end()
             raise
+
+    async def _claim_store(self) -> None:
+        member = self._plan.member
+        if member is not None and (mark := store_mark.mark_of(member)):
+            store_mark.check_member(self._folder, mark)
+            await refuse_namesake(member)
+            store_mark.write(self._folder, mark)
+        else:
+            store_mark.check_alone(self._folder)
+            store_mark.note_alone(self._folder)
 
     async def _end(self) -> None:
         try:

@@ -112,19 +112,6 @@ def prepare_folder(folder: Path) -> None:
     run.chmod(0o700)
 
 
-def check_store(folder: Path) -> None:
-    """Raise BrokerRefused if the store belongs to a standalone server. As a cluster member it would
-    silently start with empty streams, hiding the stored messages (measured)."""
-    kept = folder / "jetstream" / "$G" / "streams"
-    shared = folder / "jetstream" / "$SYS" / "_js_"
-    if kept.is_dir() and any(kept.iterdir()) and not shared.is_dir():
-        raise BrokerRefused(
-            f"{folder} has the messages of a standalone broker, and a cluster would start without "
-            "them: process them with the old settings, then "
-            "give this member another stream.store_dir"
-        )
-
-
 def clean(folder: Path) -> None:
     """Remove the files of one run. The log is kept."""
     shutil.rmtree(folder / SCRATCH, ignore_errors=True)

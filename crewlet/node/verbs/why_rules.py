@@ -98,7 +98,9 @@ def reasons(facts: Facts) -> list[Reason]:
 
 def _node(facts: Facts) -> Iterator[Reason]:
     if facts.stopping:
-        yield Reason("stopping", f"{facts.node} is stopping: it starts nothing; `crewlet up`")
+        yield Reason(
+            "stopping", f"{facts.node} is stopping: it starts nothing; repeat its `crewlet up`"
+        )
     if facts.trouble is not None:
         yield Reason(facts.trouble.code, str(facts.trouble))
     elif not facts.connected:

@@ -30,7 +30,10 @@ function LoggedOut({ state, why, signIn }) {
             </p>
             <pre class="json">crewlet dashboard</pre>
             <p class="muted">A link works once and expires after a short time.</p>`
-        : html`<p>This page tries again by itself. <code>crewlet up</code> starts a node.</p>`}
+        : html`<p>
+            This page tries again by itself. If the node has stopped, run
+            <code>crewlet up</code> with the same options as before.
+          </p>`}
     </div>
   </main>`;
 }

@@ -1,0 +1,118 @@
+"""Keeps a store from being opened as something else than it is.
+
+nats-server opens any store. A member's store that runs alone is a second company, and a cluster
+silently drops what a store has taken alone. Two members with one history could both vote with it.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+
+from crewlet import disk
+from crewlet.broker.settings import ClusterMember
+from crewlet.errors import BrokerRefused
+
+MARK: Final = "member.json"
+GUIDE: Final = "docs/guide/fleet.md"
+
+log = structlog.get_logger(__name__)
+
+
+class Mark(Struct, frozen=True):
+    """The member that last ran on a store. If the file is damaged, its names are unknown."""
+
+    node: str = ""
+    cluster: str = ""
+    ran_alone: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.node} in the cluster {self.cluster}" if self.node else "a cluster's member"
+
+
+def mark_of(member: ClusterMember | None) -> Mark | None:
+    """None for a server that runs alone, as the only member of a cluster does."""
+    return Mark(member.server, member.settings.name) if member and member.routed else None
+
+
+def check_alone(folder: Path) -> None:
+    """Raise BrokerRefused if the store is a member's."""
+    found = _read(folder)
+    if found is not None and not found.ran_alone:
+        raise BrokerRefused(
+            f"{folder} belongs to {found}. Alone it would be a second company, whose work the "
+            "fleet never gets: start it with its node file (`--node NODE.yaml`), whose "
+            f"stream.cluster names all members. To go from a fleet to one node, see {GUIDE}"
+        )
+
+
+def check_member(folder: Path, wanted: Mark | None = None) -> None:
+    """Raise BrokerRefused if the store has messages that are not those of the member `wanted`."""
+    if not has_streams(folder):  # so a wrong name can be corrected during the first boot
+        return
+    found = _read(folder) or Mark()
+    if found.ran_alone:
+        raise BrokerRefused(
+            f"{folder} has run without its cluster, which would drop what it has taken since. If "
+            "the other members run, let it finish its messages alone, then start this member with "
+            f"an empty data folder. Otherwise restore a backup of it into a new fleet ({GUIDE})"
+        )
+    if not _has_cluster_files(folder):
+        raise BrokerRefused(
+            f"{folder} has the messages of a standalone broker, and a cluster would start without "
+            "them: process them with the old settings, then "
+            "give this member another stream.store_dir"
+        )
+    if found.node and wanted and found != wanted:
+        raise BrokerRefused(
+            f"{folder} belongs to {found}, but this node is {wanted}: give --node and --data of "
+            f"the same member. If the folder is a copy, start {wanted.node} with an empty data "
+            f"folder while the other members run ({GUIDE})"
+        )
+
+
+def note_alone(folder: Path) -> None:
+    """Warn of an unmarked store with a cluster's files, and keep it from joining again.
+
+    It is not refused, because it may have run alone before stores were marked."""
+    if _has_cluster_files(folder):
+        note = (
+            "this store was a cluster member's, and now runs alone. If its fleet still runs, this "
+            "is a second company: stop it, and start the member with --node and an empty data "
+            f"folder. Otherwise see {GUIDE}, From a fleet to one node"
+        )
+        log.warning("broker_member_runs_alone", folder=str(folder), note=note)
+        write(folder, Mark(ran_alone=True))
+
+
+def write(folder: Path, mark: Mark) -> None:
+    """Raises OSError."""
+    if _read(folder) != mark:
+        folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        new = folder / f"{MARK}.new"
+        new.touch(mode=0o600)
+        new.write_bytes(msgspec.json.encode(mark))
+        disk.flush([new])
+        new.replace(folder / MARK)
+        disk.flush([folder])
+
+
+def has_streams(folder: Path) -> bool:
+    return any(folder.glob("jetstream/$G/streams/*"))
+
+
+def _has_cluster_files(folder: Path) -> bool:
+    return (folder / "jetstream" / "$SYS" / "_js_").is_dir()
+
+
+def _read(folder: Path) -> Mark | None:
+    try:
+        return msgspec.json.decode((folder / MARK).read_bytes(), type=Mark)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return Mark()
