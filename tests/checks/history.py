@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from crewlet.features.checks.machine import inputs, pull_inputs, rules, stored
 from crewlet.features.checks.machine.pull import Comparison, Job, PullRequest, Review
-from crewlet.features.checks.machine.pull_rules import JUDGED
+from crewlet.features.checks.machine.pull_rules import is_read
 from crewlet.features.checks.machine.row import Ask
 from crewlet.features.checks.machine.yes import Remark
 from crewlet.turns.runs.request import Verdict
@@ -161,7 +161,7 @@ class Play:
                 self._give(inputs.Held(HOLD))
             elif self._is_for_lander():
                 self._check(in_turn=False)
-            elif row.has_pull and row.state in JUDGED:
+            elif row.has_pull and is_read(row):
                 self._follow()
             if "merged" in self.history:
                 return

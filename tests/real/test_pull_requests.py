@@ -207,7 +207,7 @@ def test_a_commit_that_arrives_just_before_the_merge_is_checked_and_needs_a_yes(
         assert team.on_main("a.txt") == ""
         forge.push("crewlet/dev/eng-1", "echo mine > a.txt")
         team.ci(key)
-        assert "commits of a person" in team.say(key, "yes")["check"]
+        assert "A person has pushed" in team.say(key, "yes")["check"]
         team.until_state(key, "done")
         assert team.on_main("a.txt") == "mine"
         assert len(team.requests[key]) == 4

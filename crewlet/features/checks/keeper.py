@@ -162,5 +162,10 @@ class Keepers:
         return self._keepers.get(seat) if is_here else None
 
 
+def is_in_turn(keeper: Keeper, row: Landing) -> bool:
+    turns = keeper.host.turns.all_of(row.seat)
+    return any(turn.conversation in row.conversations for turn in turns)
+
+
 def _revision(fence: Fence | None) -> int:
     return 0 if fence is None else fence.revision

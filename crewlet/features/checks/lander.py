@@ -25,12 +25,13 @@ from crewlet.errors import CrewletError
 from crewlet.features.checks import answers, upgrade
 from crewlet.features.checks.by_hand import MergesByHand
 from crewlet.features.checks.git.trial import Tips
-from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.keeper import Keeper, is_in_turn
 from crewlet.features.checks.machine import inputs, pull_inputs, retries
 from crewlet.features.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.people.moves import take_moves
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.turn import reviewer
 from crewlet.features.checks.turn.claims import can_mend
@@ -100,7 +101,7 @@ class Lander:
                 await answers.take_ahead(self._keeper)
             await answers.take_all(self._keeper)
         for row in list(rows.values()):
-            if is_full or row.effects or row.state not in _AT_REST:
+            if is_full or row.effects or row.moves or row.state not in _AT_REST:
                 with self._logging():
                     await self._look_at(row, is_full=is_full)
         self._free_since = {id: since for id, since in self._free_since.items() if id in rows}
@@ -117,6 +118,7 @@ class Lander:
             row = await keeper.apply(row, pull_inputs.Left())
         if row.state in ENDED:
             return
+        row = await self._after_moves(row)
         is_moved = spec is not None and not is_same_repo(self._host, spec.repo, row.repo)
         if spec is None or is_moved or (row.check and not spec.check):
             await keeper.apply(row, inputs.Withdrawn())
@@ -133,6 +135,14 @@ class Lander:
                 keeper.changed.set()
         elif row.id not in self._tasks and await self._is_due(row, is_full=is_full):
             self._start(row)
+
+    async def _after_moves(self, row: Landing) -> Landing:
+        if row.moves:
+            async with self._keeper.alone(row) as apply:
+                row = await apply(None)  # a turn may have claimed it again since the look began
+                for move in () if is_in_turn(self._keeper, row) else row.moves:
+                    row = await apply(inputs.MovedBack(move))
+        return await take_moves(self._keeper, row)
 
     async def _lost(self, row: Landing) -> tuple[str, ...]:
         """An exact read appends to the tracker's log, so it only confirms."""

@@ -26,6 +26,7 @@ from crewlet.features.checks.machine.evidence import Work, work_on
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.people.moves import moves_of
 from crewlet.features.checks.repositories import is_same_repo, place_of
 from crewlet.features.tracker.lookup import read_item
 from crewlet.turns.contract.branch import Branch
@@ -182,6 +183,8 @@ class Merger:
         hold = await holds.first(self.row) if spec.merges else None
         if remarks := await holds.since_yes(self._keeper.rows.get(self.row.id, self.row)):
             self.row = await apply(inputs.Remarked(remarks))
+        for move in await moves_of(self._host, self.row, exact=True):
+            self.row = await apply(inputs.MovedBack(move))
         passed = inputs.Passed(
             found,
             spec.merge,
@@ -191,6 +194,7 @@ class Merger:
             reviewer=spec.reviewer,
             is_paused=is_paused,
             doubt=doubt,
+            is_deleted=self._is_deleted and spec.merges,
         )
         self.row = await apply(passed)
         return self.row.check or found

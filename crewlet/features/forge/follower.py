@@ -14,7 +14,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.errors import CrewletError
-from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.keeper import Keeper, is_in_turn
 from crewlet.features.checks.machine import pull_inputs
 from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.row import Landing
@@ -23,7 +23,7 @@ from crewlet.features.forge import times
 from crewlet.features.forge.following import REASON_CHARS, Following
 from crewlet.features.forge.forges import Forges, reason_of
 from crewlet.features.forge.opening import open_once
-from crewlet.features.forge.visit import Visit, is_in_turn
+from crewlet.features.forge.visit import Visit
 from crewlet.features.outbound.failure import PostFailed
 
 _ERRORS: Final = (PostFailed, BrokerError, CrewletError, GitFailed, Damaged, OSError)

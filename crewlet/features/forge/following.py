@@ -11,10 +11,11 @@ from crewlet.features.checks.lander import check_again, job_for
 from crewlet.features.checks.machine import pull_inputs, queue
 from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import Due, PullRequest
-from crewlet.features.checks.machine.pull_rules import JUDGED
+from crewlet.features.checks.machine.pull_rules import is_read
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.checks.merge import Merger
+from crewlet.features.checks.people.moves import take_moves
 from crewlet.features.forge import description, presenting, queueing, reading, reviewers
 from crewlet.features.forge.comparison import compare
 from crewlet.features.forge.intake import Intake
@@ -72,7 +73,7 @@ class Following:
         if found.state != "open":
             await self._end(found)
             return ""
-        is_judged = visit.row.state in JUDGED and not visit.is_in_turn
+        is_judged = is_read(visit.row) and not visit.is_in_turn
         await presenting.follow_title(visit, found)
         if is_judged:
             subjects = await visit.subjects()
@@ -88,6 +89,7 @@ class Following:
         subjects = await visit.subjects()
         seen = await reading.read(visit.host, self._forge, visit.row, found, subjects, exact=exact)
         seen = await queueing.placed(visit, seen)
+        await take_moves(self._keeper, visit.row, exact=exact)
         async with self._keeper.alone(visit.row) as apply:
             self._expect_unchanged()
             visit.row = await apply(seen)

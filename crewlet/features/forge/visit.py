@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.keeper import Keeper, is_in_turn
 from crewlet.features.checks.machine.inputs import Input
 from crewlet.features.checks.machine.pull import Pull
 from crewlet.features.checks.machine.row import Landing
@@ -12,12 +12,6 @@ from crewlet.features.forge.client import Forge
 from crewlet.features.forge.description import Subject
 from crewlet.features.forge.forges import Forges
 from crewlet.features.forge.links import Link, place_of
-from crewlet.sources.native import TRACKER
-
-
-def is_in_turn(keeper: Keeper, row: Landing) -> bool:
-    conversations = {row.source.conversation, *(f"{TRACKER}:{key}" for key in row.keys)}
-    return any(turn.conversation in conversations for turn in keeper.host.turns.all_of(row.seat))
 
 
 class Visit:

@@ -11,7 +11,12 @@ from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.pull import Review
 from crewlet.features.checks.machine.pull_inputs import Seen
 from crewlet.features.checks.machine.row import Landing
-from crewlet.features.checks.machine.transitions import after_remarks
+from crewlet.features.checks.machine.transitions import (
+    after_remarks,
+    submitted,
+    with_check,
+    with_yes,
+)
 from crewlet.features.checks.machine.yes import Yes, objection
 
 MAX_USED: Final = 100
@@ -38,7 +43,18 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
     if outdated_at is not None and latest.at <= outdated_at:
         return row
     pull = replace(pull, used_reviews=(*used, latest.id)[-MAX_USED:])
-    return after_remarks(replace(row, pull=pull, yes=_yes_of(latest, row, seen)), seen.remarks)
+    row = replace(row, pull=pull, yes=_yes_of(latest, row, seen))
+    return _moved_on(after_remarks(row, seen.remarks))
+
+
+def _moved_on(row: Landing) -> Landing:
+    """A new yes replaces a claim, the verdict of the seat's `reviewer` and an earlier no."""
+    if row.yes is None or not row.approved_by:
+        return row
+    row = with_yes(row, row.yes)
+    if row.check is None or row.state not in ("passed", "reviewing", "declined"):
+        return row
+    return submitted(with_check(row, row.check.held_by("")))
 
 
 def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> Landing:

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from crewlet.errors import CrewletError
 from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.row import Hold, Item, Landing, Mender, Opinion, Source
+from crewlet.features.checks.machine.row import Hold, Item, Landing, Mender, Move, Opinion, Source
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.machine.yes import Remark
 from crewlet.turns.runs.request import Verdict
@@ -89,12 +89,25 @@ class Passed(Input, frozen=True):
     reviewer: str = ""
     is_paused: bool = False
     doubt: str = ""
+    is_deleted: bool = False
 
 
 class Remarked(Input, frozen=True):
     """What people have written on the items."""
 
     remarks: tuple[Remark, ...]
+
+
+class TakingBack(Input, frozen=True):
+    """A turn of the seat has moved an item back, and still runs."""
+
+    move: Move
+
+
+class MovedBack(Input, frozen=True):
+    """A person or a colleague has moved an item back, or a turn of the seat that has ended."""
+
+    move: Move
 
 
 class Reviewed(Input, frozen=True):

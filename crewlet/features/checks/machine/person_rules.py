@@ -17,6 +17,7 @@ from crewlet.features.checks.machine.transitions import (
     posted,
     submitted,
     with_check,
+    with_yes,
 )
 from crewlet.features.checks.machine.yes import Yes
 from crewlet.turns.runs.request import Verdict
@@ -55,8 +56,7 @@ def _accepted(row: Landing, given: Decided) -> Landing:
     )
     if row.yes is not None:
         yes = replace(yes, despite=yes.despite or row.yes.despite)
-    items = row.items if row.claims else tuple(replace(one, claim="done") for one in row.items)
-    row = replace(row, items=items, yes=yes)
+    row = with_yes(row, yes)
     if not row.has_pull:
         return approved(row, sentences.said_yes(row), in_turn=False)
     return submitted(with_check(row, row.check.held_by("")) if row.check else row)

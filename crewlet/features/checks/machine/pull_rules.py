@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from crewlet.events.bodies import WorkItem
 from crewlet.features.checks.machine import bots, pull_inputs, queue, sentences
+from crewlet.features.checks.machine.approvals import with_reviews
 from crewlet.features.checks.machine.inputs import Failed, Input, Passed, Stale
 from crewlet.features.checks.machine.pull import Head, Pull
 from crewlet.features.checks.machine.reason import Facts, Offer, outranks, ruling
@@ -52,7 +53,7 @@ from crewlet.features.checks.machine.yes import CLOCK_ERROR
 from crewlet.sources.native import TRACKER
 
 JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
-"""The states in which more counts of a pull request than whether it is open."""
+"""The states in which all that the forge shows counts, and not only a review."""
 
 MAX_EARLIER: Final = 100
 
@@ -187,13 +188,28 @@ def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
 # -- following -------------------------------------------------------------------------
 
 
+def is_read(row: Landing) -> bool:
+    """Whether more counts of its pull request than that it is open."""
+    return row.pull is not None and (row.state in JUDGED or row.is_mergeable)
+
+
 def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
-    _expect(row, *JUDGED)
+    _expect_read(row)
+    if row.state not in JUDGED:
+        return _only_reviews(row, given)
     return queue.after_reading(row, given)
 
 
+def _only_reviews(row: Landing, seen: pull_inputs.Seen) -> Landing:
+    """The work has passed, but is not left to its pull request. Only an approval moves it on."""
+    if seen.found.head == row.head:
+        return with_pull(with_reviews(row, seen, (row.head, *head_of(row).earlier)), due="")
+    approved = (one.commit for one in seen.reviews if one.approves and not one.is_agents)
+    return with_pull(row, due="fetch" if seen.found.head in approved else "")
+
+
 def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
-    _expect(row, *JUDGED)
+    _expect_read(row)
     if given.old != row.head:
         raise Stale(f"the branch is at {row.head[:7]} now")
     old = head_of(row)
@@ -204,7 +220,7 @@ def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
     new = submitted(with_new_work(row, given.work))
     if commit == old.update:
         return _updated(row, new)
-    return with_head(replace(new, needs_person=FOREIGN), is_foreign=True)
+    return with_head(replace(new, needs_person=FOREIGN, foreign=commit), is_foreign=True)
 
 
 def _updated(row: Landing, new: Landing) -> Landing:
@@ -273,6 +289,11 @@ def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:
     approved_at = row.yes.at if row.yes else None
     noticed_at = given.at - CLOCK_ERROR if given.at else None
     return max(filter(None, (row.refused_at, approved_at, noticed_at)), default=None)
+
+
+def _expect_read(row: Landing) -> None:
+    if not is_read(row):
+        raise Stale(f"the work is {row.state}")
 
 
 def _expect(row: Landing, *states: State) -> None:

@@ -56,6 +56,8 @@ def ruling(row: Landing, facts: Facts) -> Ruling:
         return Keep()
     if not (row.is_offered or row.approved_by):
         return Keep(sentences.UNCLAIMED)
+    if not all(row.has_yes_since(move.at) for move in row.moves):
+        return Hold("check", f"the answer of {row.seat}, which has moved its item back")
     if facts.hold is not None and not outranks(row, facts.hold, on_forge=facts.on_forge):
         return facts.hold
     if row.approved_by:
@@ -75,6 +77,8 @@ def outranks(row: Landing, hold: Hold, *, on_forge: bool) -> bool:
 
 
 def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
+    if row.foreign == row.head and not (facts.doubt or row.is_claimed):
+        return Offer(sentences.pushed_by_person(row.head))
     if why := facts.doubt or (row.needs_person if facts.merge == "auto" else ""):
         return Offer(why)
     if row.claims and not row.is_claimed:

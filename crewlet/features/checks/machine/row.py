@@ -69,6 +69,15 @@ class Hold(Struct, frozen=True):
     text: str
 
 
+class Move(Struct, frozen=True, omit_defaults=True):
+    """A move of the item `key` back to `todo` or `doing`. `step` names the seat's own turn."""
+
+    key: str
+    by: str
+    at: datetime
+    step: str = ""
+
+
 class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The review of `commit` for which `reviewer` is asked on the item `key`.
 
@@ -198,7 +207,13 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The commit that the agent has called finished. News for the agent clears it."""
     yes: Yes | None = None
     refused_at: datetime | None = None
-    """When a person last said no, or closed its pull request. No earlier review is a yes."""
+    """The time of the last no, move back, or closing of its pull request. No earlier yes counts."""
+    moves: tuple[Move, ...] = ()
+    """Those of the agent's running turn. They hold the merge until it answers or ends."""
+    is_deleted: bool = False
+    """The branch was gone at the last pass."""
+    foreign: str = ""
+    """The last head that no turn has pushed."""
     reason: str = ""
     """Why the work is being merged, or was."""
 
@@ -267,6 +282,18 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if yes is None or yes.commit != self.head or (yes.has_words and not self.is_claimed):
             return ""
         return yes.by
+
+    def has_yes_since(self, moment: datetime) -> bool:
+        return self.yes is not None and self.yes.at > moment
+
+    def is_stopped_by(self, key: str) -> bool:
+        """Whether a move of this item is about the work that could be merged."""
+        return self.has_work and key in (self.claims or self.keys)
+
+    @property
+    def conversations(self) -> set[str]:
+        """Those in which a turn may change or claim the work."""
+        return {self.source.conversation, *(f"{TRACKER}:{key}" for key in self.keys)}
 
     @property
     def needs_claim(self) -> bool:

@@ -13,6 +13,7 @@ from crewlet.features.checks.machine import (
     pull_rules,
     reviewer_rules,
     sentences,
+    stops,
 )
 from crewlet.features.checks.machine.inputs import Input, Stale
 from crewlet.features.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
@@ -81,6 +82,8 @@ def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
     if not given.in_turn:
         _expect(row, "approved", "held", "reviewing", "failed")
         row = replace(row, base=given.new_base or row.base)
+        if not is_known:
+            row = replace(row, foreign=work.head)
         return held(with_new_work(row, work), Hold("check", "a check of its new commit"))
     if row.state == "merged":
         row = owing(row, *(Reopen(item.key) for item in given.items))
@@ -112,6 +115,7 @@ def _read(row: Landing, given: inputs.Read) -> Landing:
 
 
 def _answered(row: Landing, given: inputs.Answered) -> Landing:
+    row = stops.after_answer(row, given)
     is_decided = row.state not in ENDED and row.yes is not None and not row.yes.has_words
     claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
     items = _with_items(row, given.items).items
@@ -144,6 +148,7 @@ def _passed(row: Landing, given: inputs.Passed) -> Landing:
         return row
     if row.state == "withdrawn":
         return judged(row, found if given.merge == "off" else found.held_by(sentences.CLOSED))
+    row = stops.with_branch(row, is_deleted=given.is_deleted)
     if row.state != "approved":
         row = owing(row, CloseQuestion(sentences.no_answer_needed(found)))
     if given.submits:
@@ -302,6 +307,8 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Held: _held,
     inputs.Decided: person_rules.decided,
     inputs.Remarked: person_rules.remarked,
+    inputs.TakingBack: stops.taking_back,
+    inputs.MovedBack: stops.moved_back,
     inputs.Withdrawn: _withdrawn,
     inputs.Moved: _moved,
     inputs.Refused: _refused,

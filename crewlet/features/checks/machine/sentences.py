@@ -6,7 +6,7 @@ from typing import Final
 
 from crewlet.agents.prompt import fenced
 from crewlet.agents.tools.limits import cut
-from crewlet.features.checks.machine.row import Landing, Opinion
+from crewlet.features.checks.machine.row import Landing, Move, Opinion
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.tracker.reviews import options_for
 from crewlet.turns.runs.request import Verdict
@@ -70,6 +70,18 @@ def called_finished(row: Landing) -> str:
 
 def yes_ended(approver: str, writer: str, word: str = "yes") -> str:
     return f"{writer} wrote after the {word} of {approver}, so a person decides again."
+
+
+def moved_back(move: Move) -> str:
+    return f"Not merged: {move.by} has moved {move.key} back."
+
+
+def moved_after_yes(move: Move, approver: str) -> str:
+    return f"{move.by} moved {move.key} back after the yes of {approver}, so a person decides."
+
+
+def pushed_by_person(commit: str) -> str:
+    return f"A person has pushed {commit[:7]} to its branch, so a person decides."
 
 
 def goal_dropped(key: str, goal: str) -> str:

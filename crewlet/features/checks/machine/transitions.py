@@ -28,7 +28,7 @@ from crewlet.features.checks.machine.row import (
     State,
 )
 from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.machine.yes import Remark, objection
+from crewlet.features.checks.machine.yes import Remark, Yes, objection
 from crewlet.sources.native import TRACKER
 from crewlet.wording import with_work
 
@@ -58,6 +58,12 @@ def judged(row: Landing, found: Finding) -> Landing:
 
 def unclaimed(row: Landing) -> Landing:
     return replace(row, claim="", items=tuple(replace(item, claim="") for item in row.items))
+
+
+def with_yes(row: Landing, yes: Yes) -> Landing:
+    """A yes to work that the agent has not claimed is for all its items."""
+    items = row.items if row.claims else tuple(replace(one, claim="done") for one in row.items)
+    return replace(row, items=items, yes=yes)
 
 
 def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:

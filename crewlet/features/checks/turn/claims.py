@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from crewlet.agents.log import ConversationLog
 from crewlet.agents.session import agent_session
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.git.trial import named
+from crewlet.features.checks.keeper import Keepers
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.inputs import Stale, TakingBack
+from crewlet.features.checks.machine.row import Move
 from crewlet.features.checks.machine.verdict import NO_ITEM, CheckNote
 from crewlet.features.checks.people.items import CLOSED, assigner_of, is_work_of, may_reopen
 from crewlet.features.checks.people.views import work_of
@@ -21,6 +26,7 @@ from crewlet.features.tracker.gate import StateGate
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
+from crewlet.turns.context import fence_of
 from crewlet.turns.contract.turn import Turn
 
 if TYPE_CHECKING:
@@ -60,6 +66,20 @@ class Claims(StateGate):
                 raise _unchecked(item.key, state, author, way)
         return False
 
+    async def moved_back(self, turn: Turn, key: str) -> None:
+        """Tell each row of the item, because the turn may be about another branch."""
+        handle = turn.seat.handle
+        keepers = self._host.find(Keepers)
+        if keepers is None or handle not in _checked(self._host.company()):
+            return
+        keeper = keepers.of(handle, fence_of(turn))
+        item = await read_item(self._host.state_logs, key, stale=True)
+        move = Move(key, handle, self._host.clock.now(), step_of((await agent_session(turn)).log))
+        for row in await keeper.store.of_item(item.id) if item else []:
+            if row.seat == handle and row.is_open and row.is_stopped_by(key):
+                with suppress(Stale):  # a new assignee has taken the row
+                    await keeper.apply(row, TakingBack(move))
+
     async def closed(self, key: str) -> str:
         item = await read_item(self._host.state_logs, key, stale=True)
         work = await work_of(self._host, item) if item else []
@@ -91,6 +111,11 @@ class Claims(StateGate):
             f"{named(spec.check)}. Push what is not pushed yet. Give the result as your answer, "
             "because this call posts no comment."
         )
+
+
+def step_of(log: ConversationLog) -> str:
+    """Return a name of the running turn that is equal in all its attempts."""
+    return f"{log.id}:{log.start}"
 
 
 async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> None:

@@ -6,10 +6,12 @@ from contextlib import suppress
 from datetime import datetime
 
 from crewlet.agents.log import ConversationLog
+from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine.inputs import Read, Stale
 from crewlet.features.checks.machine.row import Item
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.people.moves import take_moves
 from crewlet.features.coding.report import was_sent_back
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of, read_item
@@ -43,6 +45,9 @@ async def note_reading(keeper: Keeper, turn: Turn, log: ConversationLog) -> None
     await confirm(turn)  # this records the notes that it has read
     holds = Holds(keeper.host, keeper.seat, exact=False)
     for row in list(keeper.rows.values()):
+        if conversation_of(turn) in row.conversations:
+            with suppress(Stale):
+                await take_moves(keeper, row)  # once it is read or answered, a move is no news
         for item in (one for one in row.items if one.key == item_of(turn)):
             read = await holds.read_by(turn, item, began(log))
             if read > item.read:

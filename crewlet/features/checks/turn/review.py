@@ -26,7 +26,7 @@ from crewlet.features.checks.merge import Merger
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.checks.turn.claims import can_mend
+from crewlet.features.checks.turn.claims import can_mend, step_of
 from crewlet.features.checks.turn.reading import began, heard_by, item_for
 from crewlet.features.coding.loss import loss_in
 from crewlet.features.tracker.lookup import item_of
@@ -54,7 +54,7 @@ class AnswerReview:
         self._turn = turn
         self._log = log
         self._note = CheckNote.of(log)
-        self._step = f"{log.id}:{log.start}"
+        self._step = step_of(log)
         self._can_mend = can_mend(self._host.company(), turn.seat.handle)
         self._merger = Merger(
             keeper,
