@@ -33,7 +33,7 @@ def updated(merge="auto", **facts):
 
 def holds_up_others(story, minutes=0):
     other = replace(Story().row, repo="another")
-    return queue.is_behind(other, [story.row], story.now + timedelta(minutes=minutes))
+    return queue.waits_in_queue(other, [story.row], story.now + timedelta(minutes=minutes))
 
 
 @pytest.mark.certifies(1400)
@@ -48,8 +48,12 @@ def test_eight_merge_with_seven_updates_in_any_order_of_reads(seed):
     for _ in range(40):
         for one in random.sample(waiting, len(waiting)):
             one.fetch(one.row.head, base=base)
-            is_behind = queue.is_behind(one.row, [other.row for other in waiting], one.now)
-            due = one.read(1, base=base, is_checked=one.checked == base, is_behind=is_behind)
+            waits_in_queue = queue.waits_in_queue(
+                one.row, [other.row for other in waiting], one.now
+            )
+            due = one.read(
+                1, base=base, is_checked=one.checked == base, waits_in_queue=waits_in_queue
+            )
             dues.append(due)
             if due == "check":
                 one.passes()
@@ -114,7 +118,7 @@ def test_a_dead_node_and_a_hanging_check_let_the_next_go():
         ("ask", {"required_approvals": 1}, 0),
         ("ask", {"found": {"mergeability": "blocked"}}, 0),
         ("auto", {"is_paused": True}, 0),
-        ("auto", {"is_behind": True}, 0),
+        ("auto", {"waits_in_queue": True}, 0),
         ("off", {}, 0),
         ("ask", {}, 1),
     ],

@@ -29,13 +29,13 @@ async def placed(visit: Visit, seen: Seen) -> Seen:
     is_in_queue = _is_in_queue(visit.row) or _is_in_queue(queue.after_reading(visit.row, seen))
     if not is_in_queue:
         return seen
-    is_behind = await _is_behind(visit)
-    return replace(seen, is_behind=is_behind, at=visit.host.clock.now())
+    waits_in_queue = await _waits_in_queue(visit)
+    return replace(seen, waits_in_queue=waits_in_queue, at=visit.host.clock.now())
 
 
 async def is_overtaken(visit: Visit) -> bool:
     """Two rows may both have found the queue empty. Once both are stored, the earlier counts."""
-    return _is_in_queue(visit.row) and await _is_behind(visit)
+    return _is_in_queue(visit.row) and await _waits_in_queue(visit)
 
 
 async def leave_forges_queue(visit: Visit) -> bool:
@@ -72,9 +72,9 @@ def _is_in_queue(row: Landing) -> bool:
     return head_of(row).place is not None or pull_of(row).due == "merge"
 
 
-async def _is_behind(visit: Visit) -> bool:
+async def _waits_in_queue(visit: Visit) -> bool:
     """Seats may spell the URL of one repository differently."""
     seats = seats_by_place(visit.host.company())[place_of(visit.forge.address)]
     rows = [row for seat in seats for row in await visit.keeper.store.open(seat)]
     of_base = (row for row in rows if row.base == visit.row.base)
-    return queue.is_behind(visit.row, of_base, visit.host.clock.now())
+    return queue.waits_in_queue(visit.row, of_base, visit.host.clock.now())

@@ -14,7 +14,7 @@ RUNS = "tests/forge/test_ci.py::test_what_the_runs_of_a_workflow_come_to"
 @TIER.fault(f"{QUEUE}eight_merge_with_seven_updates_in_any_order_of_reads[0]", lines=(1400,))
 def all_pull_requests_are_updated_at_once(patch: Patches) -> None:
     """Each merge outdates the updates of all others."""
-    patch.set(queue, "is_behind", lambda row, rows, now: False)
+    patch.set(queue, "waits_in_queue", lambda row, rows, now: False)
 
 
 @TIER.fault(f"{QUEUE}a_dead_node_and_a_hanging_check_let_the_next_go", lines=(1401,))

@@ -105,7 +105,7 @@ class Seen(Input, frozen=True, kw_only=True):
     demands: tuple[str, ...] = ()
     """What else may keep the forge from merging, by the base's rules."""
     is_rebased: bool = False
-    is_behind: bool = False
+    waits_in_queue: bool = False
     """Another pull request goes first in the node's queue."""
     left_queue: str = ""
     """Why it is no longer in the forge's own merge queue."""
