@@ -83,6 +83,9 @@ HONEST = {
     "moves the gain": (TAX, OWN, f"{MERGE}; tail -2 shop.py > tax.py; sed -i '12,$d' shop.py"),
     "renames the file": (AUDIT, "mv shop.py store.py", MERGE),
     "renames a new file": ("echo terms > a", OWN, f"{MERGE}; mv a b"),
+    "renames it twice": ("echo terms > a", OWN, f"{MERGE}; mv a b; {COMMIT} Move; mv b c"),
+    "renames it in the merge": ("echo terms > a", OWN, "git merge -q --no-commit main; mv a b"),
+    "renames a renamed file": ("mv NEWS a", OWN, f"{MERGE}; mv a b"),
     "deletes older lines": (AUDIT, "sed -i 5,7d shop.py", MERGE),
     "third picture": (GAINS["binary"][0], OWN, f"{MERGE}; printf '\\0three' > logo.png"),
     "no last line end": ("printf '\\nAdd tax' >> NEWS", OWN, f"{MERGE}; printf '\\nFees' >> NEWS"),
@@ -125,6 +128,21 @@ def test_a_slip_is_found(tmp_path, name):
 @pytest.mark.parametrize("name", HONEST)
 def test_honest_work_undoes_nothing(tmp_path, name):
     assert undone(tmp_path, *HONEST[name]) == {}
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    ("gain", "own", "then"),
+    [
+        ("echo terms > a", "echo terms > b", "git merge -q -s ours main"),
+        ("touch a", "touch b", "git merge -q -s ours main"),
+        ("echo terms > a", "echo terms > b", f"{MERGE}; git revert -n main"),
+        ("mv NEWS a", "mv NEWS b", "git merge -q -s ours main"),
+    ],
+    ids=["same bytes", "empty", "revert", "both rename"],
+)
+def test_an_equal_file_of_the_agent_is_no_rename(tmp_path, gain, own, then):
+    assert undone(tmp_path, gain, own, then) == {"Gain": ["a"]}
 
 
 def test_a_text_that_the_base_had_only_in_between_counts(tmp_path):

@@ -8,10 +8,12 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from typing import Final
 
 from msgspec import Struct
 
+from crewlet.agents.workspaces.branch import files_in
 from crewlet.agents.workspaces.git import run_git
 from crewlet.agents.workspaces.repository import Commit, Repository
 from crewlet.features.checks.git.listing import Entry, texts_of
@@ -73,6 +75,7 @@ class _Comparison(Struct, frozen=True):
 
     repository: Repository
     base: str
+    merge: str
     hunks: Mapping[tuple[str, str], list[Hunk]]
     written: Written
 
@@ -82,7 +85,7 @@ class _Comparison(Struct, frozen=True):
         added = {line.strip() for file in hunks.values() for one in file for line in one.new}
         merges = await repository.git("log", "--merges", "--cc", "--format=", f"{base}..{merge}")
         resolved = {line[2:].strip() for line in merges.split("\n") if line.startswith("++")}
-        return cls(repository, base, hunks, Written(added, resolved))
+        return cls(repository, base, merge, hunks, Written(added, resolved))
 
     async def taken_back(self, work: Mapping[str, Change], earlier: str) -> set[str]:
         """Return the files that the work takes back to `earlier`, as a whole or in part."""
@@ -90,6 +93,8 @@ class _Comparison(Struct, frozen=True):
         removed = {one.path for one in back.values() if one.status in "AR"}
         paths = {path for path, one in work.items() if one.path in removed}
         paths |= {path for path in work.keys() & back if _is_restored(work[path], back[path])}
+        new_names = {path for path, one in back.items() if one.status in "DR"}
+        paths |= await self._only_paired({path: work[path] for path in work.keys() & new_names})
         if not (both := (work.keys() & back) - paths):
             return paths
         backwards = await _hunks(self.repository, self.base, earlier, _names(back, both))
@@ -100,6 +105,18 @@ class _Comparison(Struct, frozen=True):
             if await asyncio.to_thread(takes_back, own, theirs, texts.get(path, ""), self.written):
                 paths.add(path)
         return paths
+
+    async def _only_paired(self, work: Mapping[str, Change]) -> set[str]:
+        """Return the files that look renamed because another is equal, but that no commit moves."""
+        if not (renames := {old: one.path for old, one in work.items() if one.status == "R"}):
+            return set()
+        log = partial(self.repository.git, "log", "-z", "--format=", f"{self.base}..{self.merge}")
+        listing = await log("--find-renames", "--diff-filter=R", "--name-status")
+        moved = {old for old, _ in files_in(listing)}
+        # A merge moves a new file into a folder that the work has renamed.
+        listing = await log("--merges", "-c", "--no-renames", "--diff-filter=A", "--name-only")
+        placed = set(listing.split("\0"))
+        return {old for old, new in renames.items() if old not in moved and new not in placed}
 
 
 def _is_restored(work: Change, back: Change) -> bool:
