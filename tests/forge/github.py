@@ -153,7 +153,8 @@ class GitHub:
     @route("GET", "")
     def repository(self, call):
         names = {"full_name": REPO, "html_url": f"{self.url}/{REPO}", "default_branch": "main"}
-        flags = dict.fromkeys(("private", "has_issues"), True) | {"allow_merge_commit": False}
+        flags = dict.fromkeys(("private", "has_issues"), True)
+        flags["allow_merge_commit"] = self.method == "merge"
         flags |= {f"allow_{one}_merge": one == self.method for one in ("squash", "rebase")}
         rights = {"push": PERMISSIONS[call.by] != "read", "admin": PERMISSIONS[call.by] == "admin"}
         return {**names, **flags, "permissions": rights}
@@ -420,7 +421,7 @@ class GitHub:
             raise Refusal(405, "This branch can't be rebased")
         title = call.body.get("commit_title", seen["title"])
         message = f"{title}\n\n{call.body.get('commit_message', seen['body'])}"
-        commit = self.git.squash(pull["base"], pull["sha"], message)
+        commit = self.git.merge(number, pull["base"], pull["sha"], self.method, message)
         pull["merge"] = {"merge_commit_sha": commit, "merged_at": self._time()}
         pull["merge"]["merged_by"] = user(call.by)
         for closed in (number, *map(int, CLOSES.findall(f"{seen['body']} {message}"))):
