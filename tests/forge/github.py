@@ -270,7 +270,7 @@ class GitHub:
     @route("PATCH", "issues/comments/{comment_id}", "Issues")
     def edit_comment(self, call, id):
         for number, timeline in self.timelines.items():
-            for one in (one for one in timeline if one["id"] == id):
+            for one in (one for one in timeline if one.get("id") == id):
                 one["body"] = call.body["body"]
                 one["updated_at"] = self.issues[number]["updated_at"] = self._time()
                 return _without(one, "event", "actor")
@@ -362,6 +362,44 @@ class GitHub:
             self.lines[number].append(line | {"pull_request_review_id": review["id"]})
             self.open_threads.add(number)
         return httpx.Response(200, json=review)
+
+    @route("PUT", "pulls/{pull_number}/reviews/{review_id}", "Pull requests")
+    def edit_review(self, call, number, id):
+        """The reference promises no time of the edit, and no change of the pull request's."""
+        for one in (*self.timelines[number], *self.reviews[number]):
+            if one.get("id") == id:
+                one["body"] = call.body["body"]
+        return _with_id(self.reviews[number], id)
+
+    @route("PUT", "pulls/{pull_number}/reviews/{review_id}/dismissals", "Pull requests")
+    def dismiss(self, call, number, id):
+        entry, review = _with_id(self.timelines[number], id), _with_id(self.reviews[number], id)
+        was = {"state": entry["state"], "review_id": id, "dismissal_message": call.body["message"]}
+        self._event(call.by, number, "review_dismissed", dismissed_review=was)
+        entry["state"], review["state"] = "dismissed", "DISMISSED"
+        return review
+
+    @route("POST", "pulls/{pull_number}/comments/{comment_id}/replies", "Pull requests")
+    def reply(self, call, number, id):
+        """A reply gets a review of its own."""
+        new = self._post(call.by, number, call.body["body"]) | self._dates()
+        call.body = {"event": "COMMENT"}
+        new["pull_request_review_id"] = self.review(call, number).json()["id"]
+        self.lines[number].append(_with_id(self.lines[number], id) | new | {"in_reply_to_id": id})
+        return self.lines[number][-1]
+
+    @route("PATCH", "pulls/comments/{comment_id}", "Pull requests")
+    def edit_line(self, call, id):
+        line = _with_id((one for lines in self.lines.values() for one in lines), id)
+        line |= {"body": call.body["body"], "updated_at": self._time()}
+        return line
+
+    @route("POST", "commits/{commit_sha}/comments", "Contents")
+    def comment_on_commit(self, call, commit):
+        [number] = [number for number, one in self.pulls.items() if one["sha"] == commit]
+        comment = self._post(call.by, number, call.body["body"]) | self._dates()
+        self.timelines[number].append({"event": "commit-commented", "comments": [comment]})
+        return comment
 
     @route("GET", "pulls/{pull_number}/reviews", "Pull requests")
     def list_reviews(self, call, number):
@@ -483,6 +521,12 @@ class GitHub:
         self.jobs[run] = [{"id": job, "name": "test", **result}]
         self.checks[commit] = [{**self.jobs[run][0], "app": {"slug": "github-actions"}}]
         self.logs[f"/logs/{job}"] = log
+
+
+def _with_id(entries, id):
+    if (found := next((one for one in entries if one.get("id") == id), None)) is None:
+        raise Refusal(404, "Not Found")
+    return found
 
 
 def _without(entry, *keys):

@@ -45,6 +45,7 @@ async def read(
         objects = id in objections
         is_news = id not in pull.heard.reviews and (objects or one in recent)
         lines = await forge.lines_of(pull.number, id) if is_news else ()
+        lines = [line for line in lines if _author(line) == _author(one)]  # Gitea adds all replies
         if objects or lines:
             text = "\n\n".join(filter(None, map(_text, (one, *lines))))
             found.append(

@@ -218,9 +218,17 @@ class Forge(ABC):
 
     @staticmethod
     def verdicts_in(listed: Sequence[Payload]) -> list[Review]:
-        """A review that only comments leaves its author's earlier verdict standing."""
-        verdicts = (one for one in listed if one.get("state") in _VERDICTS)
-        latest = {fields.name(one, "user", "login"): one for one in verdicts}
+        """A review that only comments leaves its author's earlier verdict standing.
+
+        Only Gitea lists the requests for a review. There, a new one replaces an approval."""
+        latest: dict[str, Payload] = {}
+        for one in listed:
+            by = fields.name(one, "user", "login")
+            has_approved = fields.text(latest.get(by), "state") == "APPROVED"
+            if one.get("state") in _VERDICTS:
+                latest[by] = one
+            elif one.get("state") == "REQUEST_REVIEW" and has_approved:
+                del latest[by]
         return [review_of(one) for by, one in latest.items() if by and not is_dismissed(one)]
 
     @abstractmethod

@@ -15,6 +15,7 @@ from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.connection import MAX_SKEW
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.polling.deliveries import seconds
+from crewlet.features.polling.other_posts import is_reply
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
@@ -111,7 +112,7 @@ class Gitea(Forge):
     async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:
         if (id := fields.number(review, "review_id")) is None:
             return ()
-        return await self.lines_of(number, id)
+        return [one for one in await self.lines_of(number, id) if not is_reply(one, review)]
 
     async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
         """This list has no pages."""

@@ -7,7 +7,7 @@ none, and a repeated one is dropped like a webhook's redelivery.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from crewlet.broker.coordination.store import Bucket, Store
 from crewlet.company.sections.answers import GITEA_API
 from crewlet.features.outbound.api import VendorApi
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.polling import other_posts
 from crewlet.features.polling.deliveries import (
     Delivery,
     as_last_written,
@@ -62,7 +63,10 @@ class RepositoryPoller:
     """Each `reader` has its own cursor. Methods raise PostFailed, StoreUnavailable, BrokerError.
 
     A reader with `on_change` follows edits. That of a comment is published anew. That of an issue
-    has no delivery, so `on_change` gets each changed issue after its deliveries."""
+    has no delivery, so `on_change` gets each changed issue after its deliveries.
+
+    A reader with `on_thread` must miss no words, so it also gets those of other_posts.py. After the
+    new deliveries of an issue, `on_thread` gets all that it has ever had."""
 
     def __init__(
         self,
@@ -73,6 +77,7 @@ class RepositoryPoller:
         publish: Callable[[Delivery], Awaitable[None]],
         reader: str = "",
         on_change: Callable[[Payload], Awaitable[None]] | None = None,
+        on_thread: Callable[[Sequence[Delivery]], Awaitable[None]] | None = None,
     ) -> None:
         self._api = api
         self._path = f"/repos/{repo}"
@@ -80,6 +85,7 @@ class RepositoryPoller:
         self._clock = clock
         self._publish = publish
         self._on_change = on_change
+        self._on_thread = on_thread
         name = f"{api.url} {repo.casefold()} {reader}".rstrip()
         self._key = hashlib.sha256(name.encode()).hexdigest()[:24]
         self._is_gitea = api.url.endswith(GITEA_API)
@@ -97,11 +103,12 @@ class RepositoryPoller:
             version = f"{fields.number(issue, 'number')}@{changed_at:.0f}"
             if version in cursor.done:
                 continue
-            found = await self._history(issue, _iso(cursor.since))
+            found = await self._history(issue, _iso(0 if self._on_thread else cursor.since))
             for one in filter(cursor.lacks, found):
                 await self._publish(self._completed(one, repository))
                 cursor.done[one.id] = one.at
                 await self._save(cursor)
+            await self._show_thread(found)
             if self._on_change is not None:
                 await self._on_change(issue)
             if changed_at < began - SETTLED_S:
@@ -116,8 +123,14 @@ class RepositoryPoller:
     async def peek(self, issue: Payload) -> None:
         """Publish the news of one issue ahead of the next poll, which publishes them again."""
         if (cursor := await self._cursor()) is not None:
-            for one in filter(cursor.lacks, await self._history(issue, _iso(0))):
+            found = await self._history(issue, _iso(0))
+            for one in filter(cursor.lacks, found):
                 await self._publish(self._completed(one, await self._api.get(self._path)))
+            await self._show_thread(found)
+
+    async def _show_thread(self, found: Sequence[Delivery]) -> None:
+        if self._on_thread is not None and found:
+            await self._on_thread([self._completed(one, {}) for one in found])
 
     async def history(self, issue: Payload) -> list[Delivery]:
         """Return all changes of an issue, with the ids under which they are published."""
@@ -149,22 +162,47 @@ class RepositoryPoller:
 
     async def _deliveries(self, issue: Payload, since: str) -> list[Delivery]:
         number = fields.number(issue, "number")
-        is_pull = bool(issue.get("pull_request"))
-        timeline = f"/issues/{number}/timeline"
-        pulls = f"/pulls/{number}"
+        read = self._of_gitea if self._is_gitea else self._of_github
         try:
-            pull = await self._api.get(self._path + pulls) if is_pull else {}
-            if not self._is_gitea:
-                lines = await self._all(f"{pulls}/comments", since=since) if is_pull else []
-                return deliveries(issue, pull, await self._all(timeline), lines)
-            # Gitea filters a page after it has cut it, so a short page would not be the last.
-            entries = await self._api.get(self._path + timeline, since=since)
-            reviews = await self._all(f"{pulls}/reviews") if is_pull else []
-            return deliveries(issue, pull, [of_gitea(one, reviews) for one in entries], [])
+            is_pull = bool(issue.get("pull_request"))
+            pull = await self._api.get(f"{self._path}/pulls/{number}") if is_pull else {}
+            return await read(issue, pull, since)
         except PostFailed as failure:
             if failure.kind != "permanent":
                 raise
             return []  # deleted or moved since it was listed
+
+    async def _of_github(self, issue: Payload, pull: Payload, since: str) -> list[Delivery]:
+        number = fields.number(issue, "number")
+        lines = await self._all(f"/pulls/{number}/comments", since=since) if pull else []
+        timeline = await self._all(f"/issues/{number}/timeline")
+        others = other_posts.of_github(pull, timeline) if pull and self._on_thread else ()
+        return [*deliveries(issue, pull, timeline, lines), *others]
+
+    async def _of_gitea(self, issue: Payload, pull: Payload, since: str) -> list[Delivery]:
+        number = fields.number(issue, "number")
+        # Gitea filters a page after it has cut it, so a short page would not be the last.
+        entries = await self._api.get(f"{self._path}/issues/{number}/timeline", since=since)
+        reviews = await self._all(f"/pulls/{number}/reviews") if pull else []
+        timeline = [of_gitea(one, reviews) for one in entries]
+        if self._on_thread is None:
+            return deliveries(issue, pull, timeline, [])
+        with_lines = {one.get("id") for one in reviews if one.get("comments_count")}
+        for index, one in enumerate(timeline):
+            if one["event"] == "reviewed" and one.get("review_id") in with_lines:
+                lines = await self._lines(f"/pulls/{number}/reviews/{one['review_id']}")
+                timeline[index] = other_posts.with_lines(one, lines, entries)
+        others = other_posts.of_gitea(pull, timeline, reviews)
+        return [*deliveries(issue, pull, timeline, []), *others]
+
+    async def _lines(self, review: str) -> list[Payload]:
+        """Gitea's list has no pages. A review that was just deleted must not hide the thread."""
+        try:
+            return list(await self._api.get(f"{self._path}{review}/comments"))
+        except PostFailed as failure:
+            if failure.kind != "permanent":
+                raise
+            return []
 
     async def _all(self, path: str, **query: str) -> list[Payload]:
         found: list[Any] = []

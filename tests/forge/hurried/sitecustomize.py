@@ -7,7 +7,9 @@ from datetime import timedelta
 if "up" in sys.orig_argv:
     from crewlet.features.checks.machine import snapshot
     from crewlet.features.forge import times
+    from crewlet.features.polling import poller
 
+    poller.OVERLAP_S = float(os.environ.get("FORGE_OVERLAP_S", poller.OVERLAP_S))
     times.READ_S = float(os.environ.get("FORGE_READ_S", "2"))
     times.HASTENED_S = 0.5
     times.SEARCH_AFTER_S = 4
