@@ -30,6 +30,7 @@ GIT_TOKEN: Final = "GIT_TOKEN"  # noqa: S105 - the variable's name
 _RIGHTS: Final = """\
 The node needs one token for this repository.
   GitHub: write Contents, Issues and Pull requests; read Actions and Commit statuses
+          an account that was only invited there: a classic token with `repo`, without `workflow`
   Gitea:  write:repository, write:issue and read:user"""
 
 

@@ -20,7 +20,7 @@ from crewlet.agents.models.reply import ModelError
 from crewlet.agents.secrets import default_keys, use_env_file
 from crewlet.agents.workspaces.bases import find_base, kept_base
 from crewlet.agents.workspaces.clone import HEADS, BareClone
-from crewlet.agents.workspaces.credentials import credentials
+from crewlet.agents.workspaces.credentials import credentials, with_token_advice
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
 from crewlet.agents.workspaces.mirrors import UserMirrors
 from crewlet.agents.workspaces.repository import is_checkout, try_push
@@ -195,17 +195,19 @@ async def _repository(spec: WorkspaceSpec, folder: Path, offline: bool, data: Pa
     url = url_of(folder, spec.repo)
     try:
         async with asyncio.timeout(WAIT_S):
-            return await _try_repository(check, spec, url, credentials(url, token), data)
+            return await _try_repository(check, spec, url, token, data)
     except TimeoutError:
         return Finding("failed", check, f"no answer within {WAIT_S:g} s", "check the network")
     except (GitFailed, SeatBlocked) as error:
         blocked = fetch_failed(url, error) if isinstance(error, GitFailed) else error
-        return Finding("failed", check, str(blocked), blocked.fix or "check `workspace.repo`")
+        fix = with_token_advice(blocked.fix, token) or "check `workspace.repo`"
+        return Finding("failed", check, str(blocked), fix)
 
 
 async def _try_repository(
-    check: str, spec: WorkspaceSpec, url: str, env: dict[str, str], data: Path
+    check: str, spec: WorkspaceSpec, url: str, token: str, data: Path
 ) -> Finding:
+    env = credentials(url, token)
     base = spec.base
     if not base and is_checkout(url):
         clone = BareClone(clone_path(data, url))
@@ -216,6 +218,7 @@ async def _try_repository(
     try:
         await try_push(url, env)
     except SeatBlocked as error:
-        return Finding("failed" if must_push(spec) else "warning", check, str(error), error.fix)
+        fix = with_token_advice(error.fix, token)
+        return Finding("failed" if must_push(spec) else "warning", check, str(error), fix)
     name = f"the base {base}" if base != spec.base else base or "HEAD"
     return Finding("ok", check, f"{name} is at {heads[:8]}")

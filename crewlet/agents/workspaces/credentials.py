@@ -47,6 +47,13 @@ def authorization(url: str, token: str, user: str = _USER) -> str:
     return f"Basic {encoded}"
 
 
+def with_token_advice(text: str, token: str) -> str:
+    """GitHub's fine-grained token reaches only repositories of its account or organisation."""
+    if not text or not token.startswith("github_pat_"):
+        return text
+    return f"{text}; an account that was only invited there needs a classic token with `repo`"
+
+
 def git_settings(settings: Iterable[tuple[str, str]]) -> dict[str, str]:
     return {"GIT_CONFIG_PARAMETERS": " ".join(f"{_quoted(k)}={_quoted(v)}" for k, v in settings)}
 

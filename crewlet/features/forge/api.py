@@ -12,6 +12,7 @@ from weakref import WeakValueDictionary
 import httpx
 
 from actors.ports import Clock
+from crewlet.agents.workspaces.credentials import with_token_advice
 from crewlet.company.sections.forge import Address
 from crewlet.features.outbound.api import MAX_BYTES, REQUEST_S, VendorApi, open_client
 from crewlet.features.outbound.failure import PostFailed
@@ -79,6 +80,7 @@ class ForgeApi(VendorApi):
         super().__init__(address.vendor, address.api, f"Bearer {token}", http, clock)
         self.address = address
         self.memory = memory
+        self._token = token
 
     def now(self) -> datetime:
         return self._clock.now()
@@ -158,7 +160,10 @@ class ForgeApi(VendorApi):
             return self._limited(self.memory.limited_until)
         if failure.status in (403, 404):  # a 404 also hides what the token may not see
             right = self._right_for(path, writes)
-            failure.fix = f"give `workspace.token` {right} for {self.address.name}"
+            if "x-oauth-scopes" in response.headers:  # GitHub's answer to a classic token
+                right = "the scope `repo`, and its account write access,"
+            fix = f"give `workspace.token` {right} for {self.address.name}"
+            failure.fix = with_token_advice(fix, self._token)
         return failure
 
     def _limited(self, until: datetime) -> PostFailed:
