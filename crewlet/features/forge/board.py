@@ -77,7 +77,9 @@ class Board:
     async def tell_person(
         self, seat: str, reference: str, title: str, why: str, remedy: str
     ) -> None:
-        """Give the seat's approver an item that asks for the remedy, once for each reference."""
+        """Give the seat's approver an item with the remedy, once for each reference.
+
+        It is no question, because an answer would change nothing."""
         if await self._newest_with(reference):
             return
         company = self._host.company()
@@ -85,8 +87,6 @@ class Board:
         new = CreateItem(
             title=title[:MAX_TITLE],
             body=f"{why}\n\n{remedy} Then close this item.",
-            ask=person,
-            question=remedy if person else "",
             project=company.project_of(seat),
             assignee=person or seat,
             state="todo" if person else "review",

@@ -39,4 +39,4 @@ async def ask_again(forge: Forge, board: Board, seat: str, hand_over: Delivery) 
         url = fields.short(hand_over.payload, "issue", "html_url")
         why = f"{seat} has not taken {url}, a stranger's issue, because {WHY}."
         reference = f"{forge.address.vendor}:{marker}"
-        await board.tell_person(seat, reference, f"Hand {name} over again?", why, REMEDY)
+        await board.tell_person(seat, reference, f"Hand {name} over again", why, REMEDY)
