@@ -4,20 +4,27 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
+from typing import Final
 
 from actors.system import SystemClock
-from crewlet.company import Company
+from crewlet.company import Company, Seat
 from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.sections.forge import address_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.connection import connect
 from crewlet.features.forge.detection import detect
+from crewlet.features.forge.facts import Repository
+from crewlet.features.forge.missing_roles import contact_of, how_to_add, is_namesake
+from crewlet.features.forge.people import People
 from crewlet.features.forge.workflows import may_stay_silent
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.node.doctor_connections import Line
 from crewlet.redaction import redacted
 from crewlet.wording import counted
+
+MAX_PEOPLE: Final = 20
+"""The most roles that are tried, and the most members without one that are named."""
 
 
 async def forges(company: Company, *, offline: bool) -> AsyncIterator[Line]:
@@ -81,15 +88,58 @@ async def _reads(
     if await may_stay_silent(forge, base):
         why = "no workflow starts for every pull request, and one without a result needs a yes"
         yield "warning", check, why, "let a workflow start `on: pull_request`, without `paths`"
-    if approvals := protection.required_approvals:
-        needed = counted(approvals, "approval")
-        why = f"{base} needs {needed}, which {login} as the author cannot give"
-        yield "warning", check, why, "let another person review, or use another account's token"
-    people = [seat for seat in company.seats if not seat.is_agent]
-    key = f"{forge.address.vendor}_login"
-    if not any(getattr(seat.contact, key) for seat in people):
-        fix = f"add to your role: contact: {{{key}: LOGIN}}"
+    holder = People(company, forge).seat(login)
+    if holder is not None and not holder.is_agent:
+        yield _tokens_role(holder, spec.forge, repository, check)
+        if approvals := protection.required_approvals:
+            needed = counted(approvals, "approval")
+            why = f"{base} needs {needed}, which {login} as the author cannot give"
+            fix = f"if {login} is your account, let another person review, or give the node its own"
+            yield "warning", check, why, fix
+    async for line in _logins(company, forge, check):
+        yield line
+    if not repository.is_admin:
+        async for line in _without_role(company, forge, check):
+            yield line
+
+
+def _tokens_role(person: Seat, vendor: str, repository: Repository, check: str) -> Line:
+    """No forge tells whose account it is. One that was made for the node is rarely an admin."""
+    login = person.account(f"{vendor}_login")
+    why = f"the role {person.name} has the token's login, {login}"
+    if is_namesake(person, login):
+        return "ok", check, why, ""
+    contact = contact_of(vendor, "YOUR-LOGIN")
+    fix = f"if that is the node's own account, set `{contact}` in that role"
+    if repository.is_admin:
+        return "ok", check, f"{why}; {fix}", ""
+    return "warning", check, why, fix
+
+
+async def _logins(company: Company, forge: Forge, check: str) -> AsyncIterator[Line]:
+    vendor = forge.address.vendor
+    key = f"{vendor}_login"
+    people = [seat for seat in company.seats if not seat.is_agent and seat.account(key)]
+    if not people:
+        fix = f"add to your role: {contact_of(vendor, 'LOGIN')}"
         yield "warning", check, "no person of the company has a login there", fix
+    for person in people[:MAX_PEOPLE]:
+        if await forge.may_push(login := person.account(key)) is False:
+            why = f"{login} may not push, but directs agents by the role {person.name}"
+            yield "warning", check, why, "correct its `contact`, or give that account write access"
+
+
+async def _without_role(company: Company, forge: Forge, check: str) -> AsyncIterator[Line]:
+    own = await forge.me()
+    people = People(company, forge)
+    members = await forge.possible_writers() or ()
+    logins = [login for login in members if login != own and people.seat(login) is None]
+    for login in logins[:MAX_PEOPLE]:
+        why = f"{login} has no role, and so can stop a merge, but cannot direct agents or say yes"
+        yield "warning", check, why, how_to_add(company, forge.address.vendor, login, own)
+    if more := len(logins[MAX_PEOPLE:]):
+        why = f"the same holds for {counted(more, 'more member')}"
+        yield "warning", check, why, f"add their roles, or make {own} an admin of the repository"
 
 
 def _shared_token(company: Company, token: str, check: str) -> Iterator[Line]:

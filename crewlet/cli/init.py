@@ -30,6 +30,7 @@ Examples:
   crewlet init                        asks a few questions, and writes into the current folder
   crewlet init acme --handler agent   takes the key from the environment, and the defaults
   crewlet init --handler claude --repo https://github.com/acme/app --mission "Fix bugs"
+  crewlet init --repo https://github.com/acme/app --login ada
   crewlet init --template support --provider openai
   crewlet init acme --name Acme --role Developer --role Reviewer --handler command
 \b
@@ -66,10 +67,16 @@ class _Options:
     provider: str | None
     model: str | None
     base_url: str | None
+    login: str | None = None
+
+    @property
+    def are_absent(self) -> bool:
+        return not any(value for name, value in vars(self).items() if name != "folder")
 
     @property
     def wants_team(self) -> bool:
-        return any((self.template, self.mission, self.repo, self.person, self.provider))
+        given = (self.template, self.mission, self.repo, self.person, self.login, self.provider)
+        return any(given)
 
 
 @click.command(epilog=EPILOG)
@@ -88,6 +95,7 @@ class _Options:
 @click.option("--repo", help="A path or a URL, `new` or `none`; default: this checkout, else new.")
 @click.option("--name", help="The company's name; default: the folder's name.")
 @click.option("--person", metavar="NAME", help="Your name; default: the one that git has.")
+@click.option("--login", help="Your own login on GitHub or Gitea; default: the token's.")
 @click.option("--role", "roles", multiple=True, help="An agent's role; repeatable.")
 @click.option(
     "--provider", type=click.Choice(PROVIDERS), help="An agent's; default: whose key is set."
@@ -117,7 +125,7 @@ def init(yes: bool, out: Output, **given: Any) -> int:
                 note("this company will not work on the repository; that needs `init --repo .`")
     if options.handler in OWN_CODE:
         if options.wants_team:
-            flags = "--template, --mission, --repo, --person and --provider"
+            flags = "--template, --mission, --repo, --person, --login and --provider"
             raise Failed(f"{flags} need --handler agent, claude, codex or gemini", USAGE)
         _own_code(options, ask, out)
     else:
@@ -137,6 +145,8 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     folder = options.folder
     template = TEMPLATES[options.template or "software"]
     variables = env_file.variables(folder)
+    # A script that gives options may type its answers by their number.
+    asks_login = options.are_absent and not ask.silent
     mission = ask(options.mission, "What should the company do?", template.mission)
     handler, provider = _worker(options, ask, variables)
     if handler in OWN_CODE:
@@ -156,14 +166,16 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     found = init_workspace.NEW
     if repo != here.NEW:
         found = init_workspace.examine(in_file, folder, keys.get(token, ""))
-    if setup := found.proposal.setup:
-        ask.explain(init_workspace.about_optional(setup, found))
-        setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
-    if check := found.proposal.check:
-        check = ask(None, "What must pass before you are asked to merge? Or `none`", check)
+    account = init_workspace.checked_login(found, keys.get(token, ""), options.login or "")
+    setup, check = _commands(found, ask)
+    forge = found.address.vendor if found.address and check else ""
     person = options.person or here.person_here(folder)
     if url := url_for_notices(variables.get(NOTIFY_URL), silent=ask.silent):
         keys[NOTIFY_URL] = url
+    if forge and asks_login:
+        account = init_workspace.ask_for_login(found, keys[token])
+    if options.login and not forge:
+        note("--login is not used, because this company opens no pull requests")
     team = Team(
         name=_folders_name(folder) if options.name is None else options.name.strip(),
         template=template,
@@ -177,20 +189,33 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         base_url=options.base_url or "",
         key=key,
         repo=in_file,
-        setup="" if setup == here.NONE else setup,
-        check="" if check == here.NONE else check,
+        setup=setup,
+        check=check,
         base=found.base,
         tests=found.proposal.tests,
         limits=proposed_limits(),
         hosts=init_workspace.hosts_for(found),
-        forge=found.address.vendor if found.address and check not in ("", here.NONE) else "",
-        account=found.account,
+        forge=forge,
+        account=account,
         email=found.email,
         token=token,
         timezone=local_zone(),
         notifies=bool(url),
     )
     _write_team(team, folder, keys, found, out)
+
+
+def _commands(found: Found, ask: _Questions) -> tuple[str, str]:
+    """Return `setup` and `check`."""
+    from crewlet.cli.init_team import NONE
+    from crewlet.cli.init_workspace import about_optional
+
+    if setup := found.proposal.setup:
+        ask.explain(about_optional(setup, found))
+        setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
+    if check := found.proposal.check:
+        check = ask(None, "What must pass before you are asked to merge? Or `none`", check)
+    return "" if setup == NONE else setup, "" if check == NONE else check
 
 
 def _write_team(team: Team, folder: Path, keys: dict[str, str], found: Found, out: Output) -> None:

@@ -5,17 +5,20 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+import click
 from msgspec import Struct
 from msgspec.structs import replace
 
 from actors import syscalls
 from actors.system import SystemClock
 from crewlet import redaction
-from crewlet.agents.workspaces.credentials import credentials
+from crewlet.agents.workspaces.credentials import credentials, with_token_advice
 from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.mirrors import UserMirrors
 from crewlet.agents.workspaces.toolchains import PROJECT_BIN
@@ -33,6 +36,7 @@ from crewlet.company.templates import LABEL, Team
 from crewlet.errors import SeatBlocked
 from crewlet.features.forge.connection import connect
 from crewlet.features.forge.detection import detect
+from crewlet.features.forge.missing_roles import contact_of
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.wording import argument
 
@@ -72,7 +76,7 @@ def examine(repo: str, folder: Path, token: str) -> Found:
         try:
             asyncio.run(git(None, *words, env=credentials(repo, token)))
         except (GitFailed, SeatBlocked) as error:
-            return Found(problem=" ".join(str(error).split()))
+            return Found(problem=with_token_advice(" ".join(str(error).split()), token))
         found = _in_folder(Path(clone))
     try:
         return asyncio.run(_with_forge(found, repo, token))
@@ -103,6 +107,34 @@ async def _with_forge(found: Found, repo: str, token: str) -> Found:
     if not proposal.check and "make" not in proposal.tools:  # `forge` needs a check
         proposal = replace(proposal, check=FIRST_CHECK)
     return Found(found.base, proposal, address, account, email=email)
+
+
+def checked_login(found: Found, token: str, given: str) -> str:
+    """Return the person's login. A mistyped one would let a stranger direct the agents."""
+    login = given.strip().removeprefix("@") or found.account
+    if found.address is None or login == found.account:
+        return login
+
+    async def may_push(address: Address) -> bool | None:
+        async with connect(address, token, SystemClock()) as forge:
+            return await forge.may_push(login)
+
+    with suppress(PostFailed):  # `doctor` asks again
+        if asyncio.run(may_push(found.address)) is False:
+            why = f"{login} may not push to {found.address.name}; give your own login there"
+            raise click.UsageError(visible(why))
+    return login
+
+
+def ask_for_login(found: Found, token: str) -> str:
+    question = "What is your own login on the repository's server? Enter only if the token is yours"
+    checked = partial(checked_login, found, token)
+    try:
+        return str(click.prompt(question, default=found.account, value_proc=checked, err=True))
+    except click.Abort as ended:
+        if isinstance(ended.__context__, EOFError):  # a script that knows only the other questions
+            return found.account
+        raise
 
 
 def hosts_for(found: Found) -> tuple[str, ...]:
@@ -173,8 +205,12 @@ def _about_the_server(team: Team, found: Found) -> Iterator[str]:
         how = f" (`crewlet secret set {argument(GIT_TOKEN)}`)" if team.token else ""
         yield f"Correct that{how}, delete company.yaml, and run `crewlet init` again."
     elif team.forge:
-        if team.account:
-            yield f"Your login is {team.account}. If the token is not yours, correct `contact`."
+        if team.account.casefold() != found.account.casefold():
+            yield f"Your login is {team.account}. The node acts as {found.account or 'an app'}."
+        elif team.account:
+            contact = contact_of(team.forge, "YOUR-LOGIN")
+            yield f"Your role has the token's login, {team.account}."
+            yield f"If that is the node's own account, set `{contact}` in your role."
         yield from _CI_WARNING
     elif found.address is not None:
         yield f"For pull requests, also add `forge: {found.address.vendor}`: docs/guide/github.md"

@@ -21,10 +21,10 @@ MAKEFILE = r"printf '.PHONY: test\ntest:\n\t@echo 7 tests ran\n' > Makefile"
 
 @pytest.fixture
 def init(forge, crewlet, plain_machine, monkeypatch):
-    def run(token=forge.tokens["ada"], **options):
+    def run(token=forge.tokens["ada"], *more, **options):
         monkeypatch.setenv("GIT_TOKEN", token)
         words = ("--repo", forge.clone_url, "--person=Ada", "--base-url", vendor.url)
-        code, out, err = crewlet("init", *words, **options)
+        code, out, err = crewlet("init", *words, *more, **options)
         assert code == 0, err
         return out + err
 
@@ -157,3 +157,75 @@ def test_doctor_fails_for_signed_commits_and_for_a_renamed_repository(forge, ini
     moved = httpx.Response(301, headers={"location": f"{forge.url}/api/v3/repositories/1"})
     forge.fault = lambda request, send: moved if "/repos/" in request.url.path else send(request)
     assert findings(crewlet, "failed") == "acme/app was renamed or moved; correct `workspace.repo`"
+
+
+def own_login(forge):
+    return company().seats[0].account(f"{forge.vendor}_login")
+
+
+@pytest.mark.certifies(1591)
+@pytest.mark.parametrize(
+    ("typed", "login"), [("adda\n@Ada\nada\n", "ada"), ("\n", "fixer"), ("", "fixer")]
+)
+def test_init_without_options_asks_for_the_login(forge, init, crewlet, monkeypatch, typed, login):
+    monkeypatch.setattr(init_module, "_on_terminal", lambda: True)
+    monkeypatch.setenv("GIT_TOKEN", forge.tokens["fixer"])
+    code, _, err = crewlet("init", stdin=f"\n\n{forge.clone_url}\n\n\n{typed}")
+    assert code == 0 and "What is your own login" in err
+    assert own_login(forge).lower() == login
+
+
+@pytest.mark.certifies(1591)
+@pytest.mark.parametrize(("on_terminal", "questions"), [(True, 4), (False, 0)])
+def test_init_with_options_asks_nothing_new(forge, init, monkeypatch, on_terminal, questions):
+    monkeypatch.setattr(init_module, "_on_terminal", lambda: on_terminal)
+    said = init(forge.tokens["fixer"], stdin="\n" * 9)
+    assert said.count("?") == questions
+    assert own_login(forge) == "fixer"
+
+
+@pytest.mark.certifies(1591)
+@pytest.mark.parametrize("login", ["adda", "triage"])
+def test_init_refuses_a_login_that_may_not_push(forge, init, login):
+    with pytest.raises(AssertionError, match=f"{login} may not push to acme/app"):
+        init(forge.tokens["fixer"], "--login", login)
+    assert not Path("company.yaml").exists()
+
+
+@pytest.mark.certifies(1592)
+def test_doctor_names_the_nodes_login_in_the_owners_role(forge, init, crewlet):
+    def warnings_with(login):
+        edit(lambda keys: keys["roles"][0].update(contact={f"{forge.vendor}_login": login}))
+        return findings(crewlet, "warning")
+
+    forge.protect(approvals=1)
+    init(forge.tokens["fixer"])
+    said = findings(crewlet, "warning")
+    assert "the role Ada has the token's login, fixer" in said
+    assert "adda may not push" in warnings_with("adda")
+    if forge.vendor == "gitea":
+        assert "set `contact: {gitea_login: ada}` in the role Ada" in said
+        (line,) = warnings_with("ada").splitlines()
+        assert line.startswith("reviewer has no role, and so can stop a merge")
+        forge.api("ada", "PUT", "collaborators/fixer", {"permission": "admin"})
+        assert forge.api("fixer", "GET", "collaborators/reviewer/permission")
+    assert warnings_with("ada") == ""
+
+
+@pytest.mark.certifies(1593)
+@pytest.mark.parametrize("forge", ["github"], indirect=True)
+@pytest.mark.parametrize("path", ["/issues", "git-upload-pack", "git-receive-pack"])
+def test_an_invited_account_is_told_of_the_classic_token(forge, init, crewlet, monkeypatch, path):
+    def fixes(token):
+        monkeypatch.setitem(forge.tokens, "fixer", token)
+        monkeypatch.setenv("GIT_TOKEN", token)
+        rows = json.loads(crewlet("doctor", "-o", "json")[1])
+        return " ".join(row["fix"] for row in rows if row["state"] == "failed")
+
+    init()
+    refusal = httpx.Response(403, json={"message": "No"})
+    forge.fault = lambda request, send: refusal if path in str(request.url) else send(request)
+    assert "needs a classic token with `repo`" in fixes("github_pat_0123456789")
+    refusal.headers["X-OAuth-Scopes"] = "gist"
+    for_classic = fixes("ghp_0123456789")
+    assert for_classic and "permission" not in for_classic and "classic" not in for_classic
