@@ -7,9 +7,9 @@ import os
 import shlex
 import shutil
 import sys
-from collections import deque
+from collections import Counter, deque
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
@@ -42,6 +42,9 @@ REMEMBERED_QUESTIONS: Final = 100
 TITLE_CHARS: Final = 50
 LAST_COMMENTS: Final = 5
 READ_S: Final = 1.0
+
+LONG_STEP_S: Final = 10.0
+"""A step of a turn is shown once it is seen at two looks that are this far apart."""
 
 _HOLDS: Final = ("unavailable", "misconfigured", "over_budget")
 
@@ -113,6 +116,20 @@ class Progress:
                 self._question(run)
             if more := len(asking[OLD_QUESTIONS:]):
                 self._console.line(f"{counted(more, 'more question')}: crewlet run ls")
+
+    async def long_steps(self) -> None:
+        """Show each long step of a turn once, such as `setup` or the check, until cancelled."""
+        looks = Counter[tuple[str, str]]()
+        while True:
+            await asyncio.sleep(LONG_STEP_S)
+            before, looks = looks, Counter()
+            for turn in self._node.parts.turns.all_running():
+                for key, text in turn.doing.items():
+                    step = (turn.turn_id, key)
+                    looks[step] = before[step] + 1
+                    if looks[step] == 2:
+                        about = f"on {turn.conversation.removeprefix('tracker:')}: it {text}"
+                        self._console.step(datetime.now(UTC), turn.seat, "busy", about)
 
     def event(self, topic: str, event: Event) -> None:
         if event.type == types.AGENT_TURN_COMPLETED:

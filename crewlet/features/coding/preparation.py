@@ -18,6 +18,7 @@ from crewlet.agents.workspaces.checkout import SET_UP, Checkout
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.errors import SeatBlocked
 from crewlet.features.coding.shell import Shell, last_words, output_of
+from crewlet.turns.context import activity
 from crewlet.turns.contract.branch import listed, shown
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
@@ -37,7 +38,8 @@ async def try_sandbox(turn: Turn, shell: Shell) -> None:
     fix = "check `workspace.wrapper` and its image, or that `bwrap --unshare-net` works here"
     await asyncio.to_thread(toolchains.installed)  # the first look at the PATH may be slow
     try:
-        ended = await shell.run("true", timeout_s=TRIAL_S)
+        with activity(turn, "starts its sandbox"):
+            ended = await shell.run("true", timeout_s=TRIAL_S)
     except (OSError, ValueError) as error:
         raise SeatBlocked(f"the sandbox does not start ({error})", fix=fix) from None
     turn.checkpoint()
@@ -61,7 +63,8 @@ async def set_up(
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))
     if checkout is not None:
         await (await checkout.snapshot()).take()
-    ended = await _run(turn, shell, workspace, script)
+    with activity(turn, "runs `workspace.setup`, which may take minutes"):
+        ended = await _run(turn, shell, workspace, script)
     undone = await (await checkout.snapshot()).restore() if checkout else []
     turn.checkpoint()
     if ended.code == 0:
